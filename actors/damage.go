@@ -126,5 +126,5 @@ func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is damaged: %s", m.File, m.Reason))
 	s := *b.p.Load()
 	s.Damage = m.File
-	b.p.Store(&s)
+	b.show(&s)
 }

@@ -57,6 +57,9 @@ type Status struct {
 
 // Board is where a replica publishes its Status for others to read at any time.
 type Board struct {
+	// Changes hear of the replica's Standing; nil = nobody asks.
+	Changes *Changes
+
 	p       atomic.Pointer[Status]
 	mailbox atomic.Pointer[drainMailbox]
 }
@@ -72,6 +75,8 @@ func (b *Board) Waiting() int {
 // Load returns the latest Status, or nil before the replica has opened.
 func (b *Board) Load() *Status { return b.p.Load() }
 
+func (b *Board) show(s *Status) { b.Changes.note(b.p.Swap(s), s) }
+
 // Fail publishes that the replica has stopped with this reason; what it showed last stays readable.
 func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeID, reason string) {
 	s := Status{Group: g, Replica: id, Node: n}
@@ -79,7 +84,7 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 		s = *last
 	}
 	s.Leader, s.Failure, s.Damage = 0, reason, "" // damage is shown again by Mark, when that is durable
-	b.p.Store(&s)
+	b.show(&s)
 }
 
 // publish puts the replica's state on its board, at the end of a turn.
@@ -113,7 +118,7 @@ func (r *Replica) publish() {
 	r.coordination.show(&s)
 	r.timings.noteLeader(last, &s)
 	if last == nil || !s.same(last) {
-		r.cfg.Board.p.Store(&s)
+		r.cfg.Board.show(&s)
 	}
 }
 

@@ -83,7 +83,7 @@ func (b *births) wasMarked(m store.Mark) {
 // hostMarked shows a replica that was marked before this start. There is no actor: what is sent to it comes back.
 func (b *births) hostMarked(ctx actor.Context, m store.Mark) {
 	h := &Hosted{
-		Group: m.Group, Replica: m.Replica, Board: &actors.Board{}, ticks: &actors.TickCount{}, ended: true,
+		Group: m.Group, Replica: m.Replica, Board: &actors.Board{Changes: b.census.changes}, ticks: &actors.TickCount{}, ended: true,
 		PID: actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)), damage: &store.DamageError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
 	}
 	h.Board.Mark(m, b.cfg.Replica.Node)

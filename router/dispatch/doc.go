@@ -5,7 +5,7 @@
 // fail, and publishes the table copy-on-write, so that services look things up without asking it. It never waits
 // for Raft or the disk.
 //
-// It is made of parts over one roster, the replicas that are here and what metadata say:
+// It is made of parts over one roster, the replicas that are here and what metadata say (which of them lead or have failed: census.go):
 //
 //	births    replicas are made, aimed at their group's members, and deleted
 //	hearing   who is there: other nodes, their clocks, and what falls silent

@@ -84,14 +84,13 @@ func (l *leading) tell() {
 	}
 	l.look()
 	var news []*raftv1.Control
-	for _, g := range l.ids {
+	for _, h := range l.counted().led {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
-		h := l.groups[g]
-		if term := leads(h); term != 0 && h.told != (telling{term, l.round}) {
-			h.told = telling{term, l.round}
-			news = append(news, leadsControl(g, term))
+		if now := (telling{h.term, l.round}); h.told != now && h.Group != raftcore.MetadataGroup {
+			h.told = now
+			news = append(news, leadsControl(h.Group, h.term))
 		}
 	}
 	news = l.repeat(news)
@@ -135,12 +134,4 @@ func (l *leading) repeat(news []*raftv1.Control) []*raftv1.Control {
 
 func leadsControl(g raftcore.GroupID, term uint64) *raftv1.Control {
 	return &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(g), Term: term}
-}
-
-// leads returns the term in which a replica leads a partition; 0 = it does not.
-func leads(h *Hosted) uint64 {
-	if st := h.Board.Load(); st != nil && st.Failure == "" && st.Role == raftcore.Leader && h.Group != raftcore.MetadataGroup {
-		return st.Term
-	}
-	return 0
 }

@@ -56,10 +56,8 @@ func (h *hearing) tellFailed() {
 	if h.now%h.electionTicks() != 0 {
 		return
 	}
-	for _, g := range h.ids {
-		if s := h.groups[g].Board.Load(); s != nil && s.Failure != "" {
-			h.sayFailed(s)
-		}
+	for _, failed := range h.counted().failed {
+		h.sayFailed(failed.Board.Load())
 	}
 }
 

@@ -37,7 +37,8 @@ func newWatchman(t *testing.T) *watchman {
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
 	w.rt = newRouter(w.core.cfg)
 	w.rt.meta, w.rt.clock = w.core.Table().Meta, sink
-	w.rt.groups, w.rt.ids = map[raftcore.GroupID]*Hosted{7: {Group: 7, PID: replica, Board: w.board}}, []raftcore.GroupID{7}
+	w.board.Changes = w.rt.census.changes
+	w.rt.host(&Hosted{Group: 7, PID: replica, Board: w.board})
 	w.rt.cfg.Tables = NewTables()
 	w.rt.publish()
 	w.router = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -159,7 +160,8 @@ func TestWhoHasAFailedReplicaSaysSoAgainAndAgain(t *testing.T) {
 	must(t, other.kv.Commit(b, true))
 	other.startCore()
 	h, _ := other.core.Table().Hosted(7)
-	w.rt.groups[7] = h
+	h.Board.Changes = w.rt.census.changes
+	w.rt.host(h)
 	w.rt.publish()
 	said := func() (n int) {
 		w.controls = nil

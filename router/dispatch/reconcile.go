@@ -287,7 +287,7 @@ func (b *births) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.Replic
 	b.spawned++
 	cfg := b.cfg.Replica
 	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.spawned, campaign, b.roused[g]*proposalsMax
-	cfg.Writer, cfg.Board, cfg.Ticks = b.writer, &actors.Board{}, &actors.TickCount{}
+	cfg.Writer, cfg.Board, cfg.Ticks = b.writer, &actors.Board{Changes: b.census.changes}, &actors.TickCount{}
 	self, root := ctx.Self(), ctx.ActorSystem().Root
 	cfg.Time = voterClock{b.cfg.clock, cfg.Node, b.cfg.Tables}.time
 	cfg.AskSettings = func(question uint64) { root.Send(self, &askSettings{g, question}) }

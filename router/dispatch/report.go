@@ -57,31 +57,20 @@ func (r *reports) reported(ctx actor.Context, from raftcore.NodeID, rep *raftv1.
 }
 
 func (r *reports) nodeReport() *raftv1.NodeReport {
-	rep := &raftv1.NodeReport{}
-	var led, failed []*actors.Status
-	for _, g := range r.ids {
-		st := r.groups[g].Board.Load()
-		if st == nil {
-			continue
-		}
-		rep.DiskStalled = rep.DiskStalled || st.Stalled
-		if st.Failure != "" {
-			failed = append(failed, st)
-		} else if st.Role == raftcore.Leader {
-			led = append(led, st)
-		}
-	}
+	all := r.counted()
+	rep := &raftv1.NodeReport{DiskStalled: all.stalled, LedCount: uint32(len(all.led)), FailedCount: uint32(len(all.failed))}
 	for _, d := range r.deleted() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
 			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(d.Group), ReplicaId: uint64(d.Replica)})
 		}
 	}
-	rep.LedCount, rep.FailedCount = uint32(len(led)), uint32(len(failed))
-	for _, st := range inTurn(led, &r.led, r.cfg.Limits.LedPerReportMax) {
-		rep.Led = append(rep.Led, ledGroup(st))
+	for _, h := range inTurn(all.led, &r.led, r.cfg.Limits.LedPerReportMax) {
+		if st := h.Board.Load(); st.Standing().Leads != 0 { // still
+			rep.Led = append(rep.Led, ledGroup(st))
+		}
 	}
-	for _, st := range inTurn(failed, &r.failed, r.cfg.Limits.FailedPerReportMax) {
-		rep.Failed = append(rep.Failed, failedReplica(st))
+	for _, h := range inTurn(all.failed, &r.failed, r.cfg.Limits.FailedPerReportMax) {
+		rep.Failed = append(rep.Failed, failedReplica(h.Board.Load()))
 	}
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.SpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
@@ -92,8 +81,8 @@ func (r *reports) nodeReport() *raftv1.NodeReport {
 }
 
 // inTurn returns the next of all, at most so many, and notes where to go on.
-func inTurn(all []*actors.Status, from *int, most int) []*actors.Status {
-	some := make([]*actors.Status, min(len(all), most))
+func inTurn[T any](all []T, from *int, most int) []T {
+	some := make([]T, min(len(all), most))
 	for i := range some {
 		some[i] = all[(*from+i)%len(all)]
 	}

@@ -23,6 +23,7 @@ type roster struct {
 	byPID   map[string]*Hosted
 	full    map[raftcore.NodeID]int // peers whose disk has no room: for how many ticks that holds
 	deleted func() []metadata.Removal
+	census  census
 
 	shown hosting // groups and ids as they were published last
 	// unshown says that groups have changed since; publishing, that a publish is in the Router's own mailbox.
@@ -34,7 +35,7 @@ func (r *roster) host(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.ids, h.Group); !ok {
 		r.ids = slices.Insert(r.ids, i, h.Group)
 	}
-	r.groups[h.Group], r.byPID[h.PID.Id], r.unshown = h, h, true
+	r.groups[h.Group], r.byPID[h.PID.Id], r.unshown, r.census.due = h, h, true, true
 }
 
 // unhost takes one out of it.
@@ -44,7 +45,7 @@ func (r *roster) unhost(h *Hosted) {
 	}
 	delete(r.groups, h.Group)
 	delete(r.byPID, h.PID.Id)
-	r.unshown = true
+	r.unshown, r.census.due = true, true
 }
 
 // publishSoon publishes once for all births and deaths that wait in the mailbox: the table is copied as a whole.

@@ -33,6 +33,7 @@ func newRouter(cfg Config) *Router {
 	r := &Router{inbound: map[raftcore.GroupID]*actors.Inbound{}}
 	r.roster = roster{
 		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, full: map[raftcore.NodeID]int{}, deleted: r.births.deleted,
+		census: census{changes: &actors.Changes{}, due: true},
 	}
 	r.hearing = newHearing(&r.roster, &r.pace)
 	r.pace = pace{roster: &r.roster, hearing: &r.hearing}

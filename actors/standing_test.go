@@ -1,0 +1,33 @@
+package actors
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func TestABoardNotesAnotherStandingAndNothingElse(t *testing.T) {
+	b := &Board{Changes: &Changes{}}
+	leader := Status{Group: 7, Role: raftcore.Leader, Term: 2}
+	moved, next, stalled := leader, leader, leader
+	moved.Commit, next.Term, stalled.Term, stalled.Stalled = 9, 3, 3, true
+	for _, step := range []struct {
+		what  string
+		show  func()
+		noted bool
+	}{
+		{"a follower opens", func() { b.show(&Status{Group: 7}) }, false},
+		{"it leads", func() { b.show(&leader) }, true},
+		{"it commits", func() { b.show(&moved) }, false},
+		{"it leads in another term", func() { b.show(&next) }, true},
+		{"its disk stalls", func() { b.show(&stalled) }, true},
+		{"it fails", func() { b.Fail(7, 1, 1, "a reason") }, true},
+		{"it fails again", func() { b.Fail(7, 1, 1, "another") }, false},
+	} {
+		step.show()
+		if noted := slices.Equal(b.Changes.Take(), []raftcore.GroupID{7}); noted != step.noted {
+			t.Errorf("%s: noted %v, want %v", step.what, noted, step.noted)
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package dispatch
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func TestTheCensusFollowsBoardsAndBirthsAndDeaths(t *testing.T) {
+	r := newRouter(Config{})
+	failed := func(want ...raftcore.GroupID) {
+		t.Helper()
+		var got []raftcore.GroupID
+		for _, h := range r.counted().failed {
+			got = append(got, h.Group)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("failed are the replicas of groups %v, want %v", got, want)
+		}
+	}
+	here := map[raftcore.GroupID]*Hosted{}
+	for _, g := range []raftcore.GroupID{9, 3, 5} {
+		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.census.changes}}
+		r.host(here[g])
+	}
+	failed()
+	here[9].Board.Fail(9, 1, 1, "a reason")
+	here[3].Board.Fail(3, 1, 1, "a reason")
+	failed(3, 9)
+	r.unhost(here[3])
+	failed(9)
+}
