@@ -38,9 +38,10 @@ func (m *member) needSound(err error) {
 }
 
 // endRolledBack ends a replica whose disk went back in time, as one that is damaged: it has acknowledged what is gone as well, and another
-// start would let it vote before its leader sees that. That of the metadata group only stops, since the node ends with a mark there.
+// start would let it vote before its leader sees that. That of the metadata group only stops, since the node ends with a mark there. So
+// does one of two voters: the other has all that was committed, and could never replace it alone.
 func (r *Replica) endRolledBack() {
-	if r.cfg.Group == raftcore.MetadataGroup {
+	if r.cfg.Group == raftcore.MetadataGroup || len(r.state.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
 		return
 	}

@@ -131,6 +131,17 @@ func TestAHeartbeatBeyondTheLogQuarantinesTheReplica(t *testing.T) {
 	}
 }
 
+func TestOneOfTwoVotersThatIsQuarantinedOnlyStops(t *testing.T) {
+	r := newRig(t, nil)
+	r.disp.run()
+	r.self.state.ConfState.Voters = []uint64{1, 2}
+	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.run()
+	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
+		t.Fatalf("%+v, %v", s, r.panics)
+	}
+}
+
 func TestAPanicStopsTheReplicaAndEndsItsRequests(t *testing.T) {
 	r := newRig(t, nil)
 	r.elect()

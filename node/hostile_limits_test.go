@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 
+	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
@@ -83,22 +85,26 @@ func TestAHeartbeatBeyondTheLogTakesOutThatReplicaAndNoOther(t *testing.T) {
 	s.leader, s.follower = l.leads()
 	before := l.settled()
 	victim, group := l.nodes[s.follower], hostileGroup
-	failed := func(g raftcore.GroupID) bool {
-		h, _ := victim.core.Table().Hosted(g)
-		return h.Board.Load().Failure != ""
+	shown := func(g raftcore.GroupID) *actors.Status {
+		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
+			return h.Board.Load()
+		}
+		return &actors.Status{} // between two replicas
 	}
-	for !failed(group) { // a frame is lost when the leader's node takes its Exchange back too soon
+	first := shown(group).Replica
+	for l.counter(s.follower, "raft_quarantines_total", "") == 0 { // a frame is lost when the leader's node takes its Exchange back too soon
 		s.beyond(victim)
 	}
-	if failed(raftcore.MetadataGroup) {
+	if shown(raftcore.MetadataGroup).Failure != "" {
 		t.Error("the metadata group's replica has failed too")
 	}
 	for range 20 {
 		l.append()
 	}
-	// Its disk is as it was: a start later it goes on from there.
-	l.stop(s.follower)
-	l.start(s.follower)
+	l.until("another replica votes in its place", func() bool {
+		now := shown(group)
+		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
+	})
 	after := l.settled()
 	if after[group].Applied < before[group].Applied+20 {
 		t.Errorf("from %+v to %+v", before[group], after[group])
