@@ -41,7 +41,7 @@ var (
 	ErrSnapshotChecksum = errors.New("the chunk's checksum is wrong")
 	// ErrSnapshotChunk: a chunk is larger than one may be.
 	ErrSnapshotChunk = errors.New("the chunk is too large")
-	// ErrNoSpace: the disk is nearly full, and a snapshot is more of it.
+	// ErrNoSpace: the disk is nearly full, and a snapshot is more of it, or keeps what was deleted.
 	ErrNoSpace = errors.New("the disk is nearly full")
 )
 
@@ -56,6 +56,7 @@ func SnapshotChecksum(data []byte) uint32 { return crc32.Checksum(data, castagno
 // and Ended closes: a chunk can be asked for again.
 type SnapshotSource struct {
 	log      Log
+	space    *Space
 	group    raftcore.GroupID
 	from, to raftcore.ReplicaID
 	term     uint64
@@ -116,6 +117,9 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if s.cancelled.Load() {
 		return nil, false, ErrSnapshotCancelled
 	}
+	if s.inTheWay() {
+		return nil, false, ErrNoSpace
+	}
 	data, next, last, err := s.content.Chunk(s.cursors[i], s.chunkBytes)
 	if err != nil {
 		return nil, false, err
@@ -125,6 +129,13 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	}
 	s.chunks.Add(1)
 	return data, last, nil
+}
+
+// inTheWay says that the disk is nearly full, and gets space back when the view is closed. The next snapshot has a view that keeps
+// none: a partition can still leave such a disk.
+func (s *SnapshotSource) inTheWay() bool {
+	v, ok := s.view.(store.SpaceKeeper)
+	return ok && s.space.Level() == SpaceShort && v.KeepsSpace()
 }
 
 // Ended closes the view and tells the replica, the first time that it is called. resp is the receiver's answer,

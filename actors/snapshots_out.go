@@ -52,7 +52,7 @@ func (o *snapshotsOut) send(m *raftpb.Message) {
 	})
 	o.lastID++
 	source := &SnapshotSource{
-		log: o.cfg.Log, group: o.cfg.Group, from: o.log.Replica(), to: to, term: m.GetTerm(),
+		log: o.cfg.Log, space: o.cfg.Space, group: o.cfg.Group, from: o.log.Replica(), to: to, term: m.GetTerm(),
 		id: o.cfg.Incarnation<<32 | o.lastID, chunkBytes: o.cfg.ChunkBytes, tell: func(m *snapshotEnded) { o.root.Send(o.self, m) },
 	}
 	source.floor.Store(m.GetSnapshot().GetMetadata().GetIndex())

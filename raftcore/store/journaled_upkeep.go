@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -20,9 +21,11 @@ type collected struct {
 	deletions uint64
 	segment   uint32           // that was written then
 	live      map[uint32]int64 // bytes that lived in a segment
+	unsettled bool             // a segment was nearly dead: it takes a second look to copy from it, and a third to drop it
 }
 
-// Unflushed returns how much was committed since the index was flushed: that is replayed after a crash.
+// Unflushed returns about how much a replay would read of what was committed since the index was flushed. Of large values that is
+// little: it skips them.
 func (k *JournaledKV) Unflushed() uint64 {
 	k.writing.Lock()
 	defer k.writing.Unlock()
@@ -63,7 +66,7 @@ func (k *JournaledKV) Clean() error {
 
 // Collectable says whether Collect may find something since it last ran.
 func (k *JournaledKV) Collectable() bool {
-	return k.deletions.Load() != k.collected.deletions || k.journal.End().Segment() != k.collected.segment
+	return k.collected.unsettled || k.deletions.Load() != k.collected.deletions || k.journal.End().Segment() != k.collected.segment
 }
 
 // Collect drops the segments in which no value lives, and copies to the end of the journal what lives in those that are nearly dead
@@ -81,22 +84,30 @@ func (k *JournaledKV) Collect(pause func(bytes int) bool) error {
 	if err := k.journal.Sync(); err != nil { // else a crash could take back the deletions that were just seen
 		return k.fail("journal: %w", err)
 	}
-	var dead, dying []uint32
+	dead, dying := k.sortOut(&seen)
+	k.collected = seen
+	k.journal.Drop(dead...)
+	if err := k.Clean(); err != nil { // first: copying needs room
+		return err
+	}
+	return k.forward(dying, pause)
+}
+
+// sortOut returns the segments to drop, and those to copy from.
+func (k *JournaledKV) sortOut(seen *collected) (dead, dying []uint32) {
 	for _, s := range k.journal.Segments() {
 		switch live := seen.live[s.ID]; {
 		case s.ID >= seen.segment:
 		case live == 0:
 			dead = append(dead, s.ID)
-		case live <= s.Bytes/forwardedPart && live == k.collected.live[s.ID]:
-			dying = append(dying, s.ID)
+		case live <= s.Bytes/forwardedPart:
+			seen.unsettled = true
+			if live == k.collected.live[s.ID] {
+				dying = append(dying, s.ID)
+			}
 		}
 	}
-	k.collected = seen
-	k.journal.Drop(dead...)
-	if err := k.forward(dying, pause); err != nil {
-		return err
-	}
-	return k.Clean()
+	return dead, dying
 }
 
 // live returns how many bytes of each segment somebody can still read.
@@ -137,20 +148,22 @@ type movable struct {
 	at  journal.Span
 }
 
-// forward copies what lives in some segments to the end of the journal. The next Collect finds nothing alive in them.
+// forward copies what lives in some segments to the end of the journal, one segment after the other: wherever it ends, the next Collect
+// finds nothing alive in those before.
 func (k *JournaledKV) forward(from []uint32, pause func(int) bool) error {
 	if len(from) == 0 {
 		return nil
 	}
 	var live []movable
 	err := k.eachPointer(func(key []byte, s journal.Span) {
-		if slices.Contains(from, s.At.Segment()) {
+		if _, ok := slices.BinarySearch(from, s.At.Segment()); ok {
 			live = append(live, movable{slices.Clone(key), s})
 		}
 	})
 	if err != nil {
 		return k.fail("index: %w", err)
 	}
+	slices.SortFunc(live, func(a, b movable) int { return cmp.Compare(a.at.At, b.at.At) })
 	for len(live) > 0 {
 		n, copied, err := k.forwardSome(live)
 		if err != nil {

@@ -65,6 +65,9 @@ func (v *journaledView) read(dst, key []byte, s journal.Span) ([]byte, error) {
 	return dst, err
 }
 
+// KeepsSpace is part of SpaceKeeper.
+func (v *journaledView) KeepsSpace() bool { return v.kv.journal.Keeps(v.pin) }
+
 // edge implements edger.
 func (v *journaledView) edge(lo, hi []byte, reverse bool) ([]byte, error) {
 	return edgeKey(v.View, lo, hi, reverse)

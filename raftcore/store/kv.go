@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -37,6 +38,12 @@ type View interface {
 	Close() error
 }
 
+// SpaceKeeper is a View that knows whether space on the disk waits for its end: that of what was deleted since it was taken, by
+// any group.
+type SpaceKeeper interface {
+	KeepsSpace() bool
+}
+
 // Kind is what one operation of a Batch does.
 type Kind uint8
 
@@ -68,6 +75,9 @@ func (b *Batch) Require(v raftcore.Version) { b.version = max(b.version, v) }
 
 // Requires returns the latest version that somebody has required; 0 = any build can read it.
 func (b *Batch) Requires() raftcore.Version { return b.version }
+
+// Grow makes room for so many more operations.
+func (b *Batch) Grow(ops int) { b.ops = slices.Grow(b.ops, ops) }
 
 // Set stores value under key.
 func (b *Batch) Set(key, value []byte) { b.add(Op{Kind: Set, Key: key, Value: value}) }

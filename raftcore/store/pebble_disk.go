@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -11,10 +12,11 @@ import (
 const (
 	upkeepInterval   = time.Second
 	collectInterval  = 20 * time.Second
-	collectShare     = 20        // Collect, which reads the index, has at most one part of so many of the time
-	forwardBytesMax  = 16 << 20  // copied forward in a second
-	replayedBytesMax = 256 << 20 // then the index is flushed
-	scrubbedBytes    = 4 << 20   // read in each interval: a terabyte in three days
+	collectShare     = 20               // Collect, which reads the index, has at most one part of so many of the time
+	forwardBytesMax  = 16 << 20         // copied forward in a second
+	forwardTimeMax   = 15 * time.Second // in one Collect: all other upkeep waits meanwhile
+	replayedBytesMax = 256 << 20        // then the index is flushed
+	scrubbedBytes    = 4 << 20          // read in each interval: a terabyte in three days
 )
 
 // journaledPebble is a JournaledKV whose index is Pebble, on a real disk. A goroutine of its own looks after it.
@@ -96,15 +98,25 @@ func (p *journaledPebble) run(ctx context.Context) {
 		if err == nil && p.Unflushed() > replayedBytesMax {
 			err = p.Flush()
 		}
-		if began := time.Now(); err == nil && began.After(collect) && p.Collectable() {
-			err = p.Collect(func(bytes int) bool { return pause(ctx, bytes) })
-			collect = time.Now().Add(max(collectInterval, collectShare*time.Since(began)))
+		if err == nil && time.Now().After(collect) && p.Collectable() {
+			collect, err = p.collect(ctx)
 		}
 		if err != nil {
 			return // the store has failed, and has told so
 		}
 		last = p.journal.End()
 	}
+}
+
+// collect runs one Collect, and returns when the next one may. Copying has its own bounds, and does not put that off: it is the next
+// one that gives the space back.
+func (p *journaledPebble) collect(ctx context.Context) (next time.Time, err error) {
+	began := time.Now()
+	reading := sync.OnceValue(func() time.Duration { return time.Since(began) }) // until the first copy
+	err = p.Collect(func(bytes int) bool {
+		return time.Since(began)-reading() < forwardTimeMax && pause(ctx, bytes)
+	})
+	return began.Add(max(collectInterval, collectShare*reading())), err
 }
 
 // pause waits as long as bytes may take to be copied, and says whether to go on.

@@ -321,3 +321,32 @@ func TestZerosAheadOfSmallFramesAreFewWhereLargeOnesFollow(t *testing.T) {
 		t.Errorf("only %d zeros were written ahead of small frames", zeros)
 	}
 }
+
+// slowFS lets something happen while a file is being deleted.
+type slowFS struct {
+	FS
+	meanwhile func()
+}
+
+func (s *slowFS) Remove(name string) error {
+	s.meanwhile()
+	return s.FS.Remove(name)
+}
+
+func TestNobodyWaitsWhileFilesAreDeleted(t *testing.T) {
+	fs, removed := &slowFS{FS: NewMemory()}, 0
+	j, _, err := reopen(Options{FS: fs, SegmentBytes: 1}, 0)
+	must(t, err)
+	appendTo(t, j, "first")
+	appendTo(t, j, "second")
+	fs.meanwhile = func() {
+		if removed++; !j.mu.TryLock() {
+			t.Fatal("the lock is held that each read takes, and each new segment")
+		}
+		j.mu.Unlock()
+	}
+	j.Drop(1)
+	if must(t, j.Clean()); removed != 1 {
+		t.Fatalf("%d files were deleted", removed)
+	}
+}

@@ -8,8 +8,8 @@ import (
 	"io"
 )
 
-// windowBytes is how much a replay reads at a time.
-const windowBytes = 64 << 10
+// WindowBytes is how much a replay reads at a time.
+const WindowBytes = 64 << 10
 
 // Open opens the journal in o.FS, or creates it. It calls replay for the frames from a position on, in order, and begins a segment
 // behind them. from is a position that End has returned, or 0. ErrDamaged and ErrForeign say that it must not be used.
@@ -123,8 +123,8 @@ type reader struct {
 func (r *reader) bytes(at int64, n int) ([]byte, error) {
 	if at < r.at || at+int64(n) > r.at+int64(len(r.buf)) {
 		buf := r.buf[:cap(r.buf)]
-		if len(buf) < max(n, windowBytes) {
-			buf = make([]byte, max(n, windowBytes))
+		if len(buf) < max(n, WindowBytes) {
+			buf = make([]byte, max(n, WindowBytes))
 		}
 		got, err := r.file.ReadAt(buf, at)
 		if err != nil && err != io.EOF {
@@ -194,7 +194,7 @@ func (r *reader) known(from Position) (known Position, err error) {
 // knownBeyond looks for valid heads at all offsets from one on: behind one that is damaged nobody knows where the next begins.
 func (r *reader) knownBeyond(at int64) (known Position, err error) {
 	magic := binary.LittleEndian.AppendUint32(nil, frameMagic)
-	buf := make([]byte, windowBytes)
+	buf := make([]byte, WindowBytes)
 	for {
 		n, err := r.file.ReadAt(buf, at)
 		if err != nil && err != io.EOF {

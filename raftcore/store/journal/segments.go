@@ -200,20 +200,35 @@ func (s *segments) Drop(ids ...uint32) {
 	s.newest = s.newest.next
 }
 
-// Clean deletes the files of dropped segments that no pin keeps.
-func (s *segments) Clean() error {
+// Keeps says whether a Pin keeps files of dropped segments from being deleted.
+func (s *segments) Keeps(p *Pin) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.oldest.holders == 0 && s.oldest.next != nil {
-		for _, id := range s.oldest.dropped {
-			if err := errors.Join(s.shut(s.all[id]), s.fs.Remove(Name(id))); err != nil {
-				return err
-			}
-			delete(s.all, id)
-		}
-		s.oldest = s.oldest.next
+	return p.next != nil
+}
+
+// Clean deletes the files of dropped segments that no pin keeps. Gigabytes take a file system seconds: nobody who reads or appends
+// waits for that.
+func (s *segments) Clean() error {
+	ids, err := s.forgetUnpinned()
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = s.fs.Remove(Name(ids[i]))
 	}
-	return nil
+	return err
+}
+
+// forgetUnpinned closes the dropped segments that no pin keeps, and returns them.
+func (s *segments) forgetUnpinned() (ids []uint32, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; s.oldest.holders == 0 && s.oldest.next != nil; s.oldest = s.oldest.next {
+		ids = append(ids, s.oldest.dropped...)
+	}
+	for _, id := range ids {
+		err = errors.Join(err, s.shut(s.all[id]))
+		delete(s.all, id)
+	}
+	return ids, err
 }
 
 func (s *segments) closeAll() error {

@@ -1,0 +1,40 @@
+package actors
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// keepingView is one since which somebody may have deleted much.
+type keepingView struct {
+	store.View
+	keeps bool
+}
+
+func (v *keepingView) KeepsSpace() bool { return v.keeps }
+
+func TestASnapshotThatKeepsSpaceOnANearlyFullDiskBeginsAnew(t *testing.T) {
+	g := behind(t, 400<<10)
+	c := g.awaitSnapshot()
+	c.next()
+	view := &keepingView{View: c.source.view}
+	c.source.view, c.source.space = view, &Space{}
+	for _, step := range []struct {
+		level SpaceLevel
+		keeps bool
+		want  error
+	}{{SpaceLow, true, nil}, {SpaceShort, false, nil}, {SpaceShort, true, ErrNoSpace}} {
+		c.source.space.Set(step.level)
+		view.keeps = step.keeps
+		if a := c.next(); !errors.Is(a.Err, step.want) {
+			t.Fatalf("%+v: %+v", step, a)
+		}
+	}
+	c.end(UnaryAnswer{Err: ErrNoSpace})
+	if resp := g.awaitSnapshot().finish(); !resp.GetSuccess() {
+		t.Fatalf("%v", resp)
+	}
+	g.wantCaughtUp(3)
+}
