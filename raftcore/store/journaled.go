@@ -14,8 +14,8 @@ import (
 // must be synced in the journal: whoever opens both gives the index a way to ask for that.
 type Index interface {
 	KV
-	// Start begins a commit that is not synced, and returns what waits for its end. The slices of b are free again at once.
-	Start(b *Batch) (wait func() error)
+	// Apply is a commit that is not synced, and not counted: the JournaledKV counts its own.
+	Apply(b *Batch) error
 	// Flush makes durable what was committed before.
 	Flush() error
 }
@@ -23,11 +23,12 @@ type Index interface {
 // JournaledKV is a KV that writes each batch once, to a journal. Large values stay there. An Index has the keys, the small values,
 // and where the large ones lie; after a crash it is brought up to date from the journal.
 //
-// The index may be ahead of what is synced, as long as it is in memory: so a view can show what is not durable yet, as with any KV.
+// The index gets commits many at once, or when somebody takes a view (gatherer).
+// It may be ahead of what is synced, as long as it is in memory: so a view can show what is not durable yet, as with any KV.
 //
 // It starts no goroutine. Somebody has to call Vouch when it is idle, and Flush, Collect, Clean and Scrub now and then.
 type JournaledKV struct {
-	index    Index
+	index    gatherer
 	journal  *journal.Journal
 	counters *Counters
 	onFatal  func(error)
@@ -61,7 +62,7 @@ type JournalOptions struct {
 
 // OpenJournaled brings index up to date from the journal. It closes neither when it fails.
 func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
-	k := &JournaledKV{index: index, counters: o.Counters, onFatal: o.OnFatal}
+	k := &JournaledKV{index: gatherer{index: index}, counters: o.Counters, onFatal: o.OnFatal}
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}
@@ -70,6 +71,9 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	from, err := IndexedPosition(index)
 	if err == nil {
 		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes}, from, k.replay)
+	}
+	if err == nil {
+		err = k.index.catchUp()
 	}
 	switch {
 	case errors.Is(err, journal.ErrDamaged):
@@ -87,7 +91,7 @@ func (k *JournaledKV) replay(f *journal.Frame) error {
 		return err
 	}
 	k.unflushed += uint64(len(f.Ops))
-	return k.index.Start(&k.pointed.batch)()
+	return k.index.add(&k.pointed.batch)
 }
 
 // View is part of KV.
@@ -125,26 +129,30 @@ func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 	return err
 }
 
-// write appends the batch to the journal, and lets the index have it while that is synced.
+// write is a commit.
 func (k *JournaledKV) write(b *Batch, sync bool) error {
-	wait := func() error { return nil }
-	if len(b.Ops()) > 0 {
-		ops, values := k.frame.encode(b)
-		spans, err := k.journal.Append(ops, values)
-		if err != nil {
-			return k.fail("journal: %w", err)
-		}
-		k.frame.free()
-		k.pointed.fill(b, spans, k.journal.End())
-		k.unflushed += uint64(b.Bytes())
-		wait = k.index.Start(&k.pointed.batch)
+	if err := k.append(b); err != nil || !sync {
+		return err
 	}
-	if sync {
-		if err := k.journal.Sync(); err != nil { // the index may still be at work: nobody commits again
-			return k.fail("journal: %w", err)
-		}
+	if err := k.journal.Sync(); err != nil {
+		return k.fail("journal: %w", err)
 	}
-	if err := wait(); err != nil {
+	return nil
+}
+
+// append writes the batch to the journal, and tells the index where its values lie.
+func (k *JournaledKV) append(b *Batch) error {
+	if len(b.Ops()) == 0 {
+		return nil
+	}
+	spans, err := k.journal.Append(k.frame.encode(b))
+	if err != nil {
+		return k.fail("journal: %w", err)
+	}
+	k.frame.free()
+	k.pointed.fill(b, spans, k.journal.End())
+	k.unflushed += uint64(min(b.Bytes(), k.pointed.batch.Bytes()+journal.WindowBytes))
+	if err := k.index.add(&k.pointed.batch); err != nil {
 		return k.fail("index: %w", err)
 	}
 	if deletes(b) {

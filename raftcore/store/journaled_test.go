@@ -116,6 +116,9 @@ func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
 		put(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
 	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
+	if v.(SpaceKeeper).KeepsSpace() {
+		t.Fatal("a view keeps space before anything is deleted")
+	}
 	b := new(Batch)
 	b.DeleteRange([]byte("k"), []byte("k090"))
 	b.DeleteRange([]byte("k092"), []byte("k100"))
@@ -123,8 +126,8 @@ func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
 	for range 4 { // dead segments go; of the others two go on living, which the next one sees; they are copied; and they go
 		must(t, r.kv.Collect(func(int) bool { return true }))
 	}
-	if got := dump(t, v, "k", "l", false); len(got) != 100 {
-		t.Fatalf("the view has %d of 100 values", len(got))
+	if got := dump(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
+		t.Fatalf("the view has %d of 100 values, or does not say that it keeps their space", len(got))
 	}
 	must(t, v.Close())
 	must(t, r.kv.Clean())
@@ -132,6 +135,38 @@ func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
 		t.Fatalf("of %d bytes %d are left", before, after)
 	}
 	wantDump(t, dumpAll(t, r.kv), "k090="+strings.Repeat("x", 2000), "k091="+strings.Repeat("x", 2000))
+	must(t, r.kv.Close())
+}
+
+// A topic is deleted, a small one lives on between its records, and nothing is committed any more.
+func TestAnIdleStoreIsCollectedUntilNearlyDeadSegmentsAreGone(t *testing.T) {
+	r := newJournaledRig(t, 1)
+	for i := range 50 {
+		put(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
+	}
+	before, b := r.kv.journal.Bytes(), new(Batch)
+	b.DeleteRange([]byte("l"), []byte("m"))
+	must(t, r.kv.Commit(b, true))
+	for i := 0; r.kv.Collectable(); i++ {
+		if i == 10 {
+			t.Fatal("it does not come to rest")
+		}
+		must(t, r.kv.Collect(func(int) bool { return true }))
+	}
+	if after, left := r.kv.journal.Bytes(), len(dumpAll(t, r.kv)); after > before/5 || left != 50 {
+		t.Fatalf("of %d bytes %d are left, for %d values", before, after, left)
+	}
+	must(t, r.kv.Close())
+}
+
+func TestValuesThatAReplaySkipsAreNoReasonToFlush(t *testing.T) {
+	r := newJournaledRig(t, 1)
+	put(t, r.kv, true, "a", strings.Repeat("x", 1000))
+	small := r.kv.Unflushed()
+	put(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
+	if large := r.kv.Unflushed() - small; small != 1001 || large < journal.WindowBytes || large > journal.WindowBytes+100 {
+		t.Fatalf("a small commit counts %d bytes, a large one %d", small, large)
+	}
 	must(t, r.kv.Close())
 }
 

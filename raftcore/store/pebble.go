@@ -205,24 +205,18 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 	if !sync && len(b.Ops()) == 0 {
 		return nil
 	}
-	if err := k.apply(b, sync)(); err != nil {
+	if err := k.fill(b); err != nil {
+		return k.fail("batch: %w", err)
+	}
+	k.reclaimer.note(b)
+	if err := k.call(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
 		return k.fail("commit: %w", err)
 	}
 	return nil
 }
 
-// Start is part of Index.
-func (k *pebbleKV) Start(b *Batch) (wait func() error) { return k.apply(b, false) }
-
-// apply begins a commit, and returns what waits for its end.
-func (k *pebbleKV) apply(b *Batch, sync bool) (wait func() error) {
-	if err := k.fill(b); err != nil {
-		err = k.fail("batch: %w", err)
-		return func() error { return err }
-	}
-	k.reclaimer.note(b)
-	return k.start(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) })
-}
+// Apply is part of Index.
+func (k *pebbleKV) Apply(b *Batch) error { return k.commit(b, false) }
 
 func (k *pebbleKV) fill(b *Batch) error {
 	k.batch.Reset()

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -52,10 +53,7 @@ func (k *pebbleKV) backgroundError(err error) {
 }
 
 // call runs f on the store's own goroutine, so that the caller gets away when that one is stopped.
-func (k *pebbleKV) call(f func() error) error { return k.start(f)() }
-
-// start lets f begin there, and returns what waits for its end.
-func (k *pebbleKV) start(f func() error) (wait func() error) {
+func (k *pebbleKV) call(f func() error) error {
 	done := make(chan error, 1)
 	run := func() {
 		defer func() {
@@ -68,18 +66,13 @@ func (k *pebbleKV) start(f func() error) (wait func() error) {
 	select {
 	case k.work <- run:
 	case <-k.dead:
-		return k.failed
+		return k.failed()
 	}
-	return func() error {
-		select {
-		case err := <-done:
-			if failure := k.failed(); failure != nil {
-				return failure
-			}
-			return err
-		case <-k.dead:
-			return k.failed()
-		}
+	select {
+	case err := <-done:
+		return cmp.Or(k.failed(), err)
+	case <-k.dead:
+		return k.failed()
 	}
 }
 

@@ -1,0 +1,78 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+)
+
+// watchedIndex notes the keys of each commit, or fails.
+type watchedIndex struct {
+	MemIndex
+	commits [][]string
+	fault   error
+}
+
+func (w *watchedIndex) Apply(b *Batch) error {
+	if w.fault != nil {
+		return w.fault
+	}
+	var keys []string
+	for _, op := range b.Ops() {
+		keys = append(keys, string(op.Key))
+	}
+	w.commits = append(w.commits, keys)
+	return w.MemIndex.Apply(b)
+}
+
+func newGatherer() (*gatherer, *watchedIndex) {
+	index := &watchedIndex{MemIndex: MemIndex{NewMem()}}
+	return &gatherer{index: index}, index
+}
+
+func setting(key, value string) *Batch {
+	b := new(Batch)
+	b.Set([]byte(key), []byte(value))
+	return b
+}
+
+func TestAnIndexGetsEachKeyOnceAndInOrderWhenSomebodyLooks(t *testing.T) {
+	g, index := newGatherer()
+	for i, key := range []string{"c", "a", "c", "b", "a"} {
+		must(t, g.add(setting(key, fmt.Sprint(i))))
+	}
+	v, err := g.View()
+	must(t, err)
+	wantDump(t, dump(t, v, "a", "z", false), "a=4", "b=3", "c=2")
+	must(t, v.Close())
+	if got := fmt.Sprint(index.commits); got != "[[a b c]]" {
+		t.Fatalf("the index has got %s", got)
+	}
+}
+
+func TestWhatIsHeldBackFromAnIndexIsBounded(t *testing.T) {
+	g, index := newGatherer()
+	for i := range 3 * gatheredBytesMax / 100 {
+		if must(t, g.add(setting(fmt.Sprintf("%0100d", i), ""))); len(g.data) > gatheredBytesMax {
+			t.Fatalf("%d bytes are held", len(g.data))
+		}
+	}
+	if len(index.commits) != 2 {
+		t.Fatalf("the index has got %d commits", len(index.commits))
+	}
+}
+
+func TestNobodySeesAnIndexThatHasMissedACommit(t *testing.T) {
+	g, index := newGatherer()
+	must(t, g.add(setting("a", "1")))
+	broken := errors.New("broken")
+	index.fault = broken
+	_, first := g.View()
+	index.fault = nil
+	_, second := g.View()
+	for i, err := range []error{first, second, g.add(setting("b", "2")), g.Flush()} {
+		if !errors.Is(err, broken) {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+}
