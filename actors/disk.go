@@ -20,6 +20,7 @@ type disk struct {
 	unwritten, standstill, leaveAt int
 	answers                        answers
 	out                            outlet
+	acknowledged                   raftcore.Position // last of all to a leader: the index, and that leader's term
 }
 
 // write hands one append to the LogWriter with everything that its durability releases. It reports whether
@@ -45,6 +46,7 @@ func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 		case u.matches(resp):
 			w.unary = append(w.unary, withheld{u.Reply, d.calls.answerTo(u, resp)})
 			u, answered = nil, true
+		case d.repeats(m, resp):
 		default:
 			if node := d.nodeOf(raftcore.ReplicaID(resp.GetTo())); node != 0 {
 				w.Remote = append(w.Remote, Outbound{Node: node, Env: raftcore.ToEnvelope(d.cfg.Group, resp), beside: d.traces.asked(resp)})
@@ -60,6 +62,18 @@ func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	}
 	d.handOver(w, done)
 	return answered
+}
+
+// repeats says that resp answers news of a commit with what the leader was told before, and notes what it is told otherwise. Such
+// answers would be a quarter of the messages for an entry. If the earlier one was lost, the leader asks again after its next heartbeat,
+// and is answered: its commit is no news then.
+func (d *disk) repeats(write, resp *raftpb.Message) bool {
+	if resp.GetType() != raftpb.MsgAppResp || resp.GetReject() {
+		return false
+	}
+	before := d.acknowledged
+	d.acknowledged = raftcore.Position{Index: raftcore.Index(resp.GetIndex()), Term: resp.GetTerm()}
+	return d.acknowledged == before && write.GetCommit() != 0 // a write has a hard state when that has changed
 }
 
 // handOver gives a write to the LogWriter, unless there is nothing to store.

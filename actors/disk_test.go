@@ -61,3 +61,25 @@ func TestADiskThatWritesForOthersHasNotStalledHoweverLongAWriteWaits(t *testing.
 		t.Fatalf("nothing was written for an election timeout: %d handovers, stalled: %v", r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 }
+
+func TestAFollowerAnswersNewsOfACommitOnlyIfItsLeaderMayNeedThat(t *testing.T) {
+	r := recordsRig(t, func(*ReplicaConfig) {})
+	r.disp.run()
+	entries := []*raftv1.LogEntry{{Term: 5, Index: 2}, {Term: 5, Index: 3}}
+	for _, step := range []struct {
+		what    string
+		sent    *raftv1.Envelope
+		answers int
+	}{
+		{"two entries", &raftv1.Envelope{Term: 5, Index: 1, LogTerm: 1, Commit: 1, Entries: entries}, 1},
+		{"the first is committed", &raftv1.Envelope{Term: 5, Index: 3, LogTerm: 5, Commit: 2}, 0},
+		{"the leader has not heard, and asks again", &raftv1.Envelope{Term: 5, Index: 3, LogTerm: 5, Commit: 2}, 1},
+		{"the leader of another term has news", &raftv1.Envelope{Term: 6, Index: 3, LogTerm: 5, Commit: 3}, 1},
+	} {
+		step.sent.Type = raftv1.MessageType_MESSAGE_TYPE_APPEND
+		r.tell(inbound(2, step.sent))
+		if out := r.run(); len(out) != step.answers {
+			t.Errorf("%s: answered %v", step.what, out)
+		}
+	}
+}

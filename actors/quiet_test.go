@@ -61,8 +61,8 @@ func TestAnAppendToAQuietGroupCostsNoHeartbeat(t *testing.T) {
 		if !g.allQuiet() {
 			t.Fatal("awake after a tick without anything to do")
 		}
-		// Of each of the two others: the entry, that it is stored, that it is committed, the answer to that, and KIND_QUIESCE.
-		if n := g.sent - before; n != 10 {
+		// Of each of the two others: the entry, that it is stored, that it is committed, and KIND_QUIESCE.
+		if n := g.sent - before; n != 8 {
 			t.Errorf("%d messages", n)
 		}
 	}
@@ -99,7 +99,7 @@ func TestAFollowerThatHearsOfTheLastCommitLateGoesQuietThen(t *testing.T) {
 		tell()
 	}
 	g.run()
-	if !m.status().Quiet || g.sent != before+1 { // the answer to the news
+	if !m.status().Quiet || g.sent != before {
 		t.Errorf("quiet: %v, and %d messages", m.status().Quiet, g.sent-before)
 	}
 }
