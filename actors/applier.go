@@ -11,6 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
+// appliedOps is how many keys an entry of one producer sets: its row, the session, the partition's bounds, and the applied state.
+const appliedOps = 4
+
 // applier gives committed entries to the state machine, and lets go of the log that is not needed any more.
 type applier struct {
 	*member
@@ -46,6 +49,7 @@ func (a *applier) openMachine() error {
 // stepped when that batch is visible, so that raft's bound on unapplied bytes bounds what waits there.
 func (a *applier) apply(m *raftpb.Message) {
 	w := a.newWrite()
+	w.Batch.Grow(appliedOps)
 	began := a.cfg.Counters.now()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)

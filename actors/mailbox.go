@@ -40,6 +40,7 @@ type drainMailbox struct {
 
 	turnMax    int       // messages handled between two drained
 	posted     func(any) // is shown each user message before the actor can see it; nil = nobody counts them
+	task       func()    // process, bound once
 	invoker    actor.MessageInvoker
 	dispatcher actor.Dispatcher
 }
@@ -51,7 +52,7 @@ func newDrainMailbox(turnMax int) *drainMailbox {
 
 // RegisterHandlers is part of actor.Mailbox.
 func (b *drainMailbox) RegisterHandlers(i actor.MessageInvoker, d actor.Dispatcher) {
-	b.invoker, b.dispatcher = i, d
+	b.invoker, b.dispatcher, b.task = i, d, b.process
 }
 
 // Start is part of actor.Mailbox.
@@ -87,7 +88,7 @@ func (b *drainMailbox) PostSystemMessage(m any) {
 
 func (b *drainMailbox) schedule() {
 	if b.running.CompareAndSwap(false, true) {
-		b.dispatcher.Schedule(b.process)
+		b.dispatcher.Schedule(b.task)
 	}
 }
 

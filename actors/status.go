@@ -118,7 +118,7 @@ func (r *Replica) publish() {
 	r.coordination.show(&s)
 	r.timings.noteLeader(last, &s)
 	if last == nil || !s.same(last) {
-		r.cfg.Board.show(&s)
+		r.cfg.Board.show(new(s)) // a copy, so that a turn which changes nothing allocates nothing
 	}
 }
 

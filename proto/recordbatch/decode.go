@@ -25,7 +25,8 @@ func Validate(b []byte, lim Limits) (Info, error) {
 	r := reader{rest: b[HeaderBytes:]}
 	info.MaxTimestamp = math.MinInt64
 	for i := range info.Count {
-		rec := r.record()
+		var rec record
+		r.record(&rec)
 		info.MaxTimestamp = max(info.MaxTimestamp, info.FirstTimestamp+rec.timestampDelta)
 		size := len(rec.key) + len(rec.value) + rec.skipHeaders()
 		if err := rec.check(&r, i); err != nil {
@@ -48,7 +49,8 @@ func Decode(b []byte) ([]Record, error) {
 	records := make([]Record, info.Count)
 	r := reader{rest: b[HeaderBytes:]}
 	for i := range records {
-		rec := r.record()
+		var rec record
+		r.record(&rec)
 		records[i] = Record{Key: rec.key, Value: rec.value, Headers: rec.readHeaders(),
 			TimestampMillis: info.FirstTimestamp + rec.timestampDelta, Offset: info.BaseOffset + int64(i)}
 		if err := rec.check(&r, i); err != nil {
@@ -67,7 +69,8 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 	}
 	r := reader{rest: b[HeaderBytes:]}
 	for i := range info.Count {
-		rec := r.record()
+		var rec record
+		r.record(&rec)
 		rec.skipHeaders()
 		if err := rec.check(&r, i); err != nil {
 			return err
@@ -144,10 +147,11 @@ type record struct {
 	headerCount                 int64
 }
 
-func (r *reader) record() record {
-	rec := record{body: reader{rest: r.take(r.varint())}}
+// record takes the next one into rec, which is zero. To return it would cost as much as to read a small one.
+func (r *reader) record(rec *record) {
+	rec.body.rest = r.take(r.varint())
 	if len(rec.body.take(1)) == 0 { // attributes
-		return rec
+		return
 	}
 	rec.timestampDelta = rec.body.varint()
 	rec.offsetDelta = rec.body.varint()
@@ -159,7 +163,6 @@ func (r *reader) record() record {
 		rec.body.fail()
 		rec.headerCount = 0
 	}
-	return rec
 }
 
 func (rec *record) skipHeaders() (size int) {
