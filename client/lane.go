@@ -31,6 +31,7 @@ type lane struct {
 	inFlight  int
 	via       courier // what is in flight went through it
 	flushing  bool    // close open without waiting for company
+	watched   bool    // it is among Producer.busy
 	lastBytes int     // of the last batch that Append made: the next one gets as much memory at once
 
 	stalled   bool

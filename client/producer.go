@@ -40,7 +40,8 @@ type Producer struct {
 
 	mu       sync.Mutex
 	lanes    []*lane
-	sticky   int // where records without a key go until that batch is closed
+	busy     []*lane // those that pace looks at: all that are not idle
+	sticky   int     // where records without a key go until that batch is closed
 	couriers map[string]courier
 	inFlight map[uint64]*batch // by request id
 	requests uint64

@@ -96,6 +96,22 @@ func TestRecordsArriveInOrderInFewBatches(t *testing.T) {
 	}
 }
 
+func TestATickLooksOnlyAtPartitionsThatHaveRecords(t *testing.T) {
+	cluster, c := startCluster(t, 1)
+	cluster.CreateTopic("t", 100)
+	p := newTestProducer(t, c, "t", ProducerConfig{Linger: time.Hour})
+	appendNumbers(t, p, 3, 10)
+	if _, err := p.Append(t.Context(), 7, Record{}); err != nil {
+		t.Fatal(err)
+	}
+	p.tick(time.Now())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.busy) != 1 || p.busy[0].partition != 7 {
+		t.Errorf("it looks at %d partitions", len(p.busy))
+	}
+}
+
 func TestAbsentAndEmptyStayDifferent(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)

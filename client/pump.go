@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -57,6 +58,9 @@ func (p *Producer) move(l *lane, now time.Time) {
 
 // arm makes pace look in time for l.
 func (p *Producer) arm(l *lane, now time.Time) {
+	if !l.watched && !l.idle() {
+		l.watched, p.busy = true, append(p.busy, l)
+	}
 	if at := l.wake(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.wakeAt) {
 		p.wakeAt = at
 		notify(p.wakePace)
@@ -220,16 +224,14 @@ func (p *Producer) pace() {
 	}
 }
 
-// tick looks at every lane and returns when to look again.
+// tick looks at every lane that is not idle, and returns when to look again.
 func (p *Producer) tick(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.wakeAt = now.Add(idleInterval)
 	chores := p.requests != p.looked && now.After(p.lookAt)
-	for _, l := range p.lanes {
-		if l.idle() {
-			continue
-		}
+	p.dropIdle()
+	for _, l := range p.busy {
 		p.expire(l, now)
 		p.pump(l, now)
 		chores = chores || l.leader == 0 || l.needsID
@@ -241,6 +243,14 @@ func (p *Producer) tick(now time.Time) time.Duration {
 		notify(p.wakeChores)
 	}
 	return max(p.wakeAt.Sub(now), time.Millisecond)
+}
+
+// dropIdle keeps a tick, of which there may be one every millisecond, from costing more with each partition of the topic.
+func (p *Producer) dropIdle() {
+	p.busy = slices.DeleteFunc(p.busy, func(l *lane) bool {
+		l.watched = !l.idle()
+		return !l.watched
+	})
 }
 
 // expire ends couriers that do not answer, and batches that were tried for too long.
