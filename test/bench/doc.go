@@ -16,6 +16,10 @@
 //
 //	bin/bench -sizes 1024 -rounds 10 -warm -arm off=bin -arm "on=GOGC=200 bin"
 //
+// And 50 partitions beside 5,000:
+//
+//	bin/bench -sizes 100 -rounds 10 -warm -keep -topics 5 -partitions 10,1000 -arm few=bin -arm many=bin -- --clients 4
+//
 // It judges nothing. All processes share the machine's disk and processors with the load generator, so its
 // figures compare runs on one machine, not machines or products. `make bench` runs it; arguments after "--" go to
 // mrbench as they are.

@@ -18,7 +18,9 @@ const healthWaitMax = 60 * time.Second
 type options struct {
 	bin        string
 	sizes      []string
-	partitions int
+	partitions counts
+	topics     int
+	keep       bool
 	duration   time.Duration
 	extra      []string
 	rounds     int
@@ -29,10 +31,12 @@ type options struct {
 }
 
 func main() {
-	var o options
+	o := options{partitions: counts{48}}
 	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
 	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench")
-	flag.IntVar(&o.partitions, "partitions", 48, "partitions of each topic")
+	flag.Var(&o.partitions, "partitions", "partitions of each topic; in a comparison also a number for each arm, separated by commas")
+	flag.IntVar(&o.topics, "topics", 1, "compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
+	flag.BoolVar(&o.keep, "keep", false, "with -warm: go on in the topics of the first load, where making and deleting them should not count")
 	flag.DurationVar(&o.duration, "duration", 20*time.Second, "how long to append, for each size")
 	flag.IntVar(&o.rounds, "rounds", 0, "compare the -arm flags in so many rounds")
 	flag.Var(&o.arms, "arm", "name=[VARIABLE=value ...] folder [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the base; may be repeated")
@@ -101,8 +105,8 @@ func runSize(ctx context.Context, c *localcluster.Cluster, o options, size strin
 	if err != nil {
 		return err
 	}
-	args := append([]string{"append", "--addr", c.Addr(), "--verify"}, load(o, "bench-"+size, size)...)
-	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions, strings.Join(args, " "))
+	args := append([]string{"append", "--addr", c.Addr(), "--verify"}, o.load(0, "bench-"+size, size)...)
+	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.of(0), strings.Join(args, " "))
 	cmd := c.Command(ctx, "mrbench", args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -118,8 +122,8 @@ func runSize(ctx context.Context, c *localcluster.Cluster, o options, size strin
 	return c.Err()
 }
 
-// load is what to append, as mrbench's arguments say it.
-func load(o options, topic, size string) []string {
-	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions),
+// load is what an arm appends, as mrbench's arguments say it.
+func (o options) load(at int, topic, size string) []string {
+	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.of(at)),
 		"--replicas", "3", "--duration", o.duration.String(), "--size", size}, o.extra...)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
@@ -40,6 +41,29 @@ func (a *arms) Set(s string) error {
 	return nil
 }
 
+// counts are a number for all arms, or one for each.
+type counts []int
+
+func (c counts) of(at int) int { return c[at%len(c)] }
+
+// String is part of flag.Value.
+func (c *counts) String() string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(*c), "[]"), " ", ",")
+}
+
+// Set is part of flag.Value.
+func (c *counts) Set(s string) error {
+	*c = nil
+	for word := range strings.SplitSeq(s, ",") {
+		n, err := strconv.Atoi(strings.TrimSpace(word))
+		if err != nil {
+			return errors.New("want numbers, separated by commas")
+		}
+		*c = append(*c, n)
+	}
+	return nil
+}
+
 // turn is one measurement of an arm.
 type turn func(at int) (trial.Figures, error)
 
@@ -49,8 +73,11 @@ func compare(ctx context.Context, o options, out io.Writer) error {
 	if len(o.arms) < 2 {
 		return errors.New("-rounds needs two -arm at least")
 	}
+	if n := len(o.partitions); n != 1 && n != len(o.arms) || o.topics < 1 {
+		return errors.New("-partitions needs one number, or one for each -arm, and -topics 1 at least")
+	}
 	for _, size := range o.sizes {
-		fmt.Fprintf(out, "== %s B, %d partitions, %v each, %d rounds\n", size, o.partitions, o.duration, o.rounds)
+		fmt.Fprintf(out, "== %s B, %d x %v partitions, %v each, %d rounds\n", size, o.topics, &o.partitions, o.duration, o.rounds)
 		each := compareFresh
 		if o.warm || o.read {
 			each = compareWarm
@@ -66,7 +93,7 @@ func compare(ctx context.Context, o options, out io.Writer) error {
 func compareFresh(ctx context.Context, o options, size string, out io.Writer) error {
 	return rounds(o, out, func(at int) (f trial.Figures, err error) {
 		err = o.withArm(ctx, at, func(c *localcluster.Cluster) error {
-			f, err = o.append(ctx, c, "bench", size)
+			f, err = o.append(ctx, c, at, "bench", size)
 			return err
 		})
 		return f, err
@@ -77,7 +104,7 @@ func compareFresh(ctx context.Context, o options, size string, out io.Writer) er
 func compareWarm(ctx context.Context, o options, size string, out io.Writer) error {
 	return o.withArms(ctx, nil, func(clusters []*localcluster.Cluster) error {
 		for at, c := range clusters {
-			if _, err := o.append(ctx, c, "warmup", size); err != nil {
+			if _, err := o.append(ctx, c, at, "warmup", size); err != nil {
 				return fmt.Errorf("%s, before the first round: %w", o.arms[at].name, err)
 			}
 		}
@@ -85,7 +112,10 @@ func compareWarm(ctx context.Context, o options, size string, out io.Writer) err
 			if o.read {
 				return o.readBack(ctx, clusters[at], "warmup")
 			}
-			return o.appendAndDelete(ctx, clusters[at], size)
+			if o.keep {
+				return o.append(ctx, clusters[at], at, "warmup", size)
+			}
+			return o.appendAndDelete(ctx, clusters[at], at, size)
 		})
 	})
 }

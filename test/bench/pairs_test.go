@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
 
 func TestAnArmIsANameAnEnvironmentAFolderAndFlags(t *testing.T) {
 	var a arms
@@ -14,5 +18,20 @@ func TestAnArmIsANameAnEnvironmentAFolderAndFlags(t *testing.T) {
 		if a.Set(bad) == nil {
 			t.Errorf("%q is taken", bad)
 		}
+	}
+}
+
+func TestPartitionsAreThoseOfAllArmsOrOfEach(t *testing.T) {
+	c := counts{48}
+	if c.of(1) != 48 || c.Set("10, 1000") != nil || c.of(0) != 10 || c.of(1) != 1000 || c.Set("10,") == nil {
+		t.Fatalf("got %v", c)
+	}
+}
+
+func TestLoadsAtTheSameTimeAddUpAndTheWorstLatencyCounts(t *testing.T) {
+	each := []trial.Figures{{Records: 10, RecordsPerS: 5}, {Records: 20, RecordsPerS: 7}}
+	each[0].Latency.P99, each[1].Latency.P99 = 9, 4
+	if all := together(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {
+		t.Fatalf("got %+v", all)
 	}
 }
