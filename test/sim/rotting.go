@@ -103,9 +103,25 @@ func (w *world) watchMarked(n *node, s *actors.Status) {
 	switch {
 	case s.Failure != "" && s.Damage != "" && !w.rotting.marked[key]:
 		w.rotting.marked[key] = true
+		w.wantTombstones(n)
 		w.strikeMarked(n)
 	case s.Failure == "" && w.rotting.marked[key]:
 		w.violate("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d", n.id, s.Group, s.Replica, s.Role, s.Term)
+	}
+}
+
+// wantTombstones: builds that know no marks go by the tombstone beside each.
+func (w *world) wantTombstones(n *node) {
+	v := n.mem.Synced()
+	defer v.Close()
+	marks, err := store.Marks(v)
+	if err != nil {
+		w.violate("marks can't be read", "node %d: %v", n.id, err)
+	}
+	for _, m := range marks {
+		if _, err := store.CurrentGeneration(v, m.Group); !errors.Is(err, store.ErrTombstone) {
+			w.violate("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v", n.id, m.Group, m.Replica, err)
+		}
 	}
 }
 
