@@ -73,21 +73,34 @@ func (k *JournaledKV) Collectable() bool {
 // and no longer die by themselves, as they do where the oldest records go first. It reads the whole index. pause is called between
 // two commits with the bytes that the one before has copied; false ends the copying. One goroutine at a time.
 func (k *JournaledKV) Collect(pause func(bytes int) bool) error {
-	seen := collected{deletions: k.deletions.Load(), segment: k.journal.End().Segment()}
-	if err := k.Flush(); err != nil { // a replay begins behind all that is dropped
+	dying, err := k.survey()
+	if err != nil {
 		return err
 	}
-	var err error
+	return k.makeRoom(dying, pause)
+}
+
+// survey reads the index, drops the dead segments, and returns those to copy from.
+func (k *JournaledKV) survey() (dying []uint32, err error) {
+	seen := collected{deletions: k.deletions.Load(), segment: k.journal.End().Segment()}
+	if err := k.Flush(); err != nil { // a replay begins behind all that is dropped
+		return nil, err
+	}
 	if seen.live, err = k.live(); err != nil {
-		return k.fail("index: %w", err)
+		return nil, k.fail("index: %w", err)
 	}
 	if err := k.journal.Sync(); err != nil { // else a crash could take back the deletions that were just seen
-		return k.fail("journal: %w", err)
+		return nil, k.fail("journal: %w", err)
 	}
 	dead, dying := k.sortOut(&seen)
 	k.collected = seen
 	k.journal.Drop(dead...)
-	if err := k.Clean(); err != nil { // first: copying needs room
+	return dying, nil
+}
+
+// makeRoom deletes before it copies, which needs room.
+func (k *JournaledKV) makeRoom(dying []uint32, pause func(bytes int) bool) error {
+	if err := k.Clean(); err != nil {
 		return err
 	}
 	return k.forward(dying, pause)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -108,15 +107,17 @@ func (p *journaledPebble) run(ctx context.Context) {
 	}
 }
 
-// collect runs one Collect, and returns when the next one may. Copying has its own bounds, and does not put that off: it is the next
-// one that gives the space back.
+// collect is Collect with a clock, and returns when the next one may begin. Only the time for reading the index puts that off:
+// deleting and copying take long just when there is much space to give back.
 func (p *journaledPebble) collect(ctx context.Context) (next time.Time, err error) {
 	began := time.Now()
-	reading := sync.OnceValue(func() time.Duration { return time.Since(began) }) // until the first copy
-	err = p.Collect(func(bytes int) bool {
-		return time.Since(began)-reading() < forwardTimeMax && pause(ctx, bytes)
-	})
-	return began.Add(max(collectInterval, collectShare*reading())), err
+	dying, err := p.survey()
+	if err != nil {
+		return next, err
+	}
+	surveyed := time.Now()
+	next = began.Add(max(collectInterval, collectShare*surveyed.Sub(began)))
+	return next, p.makeRoom(dying, func(bytes int) bool { return time.Since(surveyed) < forwardTimeMax && pause(ctx, bytes) })
 }
 
 // pause waits as long as bytes may take to be copied, and says whether to go on.
