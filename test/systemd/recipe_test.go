@@ -105,9 +105,9 @@ func TestTheSampleConfigurationFoundsNothingBeforeItIsEdited(t *testing.T) {
 
 func TestThreeMachinesFoundOneClusterByTheRecipe(t *testing.T) {
 	needed(t)
+	m := newMachines(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	m := newMachines(t)
 	for i := 1; i <= 3; i++ {
 		log, err := os.Create(filepath.Join(m.home(i), "log"))
 		must(t, err)

@@ -140,9 +140,9 @@ func callsOf(t *testing.T, set string) map[string]bool {
 
 func TestTheDaemonStartsFromTheSampleConfigurationAndMakesNoCallThatTheUnitForbids(t *testing.T) {
 	needed(t, "systemd-analyze", "strace")
+	m := newMachines(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	m := newMachines(t)
 	daemon, dir := filepath.Join(m.bin, "multiraftd"), t.TempDir()
 	trace, log := filepath.Join(dir, "trace"), filepath.Join(dir, "log")
 	stderr, err := os.Create(log)
