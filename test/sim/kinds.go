@@ -68,6 +68,7 @@ const (
 	oldDisks
 	laidAside
 	undeleted
+	lingered
 	faultKinds
 )
 
@@ -88,6 +89,7 @@ var faultNames = [faultKinds]string{
 	"changes of users and rules", "refused ones", "calls to nodes that may lack the latest rules",
 	"clusters that lost most disks of a group", "old disks that came back",
 	"topics deleted by mistake", "topics taken back",
+	"joint memberships that lasted",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

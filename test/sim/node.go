@@ -290,6 +290,9 @@ func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 		s.n.watchVotes(env)
 		s.n.watchStall(env)
 		s.n.w.watchTimes(s.n, env)
+		if s.n.w.lingers(s.n, env) {
+			return
+		}
 		s.n.w.watchParting(s.n, uint64(to), env)
 		s.n.link.Send(uint64(to), env)
 	}

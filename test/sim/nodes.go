@@ -157,6 +157,7 @@ func (w *world) watchKeeping(n *node) {
 	}
 	w.keeping.metas[n.id] = meta
 	meta.Groups(func(g metadata.Group) bool {
+		w.watchLeaving(meta, g.ID)
 		for _, m := range g.Placed() {
 			if slices.Contains(meta.Removals(m.Node), metadata.Removal{Group: g.ID, Replica: m.ID}) {
 				w.violate("a replica is placed and ordered deleted", "node %d: group %d, replica %d", n.id, g.ID, m.ID)

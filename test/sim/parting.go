@@ -41,18 +41,11 @@ func (w *world) watchParting(n *node, to uint64, env *raftv1.Envelope) {
 	}
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
-		s := n.status(g)
-		if s == nil || !s.Joint || p.index > 0 {
+		index := uint64(endOfJoint(n.status(g), env))
+		if index == 0 || p.index > 0 || p.rnd.IntN(2) == 0 || w.rotten(g) { // without the leader as well there would be no majority
 			return
 		}
-		i := slices.IndexFunc(env.GetEntries(), func(e *raftv1.LogEntry) bool { // one change at a time: this one ends it
-			return e.GetType() == raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2 && e.GetIndex() > uint64(s.Applied)
-		})
-		if i < 0 || p.rnd.IntN(2) == 0 || w.rotten(g) { // without the leader as well there would be no majority
-			return
-		}
-		p.group, p.leader, p.index = g, n, env.GetEntries()[i].GetIndex()
-		index := p.index
+		p.group, p.leader, p.index = g, n, index
 		w.after(partingMax, func() {
 			if p.index == index {
 				p.index = 0

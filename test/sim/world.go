@@ -64,6 +64,7 @@ type world struct {
 	counters  actors.Counters // of all nodes
 	keeping   keeping
 	parting   parting
+	lingering lingering
 	usurping  *rand.Rand // nil = not in this world
 	limits    limits
 	builds    builds
@@ -146,7 +147,7 @@ func newWorld(seed uint64, say func(string)) *world {
 	w.wrongClock = drawWrongClock(seed, w.shape.nodes)
 	w.consuming = drawConsuming(w, seed)
 	w.access = drawAccess(w, seed)
-	w.erasures = drawErasures(seed)
+	w.erasures, w.lingering = drawErasures(seed), drawLingering(seed)
 	w.beginnings = drawBeginnings(seed, &w.builds)
 	w.journals = drawJournals(seed, &w.builds)
 	w.rotting = drawRotting(seed)
