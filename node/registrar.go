@@ -265,7 +265,10 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 		return status.Errorf(codes.Unavailable, "node %d at %s cannot register others", answer.GetNodeId(), addr)
 	}
 	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
-		_, err := a.RegisterNode(r.cfg.loggedIn(ctx), req)
+		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
+		if api.IsWrongCluster(err) {
+			return status.Errorf(codes.Unavailable, "the client address of node %d, %s, leads to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+		}
 		return err
 	})
 }

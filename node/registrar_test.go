@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -45,6 +46,30 @@ func TestOnlyANodeWhoseDataIsRefusedIsToldToBeReplaced(t *testing.T) {
 		if data := new(DataError); errors.As(err, &data) != replace {
 			t.Errorf("%v: %T", code, err)
 		}
+	}
+}
+
+// startAlone starts a cluster of one node, in memory.
+func startAlone(ctx context.Context, t *testing.T, advertiseClient string) *Node {
+	t.Helper()
+	cfg := config("")
+	cfg.KV, cfg.PeerAddr, cfg.AdvertiseClient = store.NewMem(), freeAddr(t), advertiseClient
+	cfg.Bootstrap[1] = cfg.PeerAddr
+	n, err := Start(ctx, cfg)
+	must(t, err)
+	t.Cleanup(func() { must(t, n.Close()) })
+	must(t, n.Ready(ctx))
+	return n
+}
+
+func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	n := startAlone(ctx, t, startAlone(ctx, t, "").ClientAddr())
+	err := n.registerAt(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
+		NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "leads to another cluster") {
+		t.Fatalf("want a reason to try elsewhere, got %v", err)
 	}
 }
 

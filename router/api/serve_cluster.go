@@ -17,6 +17,16 @@ import (
 // learned ids from, and nodes do when they forward. A call that names none is not checked.
 const clusterKey = "multiraft-cluster"
 
+// ForCluster returns a context whose calls no other cluster serves.
+func ForCluster(ctx context.Context, id string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, clusterKey, id)
+}
+
+// IsWrongCluster says whether another cluster has refused such a call.
+func IsWrongCluster(err error) bool {
+	return err != nil && fromStatus(err).reason == refusal.WrongCluster
+}
+
 // recoveryKey has the number of the cluster's latest recovery from a minority of its disks: in a call, the highest that its client has met;
 // in the answer, the node's own. Absent = there was none. Old disks that come back may be a majority among themselves, and then nobody
 // but their callers can know that they are not the cluster any more.
