@@ -2,13 +2,13 @@ package node
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -26,12 +26,10 @@ func firstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendI
 func TestARecordThatIsSentAgainAfter40000OtherProducersIsStoredOnce(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	n, c := startUnaware(ctx, t, t.TempDir(), freeAddr(t))
-	defer func() {
-		if err := errors.Join(c.Close(), n.Close()); err != nil {
-			t.Error(err)
-		}
-	}()
+	n := startAlone(ctx, t, "") // in memory: these producers never try again, as they would have to after a slow fsync
+	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
+	must(t, err)
+	defer func() { must(t, c.Close()) }()
 	topic, _, err := c.CreateTopic(ctx, "t", 1, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node/tracing"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -44,7 +45,7 @@ func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	started := make(chan error, len(peers))
 	for id, addr := range peers {
 		go func() {
-			n, err := Start(ctx, Config{ID: id, DataDir: t.TempDir(), Bootstrap: peers, ClientAddr: "127.0.0.1:0", PeerAddr: addr,
+			n, err := Start(ctx, Config{ID: id, DataDir: t.TempDir(), Bootstrap: peers, ClientAddr: freeAddr(t), PeerAddr: addr,
 				Tracing: tracing.Config{Ratio: ratio, Exporter: c.exporter}})
 			c.nodes[id-1] = n
 			started <- err
@@ -69,9 +70,31 @@ func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	c.client, err = client.Open(client.Config{Addrs: addrs, Tracer: c.tracer})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.client.Close()); must(t, c.tracer.Close(context.Background())) })
-	_, _, err = c.client.CreateTopic(ctx, "traced", 1, 3)
-	must(t, err)
+	c.create("traced")
 	return c
+}
+
+// create makes a topic of one partition, and waits until all nodes know its leader: one that doesn't would send the client to
+// any node, and the append be forwarded.
+func (c *tracedCluster) create(topic string) *multiraftv1.PartitionInfo {
+	c.t.Helper()
+	_, _, err := c.client.CreateTopic(c.ctx, topic, 1, 3)
+	must(c.t, err)
+	g := raftcore.GroupID(c.partition(topic).GetGroupId())
+	for _, n := range c.nodes {
+		c.until("a leader that all nodes know", func() bool {
+			h, ok := n.core.Table().Hosted(g)
+			return ok && h.Board.Load() != nil && h.Board.Load().Leader != 0
+		})
+	}
+	return c.partition(topic)
+}
+
+func (c *tracedCluster) partition(topic string) *multiraftv1.PartitionInfo {
+	c.t.Helper()
+	desc, err := c.client.Describe(c.ctx, topic, true)
+	must(c.t, err)
+	return desc.GetPartitions()[0]
 }
 
 // spans waits until every span of a trace has ended and was exported: a tree that is whole has so many.
@@ -266,11 +289,10 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 	}
 	delete(once, trace.SpanReply) // a unary append's answer is the call's
 	delete(once, trace.SpanFsync) // in one trace of those that share it
-	for merged := false; !merged; {
+	for sent, merged := together, false; !merged; sent += together {
 		if c.ctx.Err() != nil {
 			t.Fatal("no two appends were ever merged")
 		}
-		c.exporter.Reset()
 		var all sync.WaitGroup
 		for range together {
 			all.Go(func() {
@@ -280,7 +302,7 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 			})
 		}
 		all.Wait()
-		for _, id := range c.traces(trace.SpanClientAppend, together) {
+		for _, id := range c.traces(trace.SpanClientAppend, sent) {
 			tree := c.spans(id, once)
 			tree.check(t)
 			merged = merged || attr(tree.named(trace.SpanPropose)[0], trace.AttrMerged) != "1"
@@ -321,11 +343,7 @@ func (c *tracedCluster) traces(name string, n int) []string {
 
 func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderThatServes(t *testing.T) {
 	c := startTraced(t, 0)
-	_, _, err := c.client.CreateTopic(c.ctx, "elects", 1, 3)
-	must(t, err)
-	desc, err := c.client.Describe(c.ctx, "elects", true)
-	must(t, err)
-	part := desc.GetPartitions()[0]
+	part := c.create("elects")
 	won := func() string {
 		for _, s := range c.exporter.GetSpans().Snapshots() {
 			if s.Name() == trace.SpanElection && attr(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && attr(s, trace.AttrResult) == "won" {
