@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -57,4 +58,33 @@ func TestStopWaitsForACommitHoweverLongItTakes(t *testing.T) {
 		<-stopped
 		close(kv.began)
 	})
+}
+
+// stopAfter lets the actors have so many turns, and stops the Core. It says whether they had more to do.
+func (r *coreRig) stopAfter(turns int) (early bool) {
+	for ; turns > 0 && len(r.queue) > 0; turns-- {
+		r.step()
+	}
+	early = len(r.queue) > 0
+	r.core.system.Root.Stop(r.core.router)
+	return early
+}
+
+func TestACoreStopsAtAnyMomentOfATopicsBirth(t *testing.T) {
+	create := &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+		Name: "t", Partitions: 4, Replicas: 1, RequestId: []byte("0123456789abcdef")}}}
+	for turns, early := 0, true; early; turns++ {
+		r, answer := newMoveRig(t), make(proposed, 1)
+		r.core.Dispatch(Routed{raftcore.MetadataGroup, &actors.Propose{Payload: marshal(t, create), Reply: answer}})
+		early = r.stopAfter(turns)
+		r.run()
+		select {
+		case <-r.core.ended:
+		default:
+			t.Errorf("told to stop after %d turns, the Router never does", turns)
+		}
+		if len(answer) == 0 {
+			t.Errorf("told to stop after %d turns, the Core never answers", turns)
+		}
+	}
 }

@@ -17,21 +17,27 @@ func ownDeadLetters(system *actor.ActorSystem) {
 		if !ok {
 			return
 		}
-		switch m := letter.Message.(type) {
-		case *actor.Watch:
-			if watcher, ok := system.ProcessRegistry.Get(m.Watcher); ok {
-				watcher.SendSystemMessage(m.Watcher, &actor.Terminated{Who: letter.PID, Why: actor.TerminatedReason_NotFound})
-			}
-		case *Frame:
-			if m.Done != nil {
-				m.Done()
-			}
-		case *Dispatch:
-			for _, it := range m.Items {
-				actors.End(it.Msg, actors.ErrStopped)
-			}
-		default:
-			actors.End(m, actors.ErrStopped)
+		watch, ok := letter.Message.(*actor.Watch)
+		if !ok {
+			refuse(letter.Message)
+		} else if watcher, ok := system.ProcessRegistry.Get(watch.Watcher); ok {
+			watcher.SendSystemMessage(watch.Watcher, &actor.Terminated{Who: letter.PID, Why: actor.TerminatedReason_NotFound})
 		}
 	})
+}
+
+// refuse ends the requests in a message that its actor will not handle.
+func refuse(msg any) {
+	switch m := msg.(type) {
+	case *Frame:
+		if m.Done != nil {
+			m.Done()
+		}
+	case *Dispatch:
+		for _, it := range m.Items {
+			actors.End(it.Msg, actors.ErrStopped)
+		}
+	default:
+		actors.End(m, actors.ErrStopped)
+	}
 }

@@ -24,6 +24,8 @@ type Router struct {
 	inquiry inquiry
 	leading leading
 
+	stopping bool // its children have been told to stop
+
 	// Scratch space of one frame.
 	inbound map[raftcore.GroupID]*actors.Inbound
 	order   []*Hosted
@@ -60,6 +62,10 @@ func Props(cfg Config) *actor.Props {
 
 // Receive is part of actor.Actor.
 func (r *Router) Receive(ctx actor.Context) {
+	if r.stopping {
+		r.windDown(ctx.Message())
+		return
+	}
 	switch m := ctx.Message().(type) {
 	case *Dispatch:
 		r.dispatch(ctx, m.Items)
@@ -104,9 +110,19 @@ func (r *Router) Receive(ctx actor.Context) {
 		}
 	case *actor.Started:
 		r.start(ctx)
-	case *actor.Stopped:
-		r.cfg.stopped()
+	case *actor.Stopping:
+		r.stopping = true
 	}
+}
+
+// windDown takes what comes while the children stop. protoactor tells only those that there were at first, and then waits for all:
+// a replica that was spawned now would keep the Router from ever stopping. The next start finds it stored.
+func (r *Router) windDown(msg any) {
+	if _, last := msg.(*actor.Stopped); last {
+		r.cfg.stopped()
+		return
+	}
+	refuse(msg)
 }
 
 func (r *Router) start(ctx actor.Context) {

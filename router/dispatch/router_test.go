@@ -42,10 +42,15 @@ func (r *coreRig) Throughput() int   { return 1 << 30 }
 
 func (r *coreRig) run() {
 	for len(r.queue) > 0 {
-		f := r.queue[0]
-		r.queue = r.queue[1:]
-		f()
+		r.step()
 	}
+}
+
+// step lets the actor that has waited longest have its turn.
+func (r *coreRig) step() {
+	f := r.queue[0]
+	r.queue = r.queue[1:]
+	f()
 }
 
 func (r *coreRig) Send(raftcore.NodeID, *raftv1.Envelope) {}
