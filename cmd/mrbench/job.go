@@ -29,7 +29,7 @@ func runJob(ctx context.Context, j *job, f func(context.Context, *job) error) (e
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
 	if err := j.bounded(ctx, func(ctx context.Context) (err error) {
-		j.topic, err = prepare(ctx, j.client, j.options, j.stderr)
+		j.topic, err = prepare(ctx, j.client, j.options, j.name != "append" || j.verify, j.stderr)
 		return err
 	}); err != nil {
 		return err
