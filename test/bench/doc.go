@@ -11,8 +11,8 @@
 //	bin/bench -sizes 1024 -rounds 10 -arm before=/tmp/before/bin -arm off=bin -arm "1%=bin --trace-ratio 0.01" -arm "100%=bin --trace-ratio 1"
 //
 // Each turn has new processes and data, which flatters: the first seconds of a store are its fastest. With -warm the clusters of all
-// arms run all the time, and have had a load before the first round. With -read the turns read that load. Two configurations of one
-// build:
+// arms run all the time, and have had a load before the first round; a turn begins when the cluster before it has come to rest.
+// With -read the turns read that load. Two configurations of one build:
 //
 //	bin/bench -sizes 1024 -rounds 10 -warm -arm off=bin -arm "on=GOGC=200 bin"
 //

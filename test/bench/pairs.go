@@ -104,18 +104,14 @@ func compareFresh(ctx context.Context, o options, size string, out io.Writer) er
 func compareWarm(ctx context.Context, o options, size string, out io.Writer) error {
 	return o.withArms(ctx, nil, func(clusters []*localcluster.Cluster) error {
 		for at, c := range clusters {
-			if _, err := o.append(ctx, c, at, "warmup", size); err != nil {
+			_, err := o.append(ctx, c, at, "warmup", size)
+			if err := rest(ctx, c, err); err != nil {
 				return fmt.Errorf("%s, before the first round: %w", o.arms[at].name, err)
 			}
 		}
 		return rounds(o, out, func(at int) (trial.Figures, error) {
-			if o.read {
-				return o.readBack(ctx, clusters[at], "warmup")
-			}
-			if o.keep {
-				return o.append(ctx, clusters[at], at, "warmup", size)
-			}
-			return o.appendAndDelete(ctx, clusters[at], at, size)
+			f, err := o.warmTurn(ctx, clusters[at], at, size)
+			return f, rest(ctx, clusters[at], err)
 		})
 	})
 }

@@ -15,6 +15,27 @@ import (
 // usage is how mrctl exits that does not know a flag.
 const usage = 2
 
+var nodes = []int{1, 2, 3}
+
+// warmTurn is one on a cluster that has had its first load.
+func (o options) warmTurn(ctx context.Context, c *localcluster.Cluster, at int, size string) (trial.Figures, error) {
+	switch {
+	case o.read:
+		return o.readBack(ctx, c, "warmup")
+	case o.keep:
+		return o.append(ctx, c, at, "warmup", size)
+	}
+	return o.appendAndDelete(ctx, c, at, size)
+}
+
+// rest leaves the machine to the next arm, unless this one has failed.
+func rest(ctx context.Context, c *localcluster.Cluster, failure error) error {
+	if failure != nil {
+		return failure
+	}
+	return trial.AtRest(ctx, c, nodes)
+}
+
 // append puts the load of an arm on its cluster.
 func (o options) append(ctx context.Context, c *localcluster.Cluster, at int, name, size string) (trial.Figures, error) {
 	return o.measure(ctx, c, name, func(topic string) []string { return append([]string{"append"}, o.load(at, topic, size)...) })
@@ -50,7 +71,7 @@ func (o options) readBack(ctx context.Context, c *localcluster.Cluster, name str
 
 // measure runs the mrbench of the -bin folder for all topics of a name at once, and looks at what the nodes take for it.
 func (o options) measure(ctx context.Context, c *localcluster.Cluster, name string, args func(topic string) []string) (trial.Figures, error) {
-	return trial.WithCosts(ctx, c, []int{1, 2, 3}, o.settle, func() (trial.Figures, error) {
+	return trial.WithCosts(ctx, c, nodes, o.settle, func() (trial.Figures, error) {
 		each, errs := make([]trial.Figures, o.topics), make([]error, o.topics)
 		var wg sync.WaitGroup
 		for i := range each {

@@ -2,6 +2,7 @@ package trial
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
@@ -17,16 +18,20 @@ type costs struct {
 }
 
 func costsOf(ctx context.Context, c *localcluster.Cluster, nodes []int) (s costs, err error) {
-	pids := make([]int, len(nodes))
-	for i, id := range nodes {
-		pids[i] = c.PID(id)
-	}
-	if s.Usage, err = UsageOf(pids); err != nil {
+	if s.Usage, err = usageOfNodes(c, nodes); err != nil {
 		return s, err
 	}
 	metrics, err := c.Metrics(ctx, nodes...)
 	s.written = metrics[writtenMetric]
 	return s, err
+}
+
+func usageOfNodes(c *localcluster.Cluster, nodes []int) (Usage, error) {
+	pids := make([]int, len(nodes))
+	for i, id := range nodes {
+		pids[i] = c.PID(id)
+	}
+	return UsageOf(pids)
 }
 
 // WithCosts runs a load and adds to its figures what nodes of a cluster took for it, each with a replica of everything. Stores
@@ -59,4 +64,30 @@ func (f *Figures) charge(before, after costs, replicas int) {
 	f.CPUMicros = float64((after.CPU - before.CPU).Microseconds()) / float64(f.Records)
 	valueBytes := float64(f.Records) * f.MBPerS * 1e6 / f.RecordsPerS
 	f.WrittenPerByte = (after.written - before.written) / (valueBytes * float64(replicas))
+}
+
+const (
+	// Nodes are at rest when they have taken no more than restCPUMax within restInterval.
+	restInterval = time.Second
+	restCPUMax   = restInterval / 5
+	restWaitMax  = 2 * time.Minute
+)
+
+// AtRest waits until nodes have nothing more to do. A store may compact for longer than its load took, at the cost of whoever is
+// measured next.
+func AtRest(ctx context.Context, c *localcluster.Cluster, nodes []int) error {
+	ctx, cancel := context.WithTimeout(ctx, restWaitMax)
+	defer cancel()
+	for before := -restInterval; ; {
+		now, err := usageOfNodes(c, nodes)
+		if err != nil || now.CPU-before <= restCPUMax {
+			return err
+		}
+		before = now.CPU
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the nodes do not come to rest: %w", ctx.Err())
+		case <-time.After(restInterval):
+		}
+	}
 }
