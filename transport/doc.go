@@ -15,9 +15,9 @@
 //	Send -> queue (Outbox) -> peer.run: connect, handshake, [drain -> one frame -> stream.Send]*, lost -> back off
 //	Exchange -> inbound.serve: handshake -> inbound.read: [frame -> Receiver.Frame]*
 //
-// The first envelope after a flush wakes the sender once; what arrives while it marshals and writes goes
-// into the next frame. An envelope costs one lock, no goroutine and no timer. Only what SendLater is given waits, for
-// laterDelay at most: news of a commit, which the next append of the group has too.
+// The first envelope after a flush wakes the sender once, which lets those run first that are ready to; what arrives while it
+// marshals and writes goes into the next frame. An envelope costs one lock, no goroutine and no timer. Only what SendLater is given
+// waits, for laterDelay at most: news of a commit, which the next append of the group has too.
 //
 // # What is pure
 //

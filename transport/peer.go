@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -189,6 +190,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 		select {
 		case <-p.queue.wake:
+			runtime.Gosched() // Go runs whom it woke before those that wait: the frame would leave without their envelopes
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
