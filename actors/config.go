@@ -34,7 +34,7 @@ type Machine interface {
 const (
 	electionTicksDefault = 10
 	entryBytesMaxDefault = 8 << 20
-	cacheBytesDefault    = 1 << 20 // per group; what a follower needs beyond it comes from the store
+	cacheBytesDefault    = 16 << 20 // per group, as much as one commit; what a follower needs beyond it comes from the store
 )
 
 // ReplicaConfig says what a Replica is and what it works with.
@@ -99,7 +99,7 @@ type ReplicaConfig struct {
 
 	ElectionTicks int // 0 = 10
 	EntryBytesMax int // most bytes of payloads merged into one entry; 0 = 8 MiB
-	CacheBytes    int // of recent entries kept in memory; 0 = 1 MiB
+	CacheBytes    int // of recent entries kept in memory; 0 = 16 MiB
 	// Recent bounds what the replicas of a node keep of them together; nil = nothing does.
 	Recent     *store.Recent
 	ChunkBytes int // of a snapshot that is sent; 0 = 256 KiB

@@ -28,7 +28,7 @@ func budgetOf(bytes int64) budget {
 	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryFull), floor) }
 	return budget{
 		admitted: part(256<<20, 32<<20), partition: part(64<<20, 16<<20), partial: part(128<<20, 40<<20), outflow: part(64<<20, 20<<20),
-		queue: part(64<<20, 16<<20), memtable: part(64<<20, 8<<20), blocks: part(64<<20, 4<<20), entries: part(1<<20, 64<<10), recent: part(128<<20, 16<<20),
+		queue: part(64<<20, 16<<20), memtable: part(64<<20, 8<<20), blocks: part(64<<20, 4<<20), entries: part(16<<20, 1<<20), recent: part(128<<20, 16<<20),
 	}
 }
 
