@@ -31,6 +31,9 @@ func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	w.Sync = eff.Sync
 	w.vote = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
+	if d.leading == 0 && d.cfg.Gate.Version() >= raftcore.Version7 { // clients read from the leader
+		w.Batch.MarkCold()
+	}
 	done := &Persisted{Incarnation: d.cfg.Incarnation, Activated: m.GetSnapshot() != nil}
 	w.entries, done.handed = len(m.GetEntries()), d.cfg.Counters.now()
 	if d.traces.entries != nil || d.traces.arrived != nil || d.traces.election != nil {

@@ -1,9 +1,12 @@
 package actors
 
 import (
+	"bytes"
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // Raft counts as uncommitted what is applied and not stored yet. A leader whose disk stalls then, with all that was appended
@@ -80,6 +83,49 @@ func TestAFollowerAnswersNewsOfACommitOnlyIfItsLeaderMayNeedThat(t *testing.T) {
 		r.tell(inbound(2, step.sent))
 		if out := r.run(); len(out) != step.answers {
 			t.Errorf("%s: answered %v", step.what, out)
+		}
+	}
+}
+
+// coldKV notes, of values that end with a text, whether they were cold.
+type coldKV struct {
+	store.KV
+	text string
+	cold []bool
+}
+
+func (k *coldKV) Commit(b *store.Batch, sync bool) error {
+	for _, op := range b.Ops() {
+		if bytes.HasSuffix(op.Value, []byte(k.text)) {
+			k.cold = append(k.cold, op.Cold)
+		}
+	}
+	return k.KV.Commit(b, sync)
+}
+
+func TestOnlyAFollowersEntriesAreColdAndOnlyFromVersion7On(t *testing.T) {
+	const payload = "payload"
+	follow := func(r *rig) { r.tell(fromLeader(birth, &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}})) }
+	lead := func(r *rig) {
+		r.elect()
+		ms, _ := proposals(t, payload)
+		r.tell(ms...)
+	}
+	for name, c := range map[string]struct {
+		version raftcore.Version
+		append  func(*rig)
+		cold    bool
+	}{
+		"a follower":         {raftcore.Version7, follow, true},
+		"a leader":           {raftcore.Version7, lead, false},
+		"before the version": {raftcore.Version6, follow, false},
+	} {
+		kv, gate := &coldKV{text: payload}, NewGate(c.version, nil)
+		r := newRigWith(t, func(mem store.KV) store.KV { kv.KV = mem; return kv }, func(cfg *ReplicaConfig) { cfg.Gate = gate })
+		c.append(r)
+		r.run()
+		if len(kv.cold) != 1 || kv.cold[0] != c.cold || gate.Version() != c.version {
+			t.Errorf("%s: cold: %v, and the store has version %d", name, kv.cold, gate.Version())
 		}
 	}
 }

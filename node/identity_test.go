@@ -217,3 +217,13 @@ func TestANodeThatWaitsForOthersLivesAndIsNotReady(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestARecoveryNeverLowersTheVersionOfADirectory(t *testing.T) {
+	dir := t.TempDir()
+	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
+		must(t, RaiseOffline(dir, step[0]))
+		if has, err := markedVersion(dir); err != nil || has != step[1] {
+			t.Errorf("raised to %d, it has version %d, want %d (%v)", step[0], has, step[1], err)
+		}
+	}
+}

@@ -39,7 +39,14 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 }
 
 // RaiseOffline keeps builds that do not know a version out of a data directory. It comes before anything of that version is stored there.
-func RaiseOffline(dir string, v raftcore.Version) error { return markDataDir(dir, v) }
+// A directory that has a later version keeps it.
+func RaiseOffline(dir string, v raftcore.Version) error {
+	has, err := markedVersion(dir)
+	if err != nil {
+		return err
+	}
+	return markDataDir(dir, max(has, v))
+}
 
 // CopyOffline copies what a node has stored, within its data directory, and returns where to. Files that are written only once are linked
 // where the file system can do that. The store must be open, so that no node changes it meanwhile, and not for changes. A copy that is

@@ -70,21 +70,28 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// checkMark refuses a directory that a later build has used: by the file alone, since a store that is opened is changed. One
-// that does not say a number was being written when the power went, and the store's format tells.
-func checkMark(dir string) error {
+// markedVersion returns what laterFile says; 0 = there is none, or it was being written when the power went, and the store's format tells.
+func markedVersion(dir string) (v raftcore.Version, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, laterFile))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil
+		return 0, nil
 	}
 	if err != nil {
-		return &DataError{fmt.Sprintf("data directory: %v", err)}
+		return 0, &DataError{fmt.Sprintf("data directory: %v", err)}
 	}
-	var v raftcore.Version
-	if _, err := fmt.Sscanf(string(text), "%d\n", &v); err == nil && v > raftcore.VersionKnown {
+	if _, err := fmt.Sscanf(string(text), "%d\n", &v); err != nil {
+		return 0, nil
+	}
+	return v, nil
+}
+
+// checkMark refuses a directory that a later build has used: by the file alone, since a store that is opened is changed.
+func checkMark(dir string) error {
+	v, err := markedVersion(dir)
+	if v > raftcore.VersionKnown {
 		return &DataError{fmt.Sprintf("data directory %s: %v", dir, &raftcore.NewerError{What: "it", Has: v})}
 	}
-	return nil
+	return err
 }
 
 // known says since when the node has been running builds that know what this one knows.

@@ -25,9 +25,11 @@ const (
 	Version5 Version = 5
 	// Version6 has topics whose data wait after they were deleted, and clusters that were recovered from a minority.
 	Version6 Version = 6
+	// Version7 has frames in the journal whose values are not in the order of their keys: those of followers lie at the end.
+	Version7 Version = 7
 
 	// VersionKnown is the latest one that this build knows.
-	VersionKnown = Version6
+	VersionKnown = Version7
 )
 
 // NewerError says that something was made by the rules of a version that this build does not know. Nothing may be guessed

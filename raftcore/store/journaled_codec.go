@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
@@ -19,8 +20,20 @@ const (
 // positionKey has, in the index, up to where it knows the journal. It is not among the keys of the KV.
 var positionKey = nodeKey('J')
 
-// opSetLarge is the Kind, in a frame, of a Set whose value is among the frame's values.
-const opSetLarge Kind = 3
+// The Kinds, in a frame, of a Set whose value is among the frame's values: the first that is left, or the last. So the cold ones lie
+// together, though the operations keep their order.
+const (
+	opSetLarge Kind = 3
+	opSetCold  Kind = 4
+)
+
+// takeSpan returns the span of the next large value, and those that are left.
+func takeSpan(spans []journal.Span, cold bool) (journal.Span, []journal.Span) {
+	if last := len(spans) - 1; cold {
+		return spans[last], spans[:last]
+	}
+	return spans[0], spans[1:]
+}
 
 func staysInJournal(op *Op, bytesMin int) bool {
 	size := len(op.Head) + len(op.Value)
@@ -32,27 +45,39 @@ type frameEncoder struct {
 	bytesMin int // of values that stay in the journal
 	ops      []byte
 	values   []journal.Value
+	cold     []journal.Value
 }
 
 func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
-	e.ops, e.values = e.ops[:0], e.values[:0]
+	e.ops, e.values, e.cold = e.ops[:0], e.values[:0], e.cold[:0]
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
 		if op.Kind == Set && staysInJournal(op, e.bytesMin) {
-			e.ops = appendBytes(append(e.ops, byte(opSetLarge)), op.Key)
-			e.values = append(e.values, journal.Value{Head: op.Head, Data: op.Value})
+			e.setLarge(op)
 			continue
 		}
 		e.ops = appendBytes(append(e.ops, byte(op.Kind)), op.Key)
 		e.ops = binary.AppendUvarint(e.ops, uint64(len(op.Head)+len(op.Value)))
 		e.ops = append(append(e.ops, op.Head...), op.Value...)
 	}
+	slices.Reverse(e.cold)
+	e.values = append(e.values, e.cold...)
 	return e.ops, e.values
+}
+
+func (e *frameEncoder) setLarge(op *Op) {
+	kind, among := opSetLarge, &e.values
+	if op.Cold {
+		kind, among = opSetCold, &e.cold
+	}
+	e.ops = appendBytes(append(e.ops, byte(kind)), op.Key)
+	*among = append(*among, journal.Value{Head: op.Head, Data: op.Value, Cold: op.Cold})
 }
 
 // free lets go of the values, and of a buffer that is larger than most commits need.
 func (e *frameEncoder) free() {
 	clear(e.values)
+	clear(e.cold)
 	if cap(e.ops) > retainedBytesMax {
 		e.ops = nil
 	}
@@ -81,8 +106,7 @@ func (p *pointerBatch) fill(b *Batch, spans []journal.Span, end journal.Position
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
 		if op.Kind == Set && staysInJournal(op, p.bytesMin) {
-			p.point(op.Key, spans[0])
-			spans = spans[1:]
+			spans = p.point(op.Key, spans, op.Cold)
 			continue
 		}
 		p.batch.add(*op)
@@ -99,9 +123,8 @@ func (p *pointerBatch) decode(f *journal.Frame) error {
 		d.rest = d.rest[1:]
 		key := d.bytes()
 		switch {
-		case kind == opSetLarge && len(values) > 0:
-			p.point(key, values[0])
-			values = values[1:]
+		case (kind == opSetLarge || kind == opSetCold) && len(values) > 0:
+			values = p.point(key, values, kind == opSetCold)
 		case kind <= DeleteRange:
 			p.batch.add(Op{Kind: kind, Key: key, Value: d.bytes()})
 		default:
@@ -115,13 +138,16 @@ func (p *pointerBatch) decode(f *journal.Frame) error {
 	return nil
 }
 
-func (p *pointerBatch) point(key []byte, s journal.Span) {
+// point gives a key its span, and returns those that are left.
+func (p *pointerBatch) point(key []byte, spans []journal.Span, cold bool) []journal.Span {
+	s, left := takeSpan(spans, cold)
 	from := len(p.pointers)
 	p.pointers = append(p.pointers, pointerTag)
 	p.pointers = binary.BigEndian.AppendUint64(p.pointers, uint64(s.At))
 	p.pointers = binary.BigEndian.AppendUint32(p.pointers, s.Bytes)
 	p.pointers = binary.BigEndian.AppendUint32(p.pointers, s.Sum)
 	p.batch.Set(key, p.pointers[from:len(p.pointers):len(p.pointers)])
+	return left
 }
 
 func (p *pointerBatch) position(end journal.Position) {

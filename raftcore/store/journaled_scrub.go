@@ -16,8 +16,11 @@ var lastKey = bytes.Repeat([]byte{0xff}, dataKeyBytes)
 // OnDamage is part of Scrubbing.
 func (k *JournaledKV) OnDamage(f func(*DamageError)) { k.onDamage.Store(&f) }
 
-// damaged tells of a value that is not what was written, and returns the error that says so.
+// damaged returns the error of a read. If the value is not what was written, it tells of that, and the error says whose it is.
 func (k *JournaledKV) damaged(key []byte, s journal.Span, err error) error {
+	if !errors.Is(err, journal.ErrDamaged) {
+		return err
+	}
 	g, _, _ := KeyGroup(key) // 0 for keys of the node: all groups share them
 	d := &DamageError{Group: g, File: journal.Name(s.At.Segment()), Err: err}
 	if f := k.onDamage.Load(); f != nil && *f != nil {
@@ -38,7 +41,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	var fault error
 	err = v.View.Scan(k.scrubbed, lastKey, false, func(key, value []byte) bool {
 		if s, ok := pointed(value); ok {
-			if buf, fault = v.read(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
+			if buf, fault = v.inspect(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
 				fault = nil // its group has been told
 			}
 			read += max(len(buf), scrubbedValueBytesMin)

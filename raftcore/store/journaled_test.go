@@ -40,6 +40,9 @@ func (r *journaledRig) commit() {
 	b := new(Batch)
 	for range 1 + r.rnd.IntN(4) {
 		b.Set(fmt.Appendf(nil, "k%03d", r.rnd.IntN(100)), fmt.Appendf(nil, "%d%s", r.rnd.Int(), strings.Repeat("x", r.rnd.IntN(1000))))
+		if r.rnd.IntN(3) == 0 {
+			b.MarkCold()
+		}
 	}
 	if r.rnd.IntN(4) == 0 {
 		from := r.rnd.IntN(100)

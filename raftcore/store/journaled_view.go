@@ -59,10 +59,13 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 
 func (v *journaledView) read(dst, key []byte, s journal.Span) ([]byte, error) {
 	dst, err := v.kv.journal.AppendValue(dst, s)
-	if errors.Is(err, journal.ErrDamaged) {
-		err = v.kv.damaged(key, s, err)
-	}
-	return dst, err
+	return dst, v.kv.damaged(key, s, err)
+}
+
+// inspect is read for the store's own upkeep.
+func (v *journaledView) inspect(dst, key []byte, s journal.Span) ([]byte, error) {
+	dst, err := v.kv.journal.Inspect(dst, s)
+	return dst, v.kv.damaged(key, s, err)
 }
 
 // KeepsSpace is part of SpaceKeeper.
@@ -92,7 +95,7 @@ func (v *journaledView) copyTo(b *Batch, m movable) error {
 	if s, ok := pointed(value); !ok || s != m.at {
 		return nil
 	}
-	if value, err = v.read(nil, m.key, m.at); errors.Is(err, ErrDamaged) {
+	if value, err = v.inspect(nil, m.key, m.at); errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	b.Set(m.key, value)

@@ -57,6 +57,7 @@ const (
 // Op is one operation of a Batch. The value of a Set is Head followed by Value.
 type Op struct {
 	Kind       Kind
+	Cold       bool // see Batch.MarkCold
 	Key, Value []byte
 	Head       []byte
 }
@@ -85,6 +86,14 @@ func (b *Batch) Set(key, value []byte) { b.add(Op{Kind: Set, Key: key, Value: va
 // SetParts stores head followed by value under key: a large value needs no copy to get a header.
 func (b *Batch) SetParts(key, head, value []byte) {
 	b.add(Op{Kind: Set, Key: key, Head: head, Value: value})
+}
+
+// MarkCold says that nobody is expected to read the values in b soon. A KV may keep them out of its caches. That requires Version7.
+func (b *Batch) MarkCold() {
+	b.Require(raftcore.Version7)
+	for i := range b.ops {
+		b.ops[i].Cold = true
+	}
 }
 
 // Delete removes key.

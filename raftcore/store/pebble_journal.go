@@ -15,6 +15,7 @@ type segmentFS struct {
 	vfs.FS
 	dir      string
 	counters *Counters
+	stage    []byte // for cold values, of the goroutine that appends
 }
 
 // makeDurable creates the directory, so that it is there after a power loss.
@@ -44,11 +45,12 @@ func (f *segmentFS) begun() (bool, error) {
 
 // Open is part of journal.FS.
 func (f *segmentFS) Open(name string) (journal.File, error) {
-	file, err := f.OpenReadWrite(f.PathJoin(f.dir, name), vfs.WriteCategoryUnspecified)
+	path := f.PathJoin(f.dir, name)
+	file, err := f.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err
 	}
-	return &segmentFile{file, f.counters}, nil
+	return &segmentFile{file, f, path}, nil
 }
 
 // List is part of journal.FS.
@@ -77,22 +79,28 @@ func (f *segmentFS) SyncDir() error { return syncDir(f.FS, f.dir) }
 // segmentFile counts, and measures syncs.
 type segmentFile struct {
 	vfs.File
-	counters *Counters
+	in   *segmentFS
+	path string
 }
 
 // WriteParts is part of journal.File.
 func (f *segmentFile) WriteParts(parts [][]byte, at int64) error {
-	for _, p := range parts {
-		f.counters.Written.Add(uint64(len(p)))
-	}
+	f.in.counters.Written.Add(uint64(partsBytes(parts)))
 	return writeParts(f.File, parts, at)
+}
+
+func partsBytes(parts [][]byte) (sum int64) {
+	for _, p := range parts {
+		sum += int64(len(p))
+	}
+	return sum
 }
 
 // Sync is part of journal.File.
 func (f *segmentFile) Sync() error {
 	began := time.Now()
 	err := f.SyncData()
-	f.counters.Fsync.Observe(time.Since(began).Nanoseconds())
+	f.in.counters.Fsync.Observe(time.Since(began).Nanoseconds())
 	return err
 }
 

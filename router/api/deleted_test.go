@@ -35,7 +35,7 @@ func (r *errorRig) addUndeletions() {
 	undelete := calls["AdminService.UndeleteTopic"]
 	r.add("AdminService.UndeleteTopic", refusal.UnknownTopic, func() error {
 		r.core.Raise(raftcore.Version6)
-		eventually(r.t, "the version has risen", func() bool { return r.core.Version() == raftcore.Version6 })
+		eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 }) // an earlier row may have finalized it
 		return undelete()
 	})
 	for rpc, call := range calls {

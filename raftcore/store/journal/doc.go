@@ -12,7 +12,8 @@
 //	for each value: its length 4, its checksum 4 · ops
 //	body: the values, one after the other
 //
-// So a replay reads heads, and skips the bodies. The checksums are CRC-32C.
+// So a replay reads heads, and skips the bodies. The checksums are CRC-32C. Cold values at the end of a frame go past the
+// system's cache, where they are many and the File can (cold.go).
 //
 // Invariant: a segment ends with a seal, a frame of its own kind, and is synced before the next one has a frame.
 //

@@ -31,6 +31,7 @@ type Options struct {
 type Journal struct {
 	segments
 	segmentBytes int64
+	bypass       bypass
 
 	// Of the goroutine that appends.
 	current *segment
@@ -75,7 +76,7 @@ func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 		j.head = nil
 	}
 	j.zeroAhead(end.Offset())
-	return j.spans, j.write(end.Offset(), synced)
+	return j.spans, j.write(end.Offset(), synced, j.coldParts(values, end))
 }
 
 // zeroAhead adds zeros behind a small frame that ends at an offset, if the file does not reach beyond it.
@@ -88,8 +89,8 @@ func (j *Journal) zeroAhead(end int64) {
 }
 
 // write writes j.parts, a frame that ends at an offset and says what was synced.
-func (j *Journal) write(end int64, synced Position) error {
-	err := j.written.WriteParts(j.parts, j.offset)
+func (j *Journal) write(end int64, synced Position, coldParts int) error {
+	err := j.writeParts(coldParts)
 	clear(j.parts)
 	if err != nil {
 		return j.fail(fmt.Errorf("write %s: %w", Name(j.current.id), err))
@@ -154,7 +155,7 @@ func (j *Journal) fail(err error) error {
 func (j *Journal) seal() error {
 	synced := j.Synced()
 	j.parts = append(j.parts[:0], appendSeal(nil, j.End(), synced))
-	if err := j.write(j.offset+headBytes, synced); err != nil {
+	if err := j.write(j.offset+headBytes, synced, 0); err != nil {
 		return err
 	}
 	return j.Sync()
@@ -186,6 +187,12 @@ func (j *Journal) begin(id uint32) error {
 
 // AppendValue appends the value of a Span to dst. Its segment must be pinned. ErrDamaged if it is not what was written.
 func (j *Journal) AppendValue(dst []byte, s Span) ([]byte, error) {
+	j.bypass.asked(s)
+	return j.Inspect(dst, s)
+}
+
+// Inspect is AppendValue for a value that nobody waits for: it is no reason to keep others in the cache.
+func (j *Journal) Inspect(dst []byte, s Span) ([]byte, error) {
 	at, end := len(dst), len(dst)+int(s.Bytes)
 	if cap(dst) < end {
 		dst = append(make([]byte, 0, end), dst...)

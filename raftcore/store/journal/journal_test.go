@@ -46,7 +46,7 @@ func appendTo(t testing.TB, j *Journal, ops string, values ...string) commit {
 	t.Helper()
 	var vs []Value
 	for _, v := range values {
-		vs = append(vs, Value{[]byte(v[:len(v)/3]), []byte(v[len(v)/3:])})
+		vs = append(vs, Value{Head: []byte(v[:len(v)/3]), Data: []byte(v[len(v)/3:])})
 	}
 	spans, err := j.Append([]byte(ops), vs)
 	must(t, err)

@@ -33,7 +33,11 @@ type Span struct {
 }
 
 // Value is a value to be written: Head, followed by Data.
-type Value struct{ Head, Data []byte }
+type Value struct {
+	Head, Data []byte
+	// Cold: nobody is expected to read it soon. Such values at the end of a frame may go past the system's cache.
+	Cold bool
+}
 
 func (v Value) bytes() int { return len(v.Head) + len(v.Data) }
 

@@ -1,0 +1,45 @@
+package store
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"os"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestColdWritesReadBackBesideThoseThroughTheCache(t *testing.T) {
+	for name, fs := range map[string]vfs.FS{"disk": vfs.Default, "memory": vfs.NewMem()} {
+		t.Run(name, func(t *testing.T) {
+			f, page := openSegment(t, fs), os.Getpagesize()
+			noise, at := rand.NewChaCha8([32]byte{}), int64(0)
+			for _, size := range [][2]int{{0, page}, {page, 2 * page}, {1, 5}, {0, page - 6}, {7, page}, {100, 3*page + 1}, {33, stageBytes + 3*page}} {
+				want, warm := make([]byte, size[0]+size[1]), size[0]
+				_, err := noise.Read(want)
+				must(t, err)
+				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at)) // the cache has zeros there, as behind a small frame
+				must(t, f.WriteCold([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
+				defer wantAt(t, f, at, want) // its neighbours leave it alone
+				at += int64(len(want))
+			}
+			must(t, f.Sync())
+		})
+	}
+}
+
+func openSegment(t *testing.T, fs vfs.FS) *segmentFile {
+	in := &segmentFS{FS: fs, dir: t.TempDir(), counters: new(Counters)}
+	must(t, in.makeDurable())
+	f, err := in.Open("segment")
+	must(t, err)
+	t.Cleanup(func() { must(t, f.Close()) })
+	return f.(*segmentFile)
+}
+
+func wantAt(t *testing.T, f *segmentFile, at int64, want []byte) {
+	got := make([]byte, len(want))
+	if _, err := f.ReadAt(got, at); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the %d bytes from %d on are not what was written (%v)", len(want), at, err)
+	}
+}
