@@ -7,8 +7,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// scrubbedValueBytesMin is what a value counts at least: a read of its own costs as much as one of so many bytes.
-const scrubbedValueBytesMin = 4 << 10
+// What a value in the journal, and a key in the index, count at least: a read of its own, and a step of a scan, cost as much as reading
+// so many bytes.
+const (
+	scrubbedValueBytesMin = 4 << 10
+	scrubbedKeyBytesMin   = 512
+)
 
 // lastKey is behind all keys.
 var lastKey = bytes.Repeat([]byte{0xff}, dataKeyBytes)
@@ -46,7 +50,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 			}
 			read += max(len(buf), scrubbedValueBytesMin)
 		}
-		read += len(key) + len(value)
+		read += max(len(key)+len(value), scrubbedKeyBytesMin)
 		if done = read < bytesMax && fault == nil; !done {
 			k.scrubbed = append(append(k.scrubbed[:0], key...), 0)
 		}

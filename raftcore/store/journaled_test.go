@@ -231,6 +231,18 @@ func TestAScrubFindsWhatNobodyReads(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
+func TestAScrubOfSmallKeysCountsItsSteps(t *testing.T) {
+	r := newJournaledRig(t, 1)
+	for i := range 100 {
+		put(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
+	}
+	must(t, r.kv.Scrub(10*scrubbedKeyBytesMin))
+	if at := string(r.kv.scrubbed); at < "k08" || at > "k10" {
+		t.Errorf("after ten steps it goes on at %q", at)
+	}
+	must(t, r.kv.Close())
+}
+
 func TestAJournalThatFailsEndsTheStoreOnce(t *testing.T) {
 	fs, f := journal.NewMemory(), newFailures()
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{Segments: fs, OnFatal: f.onFatal})
