@@ -13,8 +13,10 @@ import (
 const (
 	segmentBytesDefault = 64 << 20
 	// A small frame is followed by zeros for some like it: these overwrite blocks that the file has, and their syncs need not write
-	// what the file system keeps about it. More zeros would be written for nothing where a large frame follows.
+	// what the file system keeps about it. That writes each byte twice, so it is done only while the usual frame fits into a block:
+	// the disk writes that much for each sync anyway.
 	zeroAheadFrames   = 32
+	usualFrames       = 16 // of about so many, the latest, the usual frame is the mean
 	smallFrameBytes   = 16 << 10
 	blockBytes        = 4 << 10
 	headRetainedBytes = 1 << 20
@@ -37,6 +39,7 @@ type Journal struct {
 	current *segment
 	offset  int64 // where the next frame goes
 	zeroed  int64 // the file is written up to here
+	usual   int64 // bytes of a frame
 	vouched Position
 	head    []byte
 	parts   [][]byte
@@ -79,12 +82,14 @@ func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 	return j.spans, j.write(end.Offset(), synced, j.coldParts(values, end))
 }
 
-// zeroAhead adds zeros behind a small frame that ends at an offset, if the file does not reach beyond it.
+// zeroAhead adds zeros behind a small frame among small ones that ends at an offset, if the file does not reach beyond it.
 func (j *Journal) zeroAhead(end int64) {
-	if end <= j.zeroed || end-j.offset > smallFrameBytes || end >= j.segmentBytes {
+	bytes := end - j.offset
+	j.usual += (bytes - j.usual) / usualFrames
+	if end <= j.zeroed || bytes > smallFrameBytes || j.usual > blockBytes || end >= j.segmentBytes {
 		return
 	}
-	j.zeroed = min((end+zeroAheadFrames*(end-j.offset))|(blockBytes-1)+1, j.segmentBytes)
+	j.zeroed = min((end+zeroAheadFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
 	j.parts = append(j.parts, zeros[:j.zeroed-end])
 }
 

@@ -322,6 +322,19 @@ func TestZerosAheadOfSmallFramesAreFewWhereLargeOnesFollow(t *testing.T) {
 	}
 }
 
+func TestFramesOfSeveralBlocksAreWrittenOnce(t *testing.T) {
+	c := &countingFS{FS: NewMemory()}
+	j, _, err := reopen(Options{FS: c}, 0)
+	must(t, err)
+	const frames, bytes = 1000, 3 * blockBytes
+	for range frames {
+		appendTo(t, j, "set", string(make([]byte, bytes)))
+	}
+	if float64(c.bytes) > 1.05*frames*bytes {
+		t.Errorf("%d bytes were written for %d", c.bytes, frames*bytes)
+	}
+}
+
 // slowFS lets something happen while a file is being deleted.
 type slowFS struct {
 	FS
