@@ -19,6 +19,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -138,7 +139,7 @@ func auditLines(t *testing.T, file string, count int) (lines []auditLine) {
 
 func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
 	o, file := newOffice(t), filepath.Join(t.TempDir(), "audit.log")
-	n := startGuarded(t, o, func(c *Config) { c.AuditLog = file })
+	n := startGuarded(t, o, func(c *Config) { c.AuditLog, c.KV, c.DataDir = file, store.NewMem(), "" }) // no slow fsync leaves a change in doubt
 	nobody := o.client("nobody").Clone()
 	nobody.Certificates = nil
 	if first := auditLines(t, file, 2); first[0].Who != "node 1" || first[0].What != "put user root" {
