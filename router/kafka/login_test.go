@@ -112,7 +112,10 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 		fetch.MaxWaitMillis, fetch.MinBytes = 30_000, 1
 		ended := make(chan error, 1)
 		go func() {
-			_, err := cl.Broker(1).Request(g.ctx, fetch)
+			got, err := fetch.RequestWith(g.ctx, cl.Broker(1))
+			for err == nil && got.Topics[0].Partitions[0].ErrorCode != 0 { // it came after the rules had gone, and did not wait
+				got, err = fetch.RequestWith(g.ctx, cl.Broker(1))
+			}
 			ended <- err
 		}()
 		must(t, end())
