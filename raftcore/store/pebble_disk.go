@@ -110,6 +110,9 @@ func (p *journaledPebble) run(ctx context.Context) {
 // collect is Collect with a clock, and returns when the next one may begin. Only the time for reading the index puts that off:
 // deleting and copying take long just when there is much space to give back.
 func (p *journaledPebble) collect(ctx context.Context) (next time.Time, err error) {
+	if err := p.Flush(); err != nil { // before the clock runs: the survey would wait for it, and a slow disk count twentyfold
+		return next, err
+	}
 	began := time.Now()
 	dying, err := p.survey()
 	if err != nil {
