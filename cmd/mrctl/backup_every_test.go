@@ -133,7 +133,7 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.code != exitUsage || !strings.Contains(r.stderr, "type it as https://HOST or http://HOST:PORT") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1", "--timeout", "1s"); r.code != exitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 does not answer") {
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.code != exitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 does not answer") {
 		t.Errorf("%+v", r)
 	}
 	if _, err := os.Stat(dir); err != nil {
