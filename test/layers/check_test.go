@@ -78,7 +78,7 @@ func (fs *findings) checkImports(f file) {
 	}
 	allowed := append(words(rooms[at].ours), f.dir)
 	if f.test {
-		allowed = append(allowed, words(rooms[at].tests)...)
+		allowed = slices.Concat(allowed, words(rooms[at].tests), everyTest)
 	}
 	for _, imported := range imports(f) {
 		ours, is := strings.CutPrefix(imported, module+"/")
@@ -100,7 +100,7 @@ func (fs *findings) checkFences(f file, imported string) {
 
 func (fs *findings) checkPurity(fset *token.FileSet, f file) {
 	if f.test {
-		fs.checkUses(fset, f, bannedInTests, "wait for the event instead")
+		fs.checkUses(fset, f, bannedInTests, "wait for the event instead, or use testkit.Eventually")
 		return
 	}
 	for _, p := range purities {

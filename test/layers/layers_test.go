@@ -28,6 +28,9 @@ type room struct {
 	tests string // in addition, in test files
 }
 
+// everyTest lists the packages that all test files may import.
+var everyTest = words("test/testkit test/ports")
+
 var rooms = []room{
 	{at: "proto/...", ours: "proto/..."},
 	{at: "raftcore", ours: "proto/...", tests: "raftcore/..."},
@@ -57,11 +60,11 @@ var rooms = []room{
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
 	{at: "router/dispatch", ours: "router/refusal actors raftcore/... proto/... transport/guard"}, // guard: its counters
 	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/refusal router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "router/kafka", ours: "router/access router/outgoing router/api router/refusal router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue"}, // backup: consumers go on after a restore
-	{at: "node/console", ours: "proto/... raftcore raftcore/metadata raftcore/rights router/access router/api", tests: "node client transport/tlsfiles/issue"},
+	{at: "router/kafka", ours: "router/access router/outgoing router/api router/refusal router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
+	{at: "node/console", ours: "proto/... raftcore raftcore/metadata raftcore/rights router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "node/tracing", ours: "proto/..."},
-	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore"},
+	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore test/testkit/nodes"},
 	{at: "client", ours: "proto/... transport/dial", tests: "node raftcore client/clienttest"}, // an Example starts a node, whose ids are raftcore's
 	{at: "client/backup", ours: "client proto/...", tests: "client/clienttest"},
 	{at: "client/backup/bucket", ours: "client/backup"},
@@ -71,18 +74,21 @@ var rooms = []room{
 	{at: "cmd/built", ours: ""},
 	{at: "cmd/manual", ours: ""}, // pages from commands, whoever's
 	{at: "cmd/multiraftd", ours: "cmd/typed cmd/built cmd/manual proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client cmd/... test/localcluster"},
-	{at: "cmd/mrctl", ours: "cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest"},
+	{at: "cmd/mrctl", ours: "cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
 	{at: "cmd/mrbench", ours: "cmd/typed cmd/built cmd/manual proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
 	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
+	{at: "test/ports", ours: ""},
+	{at: "test/testkit", ours: "test/ports"}, // no product code, so that every package's tests can import it
+	{at: "test/testkit/nodes", ours: "client node raftcore raftcore/store test/testkit"},
 	{at: "test/rot", ours: "raftcore raftcore/store"}, // a store, for the tests of all that work on one
 	{at: "test/sim/planted", ours: ""},
 	{at: "test/sim/history", ours: ""},                                   // judges what clients saw: must not share a mistake with our code
 	{at: "test/v2/partition", ours: "raftcore raftcore/store proto/..."}, // the machines of an earlier build, which the simulator runs
 	{at: "test/v2/metadata", ours: "raftcore raftcore/store proto/..."},
 	{at: "test/layers", ours: "", tests: "proto/..."},
-	{at: "test/programs", ours: ""},     // programs of others import what they are promised
-	{at: "test/localcluster", ours: ""}, // starts binaries: needs none of our code, so that it tests all of it
+	{at: "test/programs", ours: ""},               // programs of others import what they are promised
+	{at: "test/localcluster", ours: "test/ports"}, // starts binaries: needs none of our code, so that it tests all of it
 	{at: "test/demo", ours: "test/localcluster"},
 	{at: "test/jaeger", ours: "test/localcluster"},
 	{at: "test/kafka", ours: "test/localcluster"},

@@ -65,7 +65,7 @@ func New(c Config) (*Cluster, error) {
 	base := c.Ports
 	if base == 0 {
 		var err error
-		if base, err = freePorts(3*(c.Nodes+c.Joiners) + 1); err != nil {
+		if base, err = FreePorts(3*(c.Nodes+c.Joiners) + 1); err != nil {
 			return nil, err
 		}
 	}

@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // scripted is a cluster whose binaries are shell scripts.
@@ -85,21 +86,11 @@ func TestANodeIsDialledWhereItIsAdvertised(t *testing.T) {
 	}
 }
 
-// waitForLog waits until a node has said something, and returns all that it said.
+// waitForLog waits until a node has logged some text, and returns the end of its log.
 func waitForLog(t *testing.T, c *Cluster, id int, what string) string {
 	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
-		if said := c.Tail(id); strings.Contains(said, what) {
-			return said
-		}
-		select {
-		case <-t.Context().Done():
-			t.Fatal(t.Context().Err())
-		case <-tick.C:
-		}
-	}
+	testkit.Eventually(t, "the log has "+what, func() bool { return strings.Contains(c.Tail(id), what) })
+	return c.Tail(id)
 }
 
 func TestANodeThatEndsByItselfIsReportedWithTheEndOfItsLog(t *testing.T) {
@@ -135,7 +126,7 @@ func TestTheLeaderIsReadFromTheDescriptionOfTheTopic(t *testing.T) {
 }
 
 func TestPortsAreFreeAndBelowTheEphemeralRange(t *testing.T) {
-	base, err := freePorts(10)
+	base, err := FreePorts(10)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +138,7 @@ func TestPortsAreFreeAndBelowTheEphemeralRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if allFree(base, 1) {
+	if reserveRange(base, 1) == nil {
 		t.Error("a port in use counts as free")
 	}
 }
@@ -156,7 +147,7 @@ func TestAPortIsGivenOnce(t *testing.T) {
 	const each = 100
 	given := map[int]bool{}
 	for range 50 { // a quarter of all ports
-		base, err := freePorts(each)
+		base, err := FreePorts(each)
 		if err != nil {
 			t.Fatal(err)
 		}

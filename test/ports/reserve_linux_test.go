@@ -1,0 +1,51 @@
+package ports_test
+
+import (
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/ports"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestReserveIsExclusive(t *testing.T) {
+	port, release, err := ports.Reserve(0)
+	testkit.Must(t, err)
+	if _, _, err := ports.Reserve(port); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("second reservation: got %v, want EADDRINUSE", err)
+	}
+	testkit.Must(t, release())
+}
+
+// A server can start, stop and start again on the port, and clients are refused while it is down.
+func TestReservedPortSurvivesRestart(t *testing.T) {
+	addr := testkit.Addr(t)
+	for range 2 {
+		if _, err := net.Dial("tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Fatalf("dial without a server: got %v, want ECONNREFUSED", err)
+		}
+		l, err := net.Listen("tcp", addr)
+		testkit.Must(t, err)
+		conn, err := net.Dial("tcp", addr)
+		testkit.Must(t, err)
+		testkit.Must(t, errors.Join(conn.Close(), l.Close()))
+	}
+}
+
+// Without reservations, dozens of these listeners would be given one of the 200 ports.
+func TestReservedPortIsNotAssigned(t *testing.T) {
+	reserved := map[string]bool{}
+	for range 200 {
+		reserved[testkit.Addr(t)] = true
+	}
+	for range 2500 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		testkit.Must(t, err)
+		testkit.Must(t, l.Close())
+		if addr := l.Addr().String(); reserved[addr] {
+			t.Fatalf("a listener was given the reserved address %s", addr)
+		}
+	}
+}

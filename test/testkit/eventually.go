@@ -1,0 +1,57 @@
+package testkit
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// The pause between two checks is a tenth of the time waited so far, within these bounds.
+const (
+	pauseMin = time.Millisecond
+	pauseMax = 50 * time.Millisecond
+)
+
+// Condition reports success by returning true or nil. An error describes the current state, and the
+// last one is printed if the wait fails.
+type Condition interface{ func() bool | func() error }
+
+// Within is an option of Eventually that replaces Timeout.
+type Within time.Duration
+
+var errFalse = errors.New("the condition is false")
+
+// Eventually checks cond until it holds, and ends the test if that takes longer than Timeout. The
+// text completes the sentence "timed out waiting until ...". Call it on the test's goroutine.
+//
+// Use it to wait for a state that the system reaches by itself. Do not use it to repeat the
+// operation under test until that succeeds: wait for the precondition, then run the operation once.
+func Eventually[C Condition](t testing.TB, what string, cond C, within ...Within) {
+	t.Helper()
+	timeout := Timeout
+	for _, w := range within {
+		timeout = time.Duration(w)
+	}
+	for start := time.Now(); ; {
+		waited := time.Since(start) // read first, so that the last check begins after the deadline
+		err := check(cond)
+		if err == nil {
+			return
+		}
+		if waited >= timeout {
+			t.Fatalf("timed out after %v waiting until %s: %v", timeout, what, err)
+		}
+		time.Sleep(min(max(waited/10, pauseMin), pauseMax))
+	}
+}
+
+func check(cond any) error {
+	holds, ok := cond.(func() bool)
+	if !ok {
+		return cond.(func() error)()
+	}
+	if !holds() {
+		return errFalse
+	}
+	return nil
+}

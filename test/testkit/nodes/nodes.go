@@ -1,0 +1,72 @@
+package nodes
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// Cluster is a running cluster whose node IDs start at 1.
+type Cluster struct {
+	*testkit.Cluster[raftcore.NodeID, node.Config, *node.Node]
+	t testing.TB
+}
+
+// Option changes the configuration of each node before its first start.
+type Option = func(*node.Config)
+
+// OnDisk replaces the in-memory store with a data directory.
+func OnDisk(t testing.TB) Option {
+	return func(cfg *node.Config) { cfg.KV, cfg.DataDir = nil, t.TempDir() }
+}
+
+// Start bootstraps a cluster of size nodes and waits until all are ready.
+func Start(t testing.TB, size int, options ...Option) *Cluster {
+	t.Helper()
+	peers := map[raftcore.NodeID]string{}
+	for i := range size {
+		peers[raftcore.NodeID(i+1)] = testkit.Addr(t)
+	}
+	configs := map[raftcore.NodeID]node.Config{}
+	for id, addr := range peers {
+		configs[id] = configure(t, node.Config{ID: id, PeerAddr: addr, Bootstrap: peers}, options)
+	}
+	c := &Cluster{testkit.NewCluster(t, configs, node.Start), t}
+	c.Start(c.IDs()...)
+	return c
+}
+
+// Join adds a node through node 1 and waits until it is ready.
+func (c *Cluster) Join(options ...Option) *node.Node {
+	c.t.Helper()
+	id := raftcore.NodeID(len(c.Configs) + 1)
+	cfg := node.Config{PeerAddr: testkit.Addr(c.t), Join: []string{c.Configs[1].ClientAddr}}
+	c.Configs[id] = configure(c.t, cfg, options)
+	c.Start(id)
+	return c.Nodes[id]
+}
+
+func configure(t testing.TB, cfg node.Config, options []Option) node.Config {
+	cfg.KV = store.NewMem()
+	cfg.ClientAddr, cfg.HTTPAddr, cfg.KafkaAddrs = testkit.Addr(t), testkit.Addr(t), []string{testkit.Addr(t)}
+	for _, option := range options {
+		option(&cfg)
+	}
+	return cfg
+}
+
+// Client opens a client for all nodes, and closes it when the test ends.
+func (c *Cluster) Client(cfg client.Config) *client.Client {
+	c.t.Helper()
+	for _, id := range c.IDs() {
+		cfg.Addrs = append(cfg.Addrs, c.Configs[id].ClientAddr)
+	}
+	cl, err := client.Open(cfg)
+	testkit.Must(c.t, err)
+	c.t.Cleanup(func() { testkit.Must(c.t, cl.Close()) })
+	return cl
+}

@@ -1,0 +1,57 @@
+package testkit
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/ports"
+)
+
+// Timeout ends a test that hangs. It is far above what a test needs and does not measure speed.
+const Timeout = time.Minute
+
+// Context returns a context that ends with the test, or after Timeout.
+func Context(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Addr returns a loopback address that stays reserved until the test ends, whether or not a server
+// is listening on it. See package ports.
+func Addr(t testing.TB) string {
+	t.Helper()
+	port, release, err := ports.Reserve(0)
+	Must(t, err)
+	t.Cleanup(func() { Must(t, release()) })
+	return fmt.Sprintf("127.0.0.1:%d", port)
+}
+
+func isLong() bool { return os.Getenv("TEST_LONG") == "1" }
+
+// Size chooses the size of a test that runs in both modes: long if long tests are enabled.
+func Size[T any](quick, long T) T {
+	if isLong() {
+		return long
+	}
+	return quick
+}
+
+// Long skips the test unless long tests are enabled. The reason states what makes the test long.
+func Long(t testing.TB, reason string) {
+	t.Helper()
+	if !isLong() {
+		t.Skipf("long test (%s): run make test-long, or set TEST_LONG=1", reason)
+	}
+}
