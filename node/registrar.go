@@ -28,7 +28,8 @@ import (
 // registerInterval is the pause between two looks at the metadata, and between two attempts to register.
 const registerInterval = 50 * time.Millisecond
 
-// Ready waits until this node knows a metadata leader, is registered there, and its replicas have started.
+// Ready waits until this node knows a metadata leader, is registered there, has caught up with it, and
+// has started its replicas.
 func (n *Node) Ready(ctx context.Context) error {
 	select {
 	case <-n.ready:
@@ -88,6 +89,10 @@ func (r *registration) unready() error {
 	}
 	if !r.kafkaOpen() {
 		return errKafkaClosed
+	}
+	// Until it has caught up, a node enforces ACLs as soon as a user exists, even if authorization is off.
+	if !r.core.CaughtUp() {
+		return errors.New("this node has not confirmed its metadata with the leader yet")
 	}
 	if r.gate.On() && !r.core.Informed() {
 		return errors.New("this node does not know yet whether it has all rules")
