@@ -95,7 +95,10 @@ func (n *Node) parts() Parts {
 		KV: n.kv, Sender: sender{n.peers}, Snapshots: sender{n.peers}, Space: &n.space, MetadataKeep: n.cfg.metadataKeep, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
 		OnFailure: n.storeFailed, Raise: n.raise, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: sender{n.peers}, Seed: n.self.Cluster},
 		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.ticks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.ticks(time.Minute), RaiseAfter: raiseAfter},
-		CacheBytes: n.budget.entries, Recent: n.recent, CommitBytesMax: n.budget.memtable / commitShare,
+		CacheBytes: n.budget.entries, Recent: n.recent, CommitBytesMax: n.budget.memtable / commitShare, RetentionTicks: n.cfg.retentionTicks,
+		Adjust: func(c *dispatch.Config) {
+			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
+		},
 		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.core, RouterCounters: &n.counters.router,
 	}
 }

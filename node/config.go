@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/tokens"
@@ -34,6 +35,8 @@ const (
 	electionTimeoutDefault = time.Second
 	electionTimeoutMin     = 50 * time.Millisecond
 	electionTimeoutMax     = time.Minute
+	consumerSessionMin     = coordinator.SessionMillisMin * time.Millisecond
+	consumerSessionMax     = coordinator.SessionMillisMax * time.Millisecond
 	replaceAfterDefault    = 5 * time.Minute
 	joinAddrsMax           = 16
 	electionTicks          = 10 // ticks, and so heartbeats, per election timeout
@@ -116,6 +119,10 @@ type Config struct {
 	// LagInterval is between two looks at how far the consumer groups are behind that the node coordinates, which metrics and health
 	// go by. Why a group is behind it says after six of them. Shorter costs more where there are many groups. 0 = 10 s.
 	LagInterval time.Duration
+	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it is
+	// removed, in groups whose partitions the coordinator assigns: those of the Go client and of Kafka's
+	// consumer protocol. Give all nodes the same value, from 6 s to 30 min. 0 = 45 s.
+	ConsumerSessionTimeout time.Duration
 	// Version is shown to who asks; empty = "devel".
 	Version string
 	// Tracing says what of the traffic is traced, and where the spans go: Ratio, Endpoint, Exporter and RingSpansMax;
@@ -135,9 +142,10 @@ type Config struct {
 	// Dispatcher runs all actors; nil = protoactor's default, and for the replicas of partitions one that runs a few at a time.
 	Dispatcher actor.Dispatcher
 
-	lenient      func() bool // tlsfiles.Config's, of ClientTLS
-	metadataKeep actors.Keep // zero = the router's default; tests want less
-	groupSeries  int         // 0 = groupSeriesMax; tests want less
+	lenient        func() bool // tlsfiles.Config's, of ClientTLS
+	metadataKeep   actors.Keep // zero = the router's default; tests want less
+	groupSeries    int         // 0 = groupSeriesMax; tests want less
+	retentionTicks int         // ticks between retention checks; 0 = the default, tests want fewer
 }
 
 // UsageError says what is wrong with a Config; all faults at once.
@@ -170,6 +178,9 @@ func (c *Config) Validate() error {
 	c.validateJoin(bad)
 	if t := c.ElectionTimeout; t != 0 && (t < electionTimeoutMin || t > electionTimeoutMax) {
 		bad("--election-timeout %v is out of range: %v to %v", t, electionTimeoutMin, electionTimeoutMax)
+	}
+	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionMin || t > consumerSessionMax) {
+		bad("ConsumerSessionTimeout %v is out of range: %v to %v", t, consumerSessionMin, consumerSessionMax)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > recordBytesMaxLimit {
 		bad("--record-bytes-max %d is out of range: 1 to %d bytes", n, recordBytesMaxLimit)
