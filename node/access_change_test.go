@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // guardedLive is a cluster of three nodes with authorization, and somebody who asks each of them on a connection that stays open.
@@ -31,15 +31,15 @@ type guardedLive struct {
 func startGuardedLive(t *testing.T) *guardedLive {
 	l, o := startLive(t), newOffice(t)
 	for id := range raftcore.NodeID(3) {
-		l.stop(id + 1)
-		cfg := l.configs[id+1]
+		l.Stop(id + 1)
+		cfg := l.Configs[id+1]
 		host, _, err := net.SplitHostPort(cfg.PeerAddr)
 		must(t, err)
 		cfg.ClientTLS = o.node(id+1, host)
 		cfg.PeerTLS, cfg.Admins = cfg.ClientTLS, []string{"User:root"}
-		l.configs[id+1] = cfg
+		l.Configs[id+1] = cfg
 	}
-	l.start(1, 2, 3)
+	l.Start(1, 2, 3)
 	admin := o.client("root")
 	l.authorize(admin, l.clientAddr(1))
 	g := &guardedLive{live: l, conns: map[raftcore.NodeID]*grpc.ClientConn{}}
@@ -47,7 +47,7 @@ func startGuardedLive(t *testing.T) *guardedLive {
 	nobody := admin.Clone()
 	nobody.Certificates = nil
 	for id := range raftcore.NodeID(3) {
-		g.until("rules are asked everywhere", l.nodes[id+1].gate.On)
+		testkit.Eventually(g.t, "rules are asked everywhere", l.Nodes[id+1].gate.On)
 		g.conns[id+1] = g.connect(l.clientAddr(id+1), nobody)
 	}
 	return g
@@ -77,24 +77,18 @@ func (g *guardedLive) asks(id raftcore.NodeID) codes.Code {
 	return status.Code(err)
 }
 
-// allEnd waits until each node that runs answers ada in a way, and logs after how long.
+// allEnd waits until each running node responds to ada with a status code.
 func (g *guardedLive) allEnd(what string, in codes.Code) {
 	g.t.Helper()
-	began, took := time.Now(), make([]time.Duration, 3)
-	var all sync.WaitGroup
-	for id := range g.nodes { // in any order
-		all.Go(func() {
-			for g.ctx.Err() == nil && g.asks(id) != in {
-			}
-			took[id-1] = time.Since(began).Round(time.Millisecond)
-		})
+	began := time.Now()
+	for id := range g.Nodes { // in any order
+		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, in, what), func() bool { return g.asks(id) == in })
 	}
-	all.Wait()
-	g.must(g.ctx.Err())
-	g.t.Logf("%s: after %v on nodes 1, 2 and 3", what, took)
+	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))
 }
 
 func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
+	t.Parallel()
 	g := startGuardedLive(t)
 	create := func() error {
 		_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret"), Rules: reads})
@@ -121,10 +115,10 @@ func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
 		{"the password is as before", func() error { return password("secret") }, codes.OK},
 		{"a rule is removed, and the leader stops", func() error {
 			leader = g.board(1, raftcore.MetadataGroup).Leader
-			defer g.stop(leader)
+			defer g.Stop(leader)
 			return rules(nil, reads)
 		}, codes.PermissionDenied},
-		{"the leader of before starts", func() error { g.start(leader); return nil }, codes.PermissionDenied},
+		{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
 		{"a rule is added after that", func() error { return rules(reads, nil) }, codes.OK},
 		{"the user is deleted", func() error {
 			_, err := g.access.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
@@ -138,6 +132,7 @@ func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
 
 // TestANodeThatWasDownAllowsNothingThatWasTakenBack: it starts with the rules as they were.
 func TestANodeThatWasDownAllowsNothingThatWasTakenBack(t *testing.T) {
+	t.Parallel()
 	g := startGuardedLive(t)
 	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret"), Rules: reads})
 	must(t, err)
@@ -146,7 +141,7 @@ func TestANodeThatWasDownAllowsNothingThatWasTakenBack(t *testing.T) {
 	if g.board(1, raftcore.MetadataGroup).Leader == down {
 		down = 2
 	}
-	g.stop(down)
+	g.Stop(down)
 	_, err = g.access.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: reads})
 	must(t, err)
 	ctx, cancel := context.WithCancel(g.ctx)
@@ -160,7 +155,7 @@ func TestANodeThatWasDownAllowsNothingThatWasTakenBack(t *testing.T) {
 		}
 		asked <- nil
 	}()
-	g.start(down)
+	g.Start(down)
 	g.allEnd("a node was down", codes.PermissionDenied)
 	cancel()
 	must(t, <-asked)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -19,6 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -69,17 +70,18 @@ func (o *office) client(name string) *tls.Config {
 // changed starts a node again with other settings.
 func (l *live) changed(id raftcore.NodeID, change func(*Config)) {
 	l.t.Helper()
-	l.stop(id)
-	cfg := l.configs[id]
+	l.Stop(id)
+	cfg := l.Configs[id]
 	change(&cfg)
-	l.configs[id] = cfg
-	l.start(id)
+	l.Configs[id] = cfg
+	l.Start(id)
 }
 
 func TestAClusterThatRunsGetsTLSAndThenAuthorizationWithoutAStop(t *testing.T) {
+	t.Parallel()
 	l, o := startLive(t), newOffice(t)
 	for id := raftcore.NodeID(1); id <= 3; id++ {
-		host, _, err := net.SplitHostPort(l.configs[id].PeerAddr)
+		host, _, err := net.SplitHostPort(l.Configs[id].PeerAddr)
 		must(t, err)
 		own := o.node(id, host)
 		l.changed(id, func(c *Config) {
@@ -87,23 +89,17 @@ func TestAClusterThatRunsGetsTLSAndThenAuthorizationWithoutAStop(t *testing.T) {
 		})
 		l.append() // in plaintext, with one node or more that has nothing else
 	}
-	var addrs []string
-	for _, cfg := range l.configs {
-		addrs = append(addrs, cfg.ClientAddr)
-	}
+	addrs := clientAddrs(l.cluster)
 	admin := o.client("root")
-	root, err := client.Open(client.Config{Addrs: addrs, TLS: admin})
-	must(t, err)
-	defer root.Close()
 	must(t, l.client.Close())
-	l.client = root
+	l.client = openClient(t, client.Config{Addrs: addrs, TLS: admin})
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		l.changed(id, func(c *Config) { c.TLSOptional = false })
 		l.append()
 	}
-	l.authorize(admin, l.configs[1].ClientAddr)
-	for _, n := range l.nodes {
-		l.until("rules are asked everywhere", n.gate.On)
+	l.authorize(admin, l.Configs[1].ClientAddr)
+	for _, n := range l.Nodes {
+		testkit.Eventually(l.t, "rules are asked everywhere", n.gate.On)
 	}
 	l.append()
 	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.client("stranger")})
@@ -126,26 +122,14 @@ func (l *live) authorize(as *tls.Config, addr string) {
 }
 
 func TestANewClusterWithAuthorizationAsksFromItsFirstMomentOn(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: freeAddr(t), ElectionTimeout: 100 * time.Millisecond,
-		Authorization: true, Admins: []string{"User:root"}, User: "root", Password: "secret"}
-	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr}
-	n, err := Start(ctx, cfg)
-	must(t, err)
-	defer n.Close()
-	must(t, n.Ready(ctx))
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
-	must(t, err)
-	defer c.Close()
+	t.Parallel()
+	ctx := testkit.Context(t)
+	n := startNode(t, authorized)
+	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS may not create topic:t") {
 		t.Errorf("nobody is told %v", err)
 	}
-	look := time.NewTicker(registerInterval)
-	defer look.Stop()
-	for n.core.Table().Meta.Access().Revision() == 0 {
-		<-look.C
-	}
+	awaitFirstUser(t, n)
 	if _, err := n.passwords.Check("root", "secret"); err != nil {
 		t.Errorf("the first user: %v", err)
 	}
@@ -153,10 +137,11 @@ func TestANewClusterWithAuthorizationAsksFromItsFirstMomentOn(t *testing.T) {
 
 // TestANodeThatJoinsLogsInUntilItHasACertificateOfItsOwn: which node it is the cluster says when it has joined.
 func TestANodeThatJoinsLogsInUntilItHasACertificateOfItsOwn(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	first := startGuarded(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
 	own := o.node(0, "127.0.0.1")
-	cfg := Config{DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", ElectionTimeout: 100 * time.Millisecond,
+	cfg := Config{KV: store.NewMem(), ClientAddr: testkit.Addr(t), PeerAddr: testkit.Addr(t),
 		ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}
 	second, err := Start(t.Context(), cfg)
 	must(t, err)

@@ -1,16 +1,17 @@
 package node
 
 import (
-	"sync"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestEveryReplicaBeginsWhereItsTopicDoes: the one that the topic was created with, those that a snapshot fills later, and all of them
 // after a restart, with records or without.
 func TestEveryReplicaBeginsWhereItsTopicDoes(t *testing.T) {
+	t.Parallel()
 	const first = 1 << 40
 	a := newAway(t, nil)
 	_, ready, err := a.client.CreateTopicOf(a.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 1, FirstOffsets: []int64{first}})
@@ -20,7 +21,7 @@ func TestEveryReplicaBeginsWhereItsTopicDoes(t *testing.T) {
 	g := a.group("t")
 	all := func(high raftcore.Offset) func() bool {
 		return func() bool {
-			for id := range a.peers {
+			for id := range a.Configs {
 				if s := a.status(id, g); s.LogStart != first || s.HighWatermark != high {
 					return false
 				}
@@ -30,35 +31,30 @@ func TestEveryReplicaBeginsWhereItsTopicDoes(t *testing.T) {
 	}
 	restart := func() {
 		t.Helper()
-		for id := range a.peers {
+		for id := range a.Configs {
 			a.stop(id)
 		}
-		var started sync.WaitGroup
-		var mu sync.Mutex
-		for id := range a.peers {
-			started.Go(func() { a.start(id, &mu) })
-		}
-		started.Wait()
+		a.start(1, 2, 3)
 	}
 	_, err = a.client.AlterReplicas(a.ctx, "t", 3)
 	must(t, err)
-	a.until("all three nodes have an empty replica that begins there", all(first))
+	testkit.Eventually(a.t, "all three nodes have an empty replica that begins there", all(first))
 	installed := uint64(0)
-	for _, n := range a.nodes {
+	for _, n := range a.Nodes {
 		installed += n.counters.actors.SnapshotsInstalled.Load()
 	}
 	if installed != 2 {
 		t.Errorf("%d replicas were filled by a snapshot", installed)
 	}
 	restart()
-	a.until("they do so after a restart", all(first))
+	testkit.Eventually(a.t, "they do so after a restart", all(first))
 	r, err := a.client.AppendOnce(a.ctx, "t", 0, client.Record{Value: []byte("x")})
 	if err != nil || r.Offset != first {
 		t.Fatalf("the first record got %+v, %v", r, err)
 	}
-	a.until("all have the first record", all(first+1))
+	testkit.Eventually(a.t, "all have the first record", all(first+1))
 	restart()
-	a.until("they have it after a restart", all(first+1))
+	testkit.Eventually(a.t, "they have it after a restart", all(first+1))
 	if start, high := a.read(3, g); start != first || high != first+1 {
 		t.Errorf("node 3 reads [%d, %d)", start, high)
 	}

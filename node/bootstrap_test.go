@@ -11,6 +11,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // founding is a set of stores that found a cluster in the test's own steps. A node that is down does not
@@ -243,7 +244,7 @@ func TestANodeThatIsStillFoundingNeedsNoBootstrapFlagToWaitForTheOthers(t *testi
 	kv := store.NewMem()
 	b := new(store.Batch)
 	store.PutNode(b, store.Node{Cluster: "c-1", StoreID: "s-1", NodeID: 1, State: raftv1.StoreState_STORE_STATE_FOUNDING,
-		Bootstrap: "1=127.0.0.1:1,2=" + freeAddr(t) + ",3=" + freeAddr(t)})
+		Bootstrap: "1=127.0.0.1:1,2=" + testkit.Addr(t) + ",3=" + testkit.Addr(t)})
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}

@@ -30,19 +30,14 @@ func (k brokenKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func TestNothingOfANodeUsesItsStoreAfterClose(t *testing.T) {
+	t.Parallel()
 	for name, fails := range map[string]bool{"a store that works": false, "a store that has failed": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			kv := brokenKV{store.NewMem(), make(chan struct{})}
-			peer := freeAddr(t)
-			n, err := Start(ctx, Config{ID: 1, KV: kv, Bootstrap: map[raftcore.NodeID]string{1: peer}, ClientAddr: freeAddr(t), PeerAddr: peer, ElectionTimeout: 100 * time.Millisecond})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := n.Ready(ctx); err != nil {
-				t.Fatal(errors.Join(err, n.Close()))
-			}
+			n := startNode(t, func(cfg *Config) { cfg.KV = kv })
 			if fails {
 				close(kv.broken)
 				ask(n)

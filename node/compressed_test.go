@@ -15,9 +15,9 @@ import (
 )
 
 func TestAClientThatCompressesAppendsAndReads(t *testing.T) {
+	t.Parallel()
 	const records = 200 // more than a host's offences
-	n := single(t)
-	must(t, n.Ready(t.Context()))
+	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})
 	must(t, err)
 	defer func() { must(t, c.Close()) }()

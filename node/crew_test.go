@@ -59,6 +59,7 @@ func TestACrewTakesThoseInLineInOrder(t *testing.T) {
 }
 
 func TestOthersRunWhileTheWholeCrewWaitsForTheDisk(t *testing.T) {
+	t.Parallel()
 	c := newCrew(handsOf(t))
 	disk, ran := make(chan struct{}), make(chan struct{})
 	var back sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,6 +19,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/rot"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // rotten is a cluster of three nodes whose stores lose what a test says, and somebody who appends all the time.
@@ -37,6 +39,7 @@ func newRotten(t *testing.T) *rotten {
 		a.change = func(cfg *Config) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			cfg.ElectionTimeout = 250 * time.Millisecond // a repair takes several; the producer retries through leader changes
 			r.disks[cfg.ID] = rot.Wrap(cfg.KV)
 			cfg.KV = r.disks[cfg.ID]
 		}
@@ -98,17 +101,17 @@ func (r *rotten) wantAll(topic string) {
 func (r *rotten) damage(id raftcore.NodeID, g raftcore.GroupID, found func()) {
 	r.t.Helper()
 	high := r.status(id, g).HighWatermark
-	r.until("appends go on", func() bool { return r.status(id, g).HighWatermark >= high+50 })
+	testkit.Eventually(r.t, "appends go on", func() bool { return r.status(id, g).HighWatermark >= high+50 })
 	old := r.status(id, g).Replica
 	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
 		r.t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	found()
-	r.until(fmt.Sprintf("node %d has another replica than %d of group %d", id, old, g), func() bool {
+	testkit.Eventually(r.t, fmt.Sprintf("node %d has another replica than %d of group %d", id, old, g), func() bool {
 		now := r.status(id, g)
 		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) && len(now.VoterIDs) == 3 && !now.Joint
 	})
-	for id, n := range r.nodes { // each by itself: the order does not matter
+	for id, n := range r.Nodes { // each by itself: the order does not matter
 		if n.Err() != nil {
 			r.t.Fatalf("node %d has failed: %v", id, n.Err())
 		}
@@ -118,7 +121,7 @@ func (r *rotten) damage(id raftcore.NodeID, g raftcore.GroupID, found func()) {
 // readAt reads the records of a node as a client does that goes nowhere else.
 func (r *rotten) readAt(id raftcore.NodeID, topic string) {
 	r.t.Helper()
-	conn, err := grpc.NewClient(r.clients[id], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(r.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(r.t, err)
 	defer func() { must(r.t, conn.Close()) }()
 	desc, err := r.client.Describe(r.ctx, topic, false)
@@ -136,7 +139,7 @@ func (r *rotten) readAt(id raftcore.NodeID, topic string) {
 
 // metric returns the first value of a metric.
 func (r *rotten) metric(id raftcore.NodeID, name string) float64 {
-	for _, m := range r.nodes[id].metrics() {
+	for _, m := range r.Nodes[id].metrics() {
 		if m.name == name && len(m.points) > 0 {
 			return m.points[0].value
 		}
@@ -146,13 +149,14 @@ func (r *rotten) metric(id raftcore.NodeID, name string) float64 {
 }
 
 func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
+	t.Parallel()
 	r := newRotten(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
 	g := r.group("t")
 	r.appendAlways("t")
 	for range 2 {
-		r.until("there is a leader", func() bool { return r.status(1, g).Leader != 0 })
+		testkit.Eventually(r.t, "there is a leader", func() bool { return r.status(1, g).Leader != 0 })
 		leader := r.status(1, g).Leader
 		r.damage(leader, g, func() { r.disks[leader].Scrub() })
 		follower := leader%3 + 1
@@ -160,7 +164,7 @@ func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
 	}
 	r.wantAll("t")
 	counted := 0.0
-	for id := range r.nodes { // a sum: the order does not matter
+	for id := range r.Nodes { // a sum: the order does not matter
 		counted += r.metric(id, "router_replicas_damaged_total")
 	}
 	if counted != 4 {
@@ -170,13 +174,14 @@ func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
 }
 
 func TestANodeWhoseMetadataAreDamagedStaysOutAndSaysWhatToType(t *testing.T) {
+	t.Parallel()
 	r := newRotten(t)
 	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.Entry); n == 0 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	r.disks[2].Scrub()
 	select {
-	case <-r.nodes[2].Done():
+	case <-r.Nodes[2].Done():
 	case <-r.ctx.Done():
 		t.Fatal("it goes on")
 	}
@@ -187,15 +192,16 @@ func TestANodeWhoseMetadataAreDamagedStaysOutAndSaysWhatToType(t *testing.T) {
 			t.Errorf("it says %v", err)
 		}
 	}
-	wantOut(r.nodes[2].Err())
-	must(t, r.nodes[2].Close())
-	_, err := Start(r.ctx, Config{KV: r.disks[2], ClientAddr: r.clients[2], PeerAddr: r.listen[2]})
+	wantOut(r.Nodes[2].Err())
+	must(t, r.Nodes[2].Close())
+	_, err := Start(r.ctx, Config{KV: r.disks[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr})
 	wantOut(err)
 	_, _, err = r.client.CreateTopic(r.ctx, "t", 1, 2)
 	must(t, err) // the others go on
 }
 
 func TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo(t *testing.T) {
+	t.Parallel()
 	r := newRotten(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
 	must(t, err)
@@ -209,7 +215,7 @@ func TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo(t *testing.T) {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	r.disks[id].Scrub()
-	r.until("the metric has it", func() bool { return r.metric(id, "replicas_damaged") == 1 })
+	testkit.Eventually(r.t, "the metric has it", func() bool { return r.metric(id, "replicas_damaged") == 1 })
 	r.append("t", 10, 20, 10)
 	health, err := r.client.ClusterHealth(r.ctx)
 	must(t, err)

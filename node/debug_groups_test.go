@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // page returns what the node answers on its HTTP address.
@@ -38,16 +39,17 @@ func flat(t *testing.T, text string) string {
 }
 
 func TestThePagesOnGroupsSayWhatTheReplicasSayOfThemselves(t *testing.T) {
+	t.Parallel()
 	a := newAway(t, nil)
 	_, _, err := a.client.CreateTopic(a.ctx, "orders", 1, 3)
 	must(t, err)
 	g := a.group("orders")
 	a.append("orders", 0, 20, 100)
-	a.until("all have all", func() bool {
+	testkit.Eventually(a.t, "all have all", func() bool {
 		return a.alike(g) && a.status(2, g).Hash == a.status(1, g).Hash && a.status(1, g).HighWatermark == 20
 	})
 	led := 0
-	for id, n := range a.nodes {
+	for id, n := range a.Nodes {
 		st := a.status(id, g)
 		_, list := page(t, n, "/debug/groups")
 		if want := fmt.Sprintf("%d orders/0 %s", g, st.Role); !strings.Contains(words(list), want) || !strings.Contains(words(list), "1 metadata ") {
@@ -81,8 +83,8 @@ func TestThePagesOnGroupsSayWhatTheReplicasSayOfThemselves(t *testing.T) {
 }
 
 func TestThePagesOnGroupsRefuseWhatIsNoGroupHere(t *testing.T) {
-	n := single(t)
-	must(t, n.Ready(t.Context())) // before it there is no group
+	t.Parallel()
+	n := startNode(t)
 	for path, want := range map[string]int{
 		"/debug/groups/7": http.StatusNotFound, "/debug/groups/seven": http.StatusBadRequest, "/debug/groups/-1": http.StatusBadRequest,
 		"/debug/groups/1": http.StatusOK, "/debug/groups": http.StatusOK, "/debug/pprof/": http.StatusOK, "/debug/pprof/goroutine?debug=1": http.StatusOK,

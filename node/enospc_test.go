@@ -13,10 +13,13 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // A disk that fills up unnoticed, as by another process between two looks.
 func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testing.T) {
+	testkit.Long(t, "fills a file system")
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a small tmpfs")
 	}
@@ -31,7 +34,7 @@ func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testin
 			t.Errorf("unmounting: %v", err)
 		}
 	})
-	peer := freeAddr(t)
+	peer := testkit.Addr(t)
 	dir := filepath.Join(disk, "data")
 	n, c := startUnaware(ctx, t, dir, peer)
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
@@ -78,8 +81,8 @@ func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testin
 func startUnaware(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
 	t.Helper()
 	plenty := func(string) (uint64, uint64, error) { return 1 << 40, 1 << 20, nil }
-	n, err := Start(ctx, Config{ID: 1, DataDir: dir, Bootstrap: map[raftcore.NodeID]string{1: peer}, ClientAddr: freeAddr(t), PeerAddr: peer,
-		ElectionTimeout: 100 * time.Millisecond, FreeSpace: plenty})
+	n, err := Start(ctx, Config{ID: 1, DataDir: dir, Bootstrap: map[raftcore.NodeID]string{1: peer}, ClientAddr: testkit.Addr(t), PeerAddr: peer,
+		FreeSpace: plenty})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func shaking(h *raftv1.Handshake) *raftv1.ExchangeRequest {
@@ -126,7 +127,7 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 // frame sends a frame as node from, in its own incarnation: such a handshake is valid, and takes the place of
 // the node's Exchange until it comes back, for which this waits.
 func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
-	header, up := s.gone, s.nodes[from] != nil
+	header, up := s.gone, s.Nodes[from] != nil
 	if up {
 		header = s.header(from)
 	}
@@ -147,7 +148,7 @@ func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 		_, err = stream.Recv()
 	}
 	if up {
-		s.until("the node has its Exchange back", func() bool { return s.nodes[from].peers.Connected(uint64(to)) })
+		testkit.Eventually(s.t, "the node has its Exchange back", func() bool { return s.Nodes[from].peers.Connected(uint64(to)) })
 	}
 	return nil
 }

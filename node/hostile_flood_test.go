@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -58,7 +59,9 @@ func floods() []flood {
 }
 
 func TestFloodsCostBoundedMemoryAndOthersGoOn(t *testing.T) {
-	l := startLive(t)
+	testkit.Long(t, "floods")
+	// The store is on disk so that records do not count as heap. The floods take most of the CPU.
+	l := startLive(t, onDisk(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
 	l.stuff()
 	l.others(func() {})
 	before := liveBytes()
@@ -68,7 +71,7 @@ func TestFloodsCostBoundedMemoryAndOthersGoOn(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
-			l.until("what the one before cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
+			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
 			began := time.Now()
 			var cost int64
 			held := false
@@ -85,7 +88,7 @@ func TestFloodsCostBoundedMemoryAndOthersGoOn(t *testing.T) {
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
-	l.until("what they cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
+	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
 	t.Logf("%d MiB before the floods, %d after them", before>>20, liveBytes()>>20)
 	l.settled()
 	l.wantAll()

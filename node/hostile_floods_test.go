@@ -21,6 +21,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -41,7 +42,7 @@ func (l *live) stranger(ctx context.Context, id uint64) *rawExchange {
 	l.t.Helper()
 	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(plain{}))
 	l.must(err)
-	h := &raftv1.Header{ClusterId: l.nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
+	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
 	b, err := proto.Marshal(shaking(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.VersionKnown)}))
 	l.must(err)
 	l.must(stream.SendMsg(b))
@@ -108,14 +109,14 @@ func floodUnknownGroups(l *live, hold func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	x := l.stranger(ctx, 90)
-	table := len(l.nodes[1].core.Table().Groups())
+	table := len(l.Nodes[1].core.Table().Groups())
 	counted, dropped := l.counter(1, "router_messages_unknown_group_total", ""), l.counter(1, "transport_controls_dropped_total", "queue_full")
-	stored, err := storedGroups(l.nodes[1])
+	stored, err := storedGroups(l.Nodes[1])
 	l.must(err)
 	for n := 0; n < groups; n += perFrame {
 		l.must(x.SendMsg(x.frame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
-	l.until("all of them are counted", func() bool { return l.counter(1, "router_messages_unknown_group_total", "") == counted+groups })
+	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counter(1, "router_messages_unknown_group_total", "") == counted+groups })
 	// Nobody takes what the node has to say about them: some of it waits, and the rest was dropped.
 	if d := l.counter(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
 		l.t.Errorf("%d controls were dropped", d)
@@ -125,9 +126,9 @@ func floodUnknownGroups(l *live, hold func()) {
 	defer end()
 	hold()
 	end()
-	after, err := storedGroups(l.nodes[1])
+	after, err := storedGroups(l.Nodes[1])
 	l.must(err)
-	if now := len(l.nodes[1].core.Table().Groups()); now != table || after != stored {
+	if now := len(l.Nodes[1].core.Table().Groups()); now != table || after != stored {
 		l.t.Errorf("%d groups here were %d, %d stored were %d", now, table, after, stored)
 	}
 }
@@ -154,7 +155,7 @@ func floodRefusedFrames(l *live, hold func()) {
 	}
 	hold()
 	sent.Wait()
-	l.until("all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
+	testkit.Eventually(l.t, "all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
 }
 
 func floodOneConnection(l *live, hold func()) {
@@ -190,7 +191,7 @@ func floodManyConnections(l *live, hold func()) {
 		}
 	})
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
-	l.until("those too many are refused", func() bool { return l.counter(1, "router_shed_total", "call") >= shed+want })
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "call") >= shed+want })
 	hold()
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
 		for id, how := range seen.Ends {
@@ -219,7 +220,7 @@ func floodConnections(l *live, hold func()) {
 			_ = c.Ping() // it fails on those that are closed
 		}
 	}
-	l.until("those too many are refused", func() bool {
+	testkit.Eventually(l.t, "those too many are refused", func() bool {
 		clients, peers := shed()
 		return clients >= clientsBefore+hostileConnections/4 && peers == peersBefore+200-128
 	})
@@ -261,7 +262,7 @@ func floodResets(l *live, hold func()) {
 		}
 	}
 	flood(l.ctx)
-	l.until("it is counted", func() bool { return l.counter(1, "router_shed_total", "resets") > shed })
+	testkit.Eventually(l.t, "it is counted", func() bool { return l.counter(1, "router_shed_total", "resets") > shed })
 	stop := again(l.ctx, flood)
 	defer stop()
 	hold()
@@ -277,7 +278,7 @@ func floodUnfinished(l *live, hold func()) {
 		cs, end := l.raws(fullOr(40, 3), at.addr)
 		defer end()
 		each(cs, func(c *guardtest.Client) { l.leaveUnfinished(c, at.path) })
-		l.until("some are closed", func() bool { return l.counter(1, at.shed, "upload") > before })
+		testkit.Eventually(l.t, "some are closed", func() bool { return l.counter(1, at.shed, "upload") > before })
 	}
 	hold()
 }
@@ -346,7 +347,7 @@ func floodInflated(l *live, hold func()) {
 			l.must(c.Send(id, append(guardtest.Prefix(true, len(small)), small...), true))
 		}
 	})
-	l.until("those too many are refused", func() bool { return l.counter(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
 	hold()
 }
 
@@ -368,10 +369,10 @@ func floodSlowReaders(l *live, hold func()) {
 	severed := l.counter(1, "router_shed_total", "stalled_reader")
 	_, end := connect()
 	defer end()
-	l.until("those who took nothing made room", func() bool { return l.counter(1, "router_shed_total", "stalled_reader") > severed })
+	testkit.Eventually(l.t, "those who took nothing made room", func() bool { return l.counter(1, "router_shed_total", "stalled_reader") > severed })
 	_, endMore := connect()
 	defer endMore()
-	l.until("there is no more room", func() bool { return l.nodes[1].services.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
 	hold()
 	// Somebody who takes what he asks for gets it, from that very node.
 	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.big, From: &multiraftv1.ReadRequest_Offset{}})
@@ -407,7 +408,7 @@ func floodDeafAppends(l *live, hold func()) {
 			}
 		}
 	})
-	l.until("there is no more room", func() bool { return l.nodes[1].services.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
 	hold()
 }
 

@@ -15,10 +15,12 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
 func TestBothAddressesSayWhatTheyTake(t *testing.T) {
+	t.Parallel()
 	l := startLive(t)
 	for addr, want := range map[string]map[http2.SettingID]uint32{
 		l.clientAddr(1): {http2.SettingMaxConcurrentStreams: 1000, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 64 << 10},
@@ -58,6 +60,7 @@ var theBomb = new(bomb)
 func init() { encoding.RegisterCompressor(theBomb) } // gRPC's registry is global, and wants it before any server
 
 func TestAMessageThatInflatesEndsAtTheLimit(t *testing.T) {
+	t.Parallel()
 	l := startLive(t)
 	for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
 		before := theBomb.inflated.Load()
@@ -80,11 +83,12 @@ func TestAMessageThatInflatesEndsAtTheLimit(t *testing.T) {
 }
 
 func TestAHeartbeatBeyondTheLogTakesOutThatReplicaAndNoOther(t *testing.T) {
+	t.Parallel()
 	l := startLive(t)
 	s := &stranger{live: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leads()
 	before := l.settled()
-	victim, group := l.nodes[s.follower], hostileGroup
+	victim, group := l.Nodes[s.follower], hostileGroup
 	shown := func(g raftcore.GroupID) *actors.Status {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
@@ -101,7 +105,7 @@ func TestAHeartbeatBeyondTheLogTakesOutThatReplicaAndNoOther(t *testing.T) {
 	for range 20 {
 		l.append()
 	}
-	l.until("another replica votes in its place", func() bool {
+	testkit.Eventually(l.t, "another replica votes in its place", func() bool {
 		now := shown(group)
 		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
 	})
@@ -117,7 +121,7 @@ func (s *stranger) beyond(victim *Node) {
 	s.t.Helper()
 	h, _ := victim.core.Table().Hosted(hostileGroup)
 	b := h.Board.Load()
-	lead, _ := s.nodes[s.leader].core.Table().Hosted(hostileGroup)
+	lead, _ := s.Nodes[s.leader].core.Table().Hosted(hostileGroup)
 	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(hostileGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
 		Term: b.Term, Commit: 1 << 40}}}
 	s.must(s.frame(s.leader, s.follower, f))

@@ -211,7 +211,7 @@ func frameHeader(h *raftv1.Header) *raftv1.Header {
 
 // storeOf is the UUID of a node's store, which Probe tells anybody.
 func (s *stranger) storeOf(id raftcore.NodeID) string {
-	for _, n := range s.nodes {
+	for _, n := range s.Nodes {
 		if rec, ok := n.core.Table().Meta.Node(id); ok {
 			return rec.GetStoreId()
 		}

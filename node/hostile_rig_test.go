@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,28 +21,25 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// hostileTimeout ends what hangs; it is no measure of speed. The election timeout is longer than a busy machine
-// keeps a node from its turn: what is asked here is what strangers can do, not what haste can.
 const (
-	hostileTimeout         = 10 * time.Minute
-	hostileElectionTimeout = 2 * time.Second
-	hostileConnections     = 600 // to each client address
+	hostileTimeout     = 10 * time.Minute // ends a test that hangs; it does not measure speed
+	hostileConnections = 600              // to each client address
 )
 
-// live is a cluster of three nodes in this process, on real connections and real disks, with one topic "t" of one
+// live is a cluster of three nodes in this process, on real connections, with one topic "t" of one
 // partition, and a client that means well.
 type live struct {
-	t       *testing.T // of the case under way
-	whole   *testing.T
-	ctx     context.Context
-	configs map[raftcore.NodeID]Config
-	nodes   map[raftcore.NodeID]*Node
-	client  *client.Client
-	topic   uint64
-	big     uint64 // a topic of some MiB, see stuff
+	*cluster
+	t      *testing.T // of the case under way
+	whole  *testing.T
+	ctx    context.Context
+	client *client.Client
+	topic  uint64
+	big    uint64 // a topic of some MiB, see stuff
 
 	floodHost string // where a flood comes from
 	stored    int    // records that the client has appended
@@ -51,31 +47,23 @@ type live struct {
 
 const hostileGroup raftcore.GroupID = 2 // of the topic's only partition
 
-func startLive(t *testing.T) *live {
+func startLive(t *testing.T, options ...func(*Config)) *live {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), hostileTimeout)
 	t.Cleanup(cancel)
-	l := &live{t: t, whole: t, ctx: ctx, configs: map[raftcore.NodeID]Config{}, nodes: map[raftcore.NodeID]*Node{}}
-	peers := map[raftcore.NodeID]string{1: freeAddr(t), 2: freeAddr(t), 3: freeAddr(t)}
-	var addrs []string
-	for id, addr := range peers {
-		l.configs[id] = Config{ID: id, DataDir: t.TempDir(), Bootstrap: peers, ClientAddr: freeAddr(t), PeerAddr: addr, ElectionTimeout: hostileElectionTimeout, ClientConnectionsMax: hostileConnections}
-		addrs = append(addrs, l.configs[id].ClientAddr)
-	}
-	t.Cleanup(l.close)
-	l.start(1, 2, 3)
+	limit := func(cfg *Config) { cfg.ClientConnectionsMax = hostileConnections }
+	l := &live{cluster: startCluster(t, 3, append(options, limit)...), t: t, whole: t, ctx: ctx}
+	l.client = openClient(t, client.Config{Addrs: clientAddrs(l.cluster)})
 	var err error
-	l.client, err = client.Open(client.Config{Addrs: addrs})
-	l.must(err)
 	var ready bool
 	l.topic, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
 	if l.must(err); !ready {
 		t.Fatal("the topic is not ready")
 	}
 	l.append()
-	l.until("the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
+	testkit.Eventually(l.t, "the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
 		told := false
-		for _, n := range l.nodes {
+		for _, n := range l.Nodes {
 			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
 			if !ok || h.Board.Load() == nil || h.Board.Load().FollowedTarget == 0 || n.core.Table().Meta.Coordinators() == nil {
 				return false
@@ -87,63 +75,10 @@ func startLive(t *testing.T) *live {
 	return l
 }
 
-// start starts nodes and waits until they are ready.
-func (l *live) start(ids ...raftcore.NodeID) {
-	l.t.Helper()
-	started := make(chan error, len(ids))
-	var mu sync.Mutex
-	for _, id := range ids {
-		go func() {
-			n, err := Start(l.ctx, l.configs[id])
-			if err == nil {
-				mu.Lock()
-				l.nodes[id] = n
-				mu.Unlock()
-				err = n.Ready(l.ctx)
-			}
-			started <- err
-		}()
-	}
-	for range ids {
-		l.must(<-started)
-	}
-}
-
-func (l *live) stop(id raftcore.NodeID) {
-	l.t.Helper()
-	l.must(l.nodes[id].Close())
-	delete(l.nodes, id)
-}
-
-func (l *live) close() {
-	if l.client != nil {
-		if err := l.client.Close(); err != nil {
-			l.t.Error(err)
-		}
-	}
-	for id := range l.nodes {
-		l.stop(id)
-	}
-}
-
 func (l *live) must(err error) {
 	l.t.Helper()
 	if err != nil {
 		l.t.Fatal(err)
-	}
-}
-
-// until waits for something that happens by itself.
-func (l *live) until(what string, cond func() bool) {
-	l.t.Helper()
-	pause := time.NewTicker(2 * time.Millisecond)
-	defer pause.Stop()
-	for !cond() {
-		select {
-		case <-pause.C:
-		case <-l.ctx.Done():
-			l.t.Fatalf("it never came true: %s", what)
-		}
 	}
 }
 
@@ -180,7 +115,7 @@ func (l *live) wantAll() {
 // board is what node id's replica of g shows.
 func (l *live) board(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
 	l.t.Helper()
-	h, ok := l.nodes[id].core.Table().Hosted(g)
+	h, ok := l.Nodes[id].core.Table().Hosted(g)
 	if !ok {
 		l.t.Fatalf("node %d has no replica of group %d", id, g)
 	}
@@ -202,9 +137,9 @@ func (l *live) settled() state {
 	l.t.Helper()
 	s := state{}
 	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, hostileGroup} {
-		l.until("the replicas agree", func() bool {
+		testkit.Eventually(l.t, "the replicas agree", func() bool {
 			var all []actors.Status
-			for _, id := range slices.Sorted(maps.Keys(l.nodes)) {
+			for _, id := range slices.Sorted(maps.Keys(l.Nodes)) {
 				all = append(all, l.board(id, g))
 			}
 			s[g] = all[0]
@@ -212,7 +147,7 @@ func (l *live) settled() state {
 				return r.Leader == 0 || r.Last != r.Applied || r.Applied != all[0].Applied || r.Term != all[0].Term
 			})
 		})
-		for id := range l.nodes {
+		for id := range l.Nodes {
 			if r := l.board(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
 				l.t.Fatalf("group %d at %d: node %d has another hash", g, r.Applied, id)
 			}
@@ -239,7 +174,7 @@ func (l *live) wantUnchanged(before, after state) {
 // entry returns where an entry of some node's log stands.
 func (l *live) entry(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position) {
 	l.t.Helper()
-	for _, n := range l.nodes {
+	for _, n := range l.Nodes {
 		v, err := n.kv.View()
 		l.must(err)
 		generation, err := store.CurrentGeneration(v, g)
@@ -257,7 +192,7 @@ func (l *live) leads() (leader, follower raftcore.NodeID) {
 	l.t.Helper()
 	leader = l.settled()[hostileGroup].Leader
 	for id := raftcore.NodeID(1); id <= 3; id++ {
-		if id != leader && l.nodes[id] != nil {
+		if id != leader && l.Nodes[id] != nil {
 			return leader, id
 		}
 	}
@@ -265,8 +200,8 @@ func (l *live) leads() (leader, follower raftcore.NodeID) {
 	return 0, 0
 }
 
-func (l *live) peerAddr(id raftcore.NodeID) string   { return l.configs[id].PeerAddr }
-func (l *live) clientAddr(id raftcore.NodeID) string { return l.configs[id].ClientAddr }
+func (l *live) peerAddr(id raftcore.NodeID) string   { return l.Configs[id].PeerAddr }
+func (l *live) clientAddr(id raftcore.NodeID) string { return l.Configs[id].ClientAddr }
 
 // dial connects as a real client does, but for how much it is ready to send.
 func (l *live) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
@@ -296,7 +231,7 @@ func (l *live) raw(addr string, settings ...http2.Setting) *guardtest.Client {
 
 // header is what node id says of itself in this incarnation. Anybody can know it: nodes say it in handshakes.
 func (l *live) header(id raftcore.NodeID) *raftv1.Header {
-	n := l.nodes[id]
+	n := l.Nodes[id]
 	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}
 }
 
@@ -304,7 +239,7 @@ func (l *live) header(id raftcore.NodeID) *raftv1.Header {
 func (l *live) counter(id raftcore.NodeID, name, label string) (v uint64) {
 	l.t.Helper()
 	known := false
-	for _, s := range l.nodes[id].counterSources() {
+	for _, s := range l.Nodes[id].counterSources() {
 		s.Each(func(n, _, value, _ string, count uint64) {
 			if n == name && value == label {
 				v, known = count, true

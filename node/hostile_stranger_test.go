@@ -19,6 +19,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -36,14 +37,14 @@ func newStranger(l *live) *stranger {
 	s.leader, s.follower = l.leads()
 	s.other = 6 - s.leader - s.follower
 	// A second start: now there is a start number below its own.
-	l.stop(s.other)
-	l.start(s.other)
+	l.Stop(s.other)
+	l.Start(s.other)
 	return s
 }
 
 func (s *stranger) otherGoes() {
 	s.gone, s.goneReplica = s.header(s.other), uint64(s.board(s.other, hostileGroup).Replica)
-	s.stop(s.other)
+	s.Stop(s.other)
 }
 
 // term is the partition's, as far as the follower knows.
@@ -51,7 +52,7 @@ func (s *stranger) term() uint64 { return s.board(s.follower, hostileGroup).Term
 
 // led waits until all replicas agree, and the node leads for which the cases speak as the partition's leader.
 func (s *stranger) led() (now state) {
-	s.until("the same node leads again", func() bool {
+	testkit.Eventually(s.t, "the same node leads again", func() bool {
 		now = s.settled()
 		if now[hostileGroup].Leader == s.leader {
 			return true

@@ -16,6 +16,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // hostileRow is a row of testdata/hostile.md: what a node does about something that a stranger sends.
@@ -101,14 +102,14 @@ func (s *stranger) run(c hostileCase, row hostileRow) error {
 		if !strings.EqualFold(strings.ReplaceAll(row.code, "_", ""), code) || reason != row.reason {
 			return fmt.Errorf("%s %s (%v), want %s %s", code, reason, err, row.code, row.reason)
 		}
-		s.until("it is counted, or another term has begun", func() bool { return goesUp() || s.term() != term })
+		testkit.Eventually(s.t, "it is counted, or another term has begun", func() bool { return goesUp() || s.term() != term })
 	case row.counter == "":
 		return errors.New("the row promises nothing")
 	default: // A frame may be lost with its Exchange, which the node that it claims to come from takes back.
 		for !goesUp() && s.term() == term {
 			s.must(c.send())
 			tries := 0
-			s.until("it is counted, or gone", func() bool { tries++; return goesUp() || tries > 100 })
+			testkit.Eventually(s.t, "it is counted, or gone", func() bool { tries++; return goesUp() || tries > 100 })
 		}
 	}
 	if !goesUp() {
@@ -165,7 +166,7 @@ func (s *stranger) runInOneTerm(c hostileCase, row hostileRow) (before, after st
 // refusals are a node's counters of what was refused.
 func (l *live) refusals(id raftcore.NodeID) map[string]uint64 {
 	all := map[string]uint64{}
-	for _, s := range l.nodes[id].counterSources() {
+	for _, s := range l.Nodes[id].counterSources() {
 		s.Each(func(name, _, value, _ string, count uint64) {
 			if strings.HasSuffix(name, "_refused_total") {
 				all[fmt.Sprintf("`%s` `%s`", name, value)] = count
@@ -219,6 +220,7 @@ func TestEveryRPCHasItsRowsInTheCommittedTable(t *testing.T) {
 }
 
 func TestWhatStrangersSendIsAnsweredAsTheCommittedTableSaysAndChangesNothing(t *testing.T) {
+	testkit.Long(t, "hundreds of invalid requests, each between two appends")
 	rows := hostileRows(t)
 	total := len(rows)
 	l := startLive(t)
@@ -227,12 +229,12 @@ func TestWhatStrangersSendIsAnsweredAsTheCommittedTableSaysAndChangesNothing(t *
 	// The rest needs a node that is down: while it is up, only its own incarnation may speak for it.
 	s.otherGoes()
 	more, moreUnchanged := s.runAll(t, s.casesWithoutOther(), rows)
-	l.start(s.other)
+	l.Start(s.other)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 	}
 	l.wantAll()
-	for id := range l.nodes {
+	for id := range l.Nodes {
 		if n := l.counter(id, "router_replicas_failed_total", "") + l.counter(id, "raft_quarantines_total", ""); n != 0 {
 			t.Errorf("node %d: %d replicas have failed", id, n)
 		}

@@ -1,49 +1,39 @@
 package node
 
 import (
-	"bufio"
-	"context"
+	"bytes"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
+
+// authorized enables authorization, with root as the first user and admin.
+func authorized(cfg *Config) {
+	cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "secret"
+}
+
+func awaitFirstUser(t *testing.T, n *Node) {
+	t.Helper()
+	testkit.Eventually(t, "the first user exists", func() bool { return n.core.Table().Meta.Access().Revision() > 0 })
+}
 
 // startGuarded starts a cluster of one node with TLS and authorization, whose first user is root.
 func startGuarded(t *testing.T, o *office, change func(*Config)) *Node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	peer := freeAddr(t)
-	host, _, err := net.SplitHostPort(peer)
-	must(t, err)
-	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: peer, HTTPAddr: "127.0.0.1:0", ElectionTimeout: 100 * time.Millisecond,
-		Authorization: true, Admins: []string{"User:root"}, User: "root", Password: "secret", ClientTLS: o.node(1, "127.0.0.1", host)}
-	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr}
-	change(&cfg)
-	n, err := Start(ctx, cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, n.Close()) })
-	must(t, n.Ready(ctx))
-	look := time.NewTicker(registerInterval)
-	defer look.Stop()
-	for n.core.Table().Meta.Access().Revision() == 0 {
-		<-look.C
-	}
+	n := startNode(t, authorized, func(cfg *Config) { cfg.ClientTLS = o.node(1, "127.0.0.1") }, change)
+	awaitFirstUser(t, n)
 	return n
 }
 
@@ -65,6 +55,7 @@ func get(t *testing.T, with *tls.Config, url, login string) int {
 }
 
 func TestPagesAreForWhoMaySeeThem(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	n := startGuarded(t, o, func(*Config) {})
 	_, err := n.services.ChangeRules(access.AsNode(t.Context()), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{
@@ -101,6 +92,7 @@ func TestPagesAreForWhoMaySeeThem(t *testing.T) {
 }
 
 func TestMetricsMayBeOpen(t *testing.T) {
+	t.Parallel()
 	n := startGuarded(t, newOffice(t), func(c *Config) { c.MetricsOpen = true })
 	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} { // in any order
 		if got := get(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
@@ -109,37 +101,28 @@ func TestMetricsMayBeOpen(t *testing.T) {
 	}
 }
 
-// auditLines waits for as many lines as there should be.
+// auditLines waits until the audit log has at least count lines, and returns them.
 func auditLines(t *testing.T, file string, count int) (lines []auditLine) {
 	t.Helper()
-	look, end := time.NewTicker(auditInterval), time.After(time.Minute)
-	defer look.Stop()
-	for {
-		select {
-		case <-look.C:
-		case <-end:
-			t.Fatalf("%d lines, want %d: %v", len(lines), count, lines)
+	var text []byte
+	testkit.Eventually(t, fmt.Sprintf("the audit log has %d lines", count), func() (err error) {
+		if text, err = os.ReadFile(file); err == nil && bytes.Count(text, []byte("\n")) < count {
+			err = fmt.Errorf("it has %q", text)
 		}
-		f, err := os.Open(file)
-		if err != nil {
-			continue // it comes with the first line
-		}
-		lines = nil
-		for s := bufio.NewScanner(f); s.Scan(); {
-			var l auditLine
-			must(t, json.Unmarshal(s.Bytes(), &l))
-			lines = append(lines, l)
-		}
-		must(t, f.Close())
-		if len(lines) >= count {
-			return lines
-		}
+		return err
+	})
+	for line := range bytes.Lines(text) {
+		var l auditLine
+		must(t, json.Unmarshal(line, &l))
+		lines = append(lines, l)
 	}
+	return lines
 }
 
 func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	o, file := newOffice(t), filepath.Join(t.TempDir(), "audit.log")
-	n := startGuarded(t, o, func(c *Config) { c.AuditLog, c.KV, c.DataDir = file, store.NewMem(), "" }) // no slow fsync leaves a change in doubt
+	n := startGuarded(t, o, func(c *Config) { c.AuditLog = file })
 	nobody := o.client("nobody").Clone()
 	nobody.Certificates = nil
 	if first := auditLines(t, file, 2); first[0].Who != "node 1" || first[0].What != "put user root" {

@@ -11,14 +11,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func config(dir string) Config {
-	return Config{ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"}}
+func config(t *testing.T, dir string) Config {
+	return Config{ID: 1, DataDir: dir, ClientAddr: testkit.Addr(t), PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"}}
 }
 
 func TestANewerFormatIsRefusedAndLeftAlone(t *testing.T) {
@@ -37,7 +39,7 @@ func TestANewerFormatIsRefusedAndLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // the second time proves that the first has changed nothing
-		_, err := Start(t.Context(), config(dir))
+		_, err := Start(t.Context(), config(t, dir))
 		var data *DataError
 		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.VersionKnown+1)) {
 			t.Fatalf("%v, want a refusal that names the format", err)
@@ -52,7 +54,7 @@ func TestADirectoryWithSomethingElseIsRefusedAndLeftAlone(t *testing.T) {
 			for _, file := range []string{"thesis.txt", reserveFile} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte("mine"), 0o600))
 			}
-			cfg := config(dir)
+			cfg := config(t, dir)
 			cfg.FreeSpace = func(string) (uint64, uint64, error) { return free, 100 << 30, nil }
 			_, err := Start(t.Context(), cfg)
 			var data *DataError
@@ -71,7 +73,7 @@ func TestTheRootOfAFileSystemIsADataDirectory(t *testing.T) {
 	for _, name := range ofFileSystems {
 		must(t, os.Mkdir(filepath.Join(dir, strings.Replace(name, "*", "0000000000a1b2c300000001", 1)), 0o700))
 	}
-	n, err := Start(t.Context(), config(dir))
+	n, err := Start(t.Context(), config(t, dir))
 	must(t, err)
 	must(t, n.Close())
 }
@@ -79,7 +81,7 @@ func TestTheRootOfAFileSystemIsADataDirectory(t *testing.T) {
 func TestEveryStartHasTheNextNumber(t *testing.T) {
 	dir := t.TempDir()
 	for want := uint64(1); want <= 3; want++ {
-		n, err := Start(t.Context(), config(dir))
+		n, err := Start(t.Context(), config(t, dir))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,13 +95,13 @@ func TestEveryStartHasTheNextNumber(t *testing.T) {
 }
 
 func TestEveryFaultOfAConfigIsReportedAtOnce(t *testing.T) {
-	_, err := Start(t.Context(), Config{ClientAddr: "nowhere", PeerAddr: "10.0.0.1:99999", ElectionTimeout: 1, RecordBytesMax: -1,
+	_, err := Start(t.Context(), Config{ClientAddr: "nowhere", PeerAddr: "10.0.0.1:99999", ElectionTimeout: 1, RecordBytesMax: -1, ConsumerSessionTimeout: time.Second,
 		Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "a:1"}})
 	var usage *UsageError
 	if !errors.As(err, &usage) {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address"} {
+	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address", "ConsumerSessionTimeout 1s is out of range: 6s to 30m0s"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %s in: %v", want, err)
 		}
@@ -107,7 +109,7 @@ func TestEveryFaultOfAConfigIsReportedAtOnce(t *testing.T) {
 }
 
 func TestOthersAreToldTheHostThatTheNodeWasGivenAndThePortThatItHas(t *testing.T) {
-	cfg := config(t.TempDir())
+	cfg := config(t, t.TempDir())
 	cfg.ClientAddr, cfg.PeerAddr, cfg.Bootstrap = "localhost:0", "localhost:0", map[raftcore.NodeID]string{1: "localhost:0"}
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
@@ -134,7 +136,7 @@ func TestAnAddressThatOthersCannotDialIsNotTold(t *testing.T) {
 }
 
 func TestWhatTheClusterWouldNotRecordOfANodeIsRefusedAtOnce(t *testing.T) {
-	cfg := config(t.TempDir())
+	cfg := config(t, t.TempDir())
 	for rack, want := range map[string]string{
 		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`, strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack has 513 bytes: at most 512", "Zürich": "",
 	} {
@@ -146,12 +148,13 @@ func TestWhatTheClusterWouldNotRecordOfANodeIsRefusedAtOnce(t *testing.T) {
 }
 
 func TestANodeThatFailsToStartLeavesNothingBehind(t *testing.T) {
-	first, err := Start(t.Context(), config(t.TempDir()))
+	t.Parallel()
+	first, err := Start(t.Context(), config(t, t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer first.Close()
-	cfg := config(t.TempDir())
+	cfg := config(t, t.TempDir())
 	cfg.HTTPAddr = first.ClientAddr() // taken
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--http-addr") {
 		t.Fatalf("%v", err)
@@ -168,7 +171,7 @@ func TestANodeThatFailsToStartLeavesNothingBehind(t *testing.T) {
 
 func TestADamagedStoreIsAStorageFailureAndNotTakenForEmpty(t *testing.T) {
 	dir := t.TempDir()
-	n, err := Start(t.Context(), config(dir))
+	n, err := Start(t.Context(), config(t, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,15 +188,15 @@ func TestADamagedStoreIsAStorageFailureAndNotTakenForEmpty(t *testing.T) {
 		}
 	}
 	var storage *StorageError
-	if _, err := Start(t.Context(), config(dir)); !errors.As(err, &storage) {
+	if _, err := Start(t.Context(), config(t, dir)); !errors.As(err, &storage) {
 		t.Fatalf("%v, want a storage failure", err)
 	}
 }
 
 func TestANodeThatWaitsForOthersLivesAndIsNotReady(t *testing.T) {
-	cfg := config(t.TempDir())
-	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = freeAddr(t), freeAddr(t), freeAddr(t)
-	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: freeAddr(t)}
+	cfg := config(t, t.TempDir())
+	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)
+	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.Addr(t)}
 	ctx, cancel := context.WithCancel(t.Context())
 	cfg.Logger = slog.New(slog.NewTextHandler(cancelOn{"does not answer", func() {
 		for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {

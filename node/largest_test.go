@@ -7,13 +7,13 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
-	"sync"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // largest appends the largest record and the largest batch that a node takes, and knows what is to be read.
@@ -135,11 +135,11 @@ func (l *largest) lag(g raftcore.GroupID) {
 	for range 3 {
 		l.append()
 	}
-	l.until("both others have discarded what node 3 needs", func() bool {
+	testkit.Eventually(l.t, "both others have discarded what node 3 needs", func() bool {
 		return l.status(1, g).FirstIndex > last+1 && l.status(2, g).FirstIndex > last+1
 	})
 	l.wantBack(g)
-	if l.nodes[3].counters.actors.SnapshotsInstalled.Load() == 0 {
+	if l.Nodes[3].counters.actors.SnapshotsInstalled.Load() == 0 {
 		l.t.Fatal("node 3 is back without a snapshot")
 	}
 }
@@ -147,6 +147,7 @@ func (l *largest) lag(g raftcore.GroupID) {
 // Limits that do not fit each other show only here: an entry that one of them lets in and a later one does not would keep
 // its partition from ever going on.
 func TestTheLargestRecordAndBatchPassEveryLimitOnTheirWay(t *testing.T) {
+	testkit.Long(t, "replicates hundreds of MiB")
 	for name, most := range map[string]int{"by default": 0, "as large as can be configured": recordBytesMaxLimit} {
 		t.Run(name, func(t *testing.T) {
 			l := &largest{record: cmp.Or(most, recordBytesMaxDefault)}
@@ -158,14 +159,14 @@ func TestTheLargestRecordAndBatchPassEveryLimitOnTheirWay(t *testing.T) {
 			g := l.group("t")
 			l.producer = l.newProducer()
 			l.append()
-			l.until("node 3 has both as they were appended", func() bool { return l.alike(g) })
+			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.alike(g) })
 			l.wantRefused()
 			l.lag(g)
 			must(t, l.producer.Close(l.ctx))
-			for id := range l.peers {
+			for id := range l.Configs {
 				l.stop(id)
-				l.start(id, &sync.Mutex{})
-				must(t, l.nodes[id].Ready(l.ctx))
+				l.start(id)
+				must(t, l.Nodes[id].Ready(l.ctx))
 			}
 			l.wantRead("t", 0)
 			l.wantRead("again", l.restored(l.ctx, "t", "again"))

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // stillByNature are gauges that say what is, and stay.
@@ -110,10 +110,11 @@ func newMovement(t *testing.T) *movement {
 		dirs[i] = t.TempDir()
 	}
 	m.away = newAway(t, func(a *away) {
-		a.keep, a.options = actors.Keep{Entries: 10, Bytes: 1 << 20}, store.PebbleOptions{Counters: &m.stores}
+		a.options = store.PebbleOptions{Counters: &m.stores}
 		a.change = func(cfg *Config) {
 			id := cfg.ID
-			cfg.groupSeries, cfg.ClientConnectionsMax = 8, 600
+			cfg.groupSeries, cfg.ClientConnectionsMax, cfg.metadataKeep = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.ElectionTimeout = 250 * time.Millisecond // most scenarios wait for several of them
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if cfg.DataDir == "" {
@@ -136,7 +137,7 @@ func newMovement(t *testing.T) *movement {
 func (m *movement) look() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id, n := range m.nodes { // each by itself: the order does not matter
+	for id, n := range m.Nodes { // each by itself: the order does not matter
 		m.lookAt(fmt.Sprint(id), n.metrics())
 	}
 	s := newMetricSet()
@@ -176,24 +177,19 @@ func (m *movement) brings(what string, scenario func(), names ...string) {
 	began := time.Now()
 	scenario()
 	m.t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
-	limit, cancel := context.WithTimeout(m.ctx, movedTimeout)
-	defer cancel()
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
-	for !m.hasMoved(names...)() {
-		select {
-		case <-look.C:
-		case <-limit.Done():
-			m.t.Errorf("%s has not moved %v", what, slices.DeleteFunc(names, func(n string) bool { return m.moved[n] }))
-			return
+	testkit.Eventually(m.t, what+" has moved its metrics", func() error {
+		if m.hasMoved(names...)() {
+			return nil
 		}
-	}
+		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.moved[n] }))
+	}, testkit.Within(movedTimeout))
 }
 
 // movedTimeout is how long after a scenario what it moves may take to show.
 const movedTimeout = 20 * time.Second
 
 func TestEveryMetricMovesWhenWhatItMeasuresHappens(t *testing.T) {
+	testkit.Long(t, "17 failure scenarios in a row")
 	m := newMovement(t)
 	m.brings("traffic", m.traffic, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
 		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds", "router_forwarded_total")
@@ -258,7 +254,7 @@ func wantTest(t *testing.T, name, where string) {
 // at returns a client of one node.
 func (m *movement) at(id raftcore.NodeID) *client.Client {
 	m.t.Helper()
-	c, err := client.Open(client.Config{Addrs: []string{m.clients[id]}})
+	c, err := client.Open(client.Config{Addrs: []string{m.Configs[id].ClientAddr}})
 	must(m.t, err)
 	m.t.Cleanup(func() { must(m.t, c.Close()) })
 	return c

@@ -17,8 +17,7 @@ const scrapeBytesMax = 512 << 10
 // thousand is a node that hosts a thousand partitions.
 func thousand(t testing.TB) *Node {
 	t.Helper()
-	n := single(t)
-	must(t, n.Ready(t.Context()))
+	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	must(t, err)
 	_, ready, err := c.CreateTopic(t.Context(), "wide", 1000, 1)
@@ -30,6 +29,7 @@ func thousand(t testing.TB) *Node {
 }
 
 func TestAScrapeOfAThousandGroupsIsBoundedAndCleanByConvention(t *testing.T) {
+	t.Parallel()
 	n := thousand(t)
 	began := time.Now()
 	_, text := page(t, n, "/metrics")

@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 var update = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
@@ -65,7 +62,8 @@ func inCode(names []string) string {
 }
 
 func TestThePageOnMetricsIsWhatTheCodeSays(t *testing.T) {
-	n := single(t)
+	t.Parallel()
+	n := startNode(t)
 	holdPage(t, metricsPage, metricsDoc(n.metrics()))
 }
 
@@ -86,27 +84,10 @@ func holdPage(t *testing.T, path string, want []byte) {
 	}
 }
 
-// single is a node that is a cluster of its own.
-func single(t testing.TB) *Node {
-	t.Helper()
-	addr := freeAddr(t)
-	n, err := Start(t.Context(), Config{
-		ID: 1, KV: store.NewMem(), ClientAddr: "127.0.0.1:0", PeerAddr: addr, HTTPAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: addr}, Version: "test",
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return n
-}
-
 func TestEveryMetricHasANameATypeAndAHelpOfItsOwn(t *testing.T) {
+	t.Parallel()
 	var names []string
-	for _, m := range single(t).metrics() {
+	for _, m := range startNode(t).metrics() {
 		if m.help == "" || slices.Contains(names, m.name) {
 			t.Errorf("%s: help %q, known already %v", m.name, m.help, slices.Contains(names, m.name))
 		}

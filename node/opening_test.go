@@ -10,16 +10,18 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestANodeAnswersProbesWhileItsStoreOpens holds a node up where it looks at its disk, right before it opens the store.
 func TestANodeAnswersProbesWhileItsStoreOpens(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var first sync.Once
 	opening, open := make(chan struct{}), make(chan struct{})
-	peer := freeAddr(t)
-	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: peer, HTTPAddr: freeAddr(t), ElectionTimeout: 100 * time.Millisecond,
+	peer := testkit.Addr(t)
+	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: testkit.Addr(t), PeerAddr: peer, HTTPAddr: testkit.Addr(t),
 		Bootstrap: map[raftcore.NodeID]string{1: peer},
 		FreeSpace: func(string) (free, total uint64, err error) {
 			first.Do(func() {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // power is what all nodes of a test hang on. When it is off, no commit is reported as done any more, though
@@ -45,66 +44,35 @@ func (k poweredKV) Commit(b *store.Batch, sync bool) error {
 // powerCluster is three nodes in this process on Pebble over filesystems in memory that keep what was synced
 // and nothing else.
 type powerCluster struct {
-	t       *testing.T
-	power   *power
-	disks   [3]*vfs.MemFS
-	kvs     [3]store.KV
-	nodes   [3]*Node
-	clients [3]string
-	peers   map[raftcore.NodeID]string
+	*cluster
+	t     *testing.T
+	power *power
+	disks map[raftcore.NodeID]*vfs.MemFS
 }
 
 func newPowerCluster(t *testing.T) *powerCluster {
-	c := &powerCluster{t: t, peers: map[raftcore.NodeID]string{}}
-	for i := range c.disks {
-		c.disks[i] = vfs.NewCrashableMem()
-		c.clients[i], c.peers[raftcore.NodeID(i+1)] = freeAddr(t), freeAddr(t)
+	// Every round ends with an election, so the timeout is short. No fsync waits for a disk here, and
+	// the producer retries through leader changes.
+	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 200 * time.Millisecond })
+	c := &powerCluster{cluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
+	for id := range configs {
+		c.disks[id] = vfs.NewCrashableMem()
 	}
 	return c
 }
 
-// freeAddr returns an address that stays free until it is listened on, and that nobody else has got: on a loopback address
-// of this process's own, which no other test listens on, and no connection comes from.
-func freeAddr(t testing.TB) string {
-	pid := os.Getpid()
-	for {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+pid>>16&0x7f, pid>>8&0xff, pid&0xff))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if _, taken := given.LoadOrStore(l.Addr().String(), true); !taken {
-			return l.Addr().String()
-		}
-	}
-}
-
-var given sync.Map // what freeAddr has returned
-
-func (c *powerCluster) start(ctx context.Context) {
+func (c *powerCluster) start() {
 	c.t.Helper()
 	c.power = &power{}
-	errs := make([]error, 3)
-	var wg sync.WaitGroup
-	for i := range c.nodes {
-		kv, err := store.Open(store.PebbleOptions{Dir: "store", JournalDir: "journal", SegmentBytes: 64 << 10, FS: c.disks[i], OnFatal: func(error) {}})
+	for id, cfg := range c.Configs {
+		kv, err := store.Open(store.PebbleOptions{Dir: "store", JournalDir: "journal", SegmentBytes: 64 << 10, FS: c.disks[id], OnFatal: func(error) {}})
 		if err != nil {
-			c.t.Fatalf("node %d does not open its store: %v", i+1, err)
+			c.t.Fatalf("node %d does not open its store: %v", id, err)
 		}
-		c.kvs[i] = kv
-		wg.Go(func() {
-			c.nodes[i], errs[i] = Start(ctx, Config{
-				ID: raftcore.NodeID(i + 1), KV: poweredKV{kv, c.power}, Bootstrap: c.peers, ElectionTimeout: 200 * time.Millisecond,
-				ClientAddr: c.clients[i], PeerAddr: c.peers[raftcore.NodeID(i+1)],
-			})
-		})
+		cfg.KV = poweredKV{kv, c.power}
+		c.Configs[id] = cfg
 	}
-	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		c.t.Fatal(err)
-	}
+	c.Launch(c.IDs()...)
 }
 
 // lose takes the power from all nodes at once. What was on the disks then is all that there is afterwards.
@@ -121,27 +89,28 @@ func (c *powerCluster) lose() {
 
 func (c *powerCluster) stop() {
 	c.t.Helper()
-	for i, n := range c.nodes {
-		if err := errors.Join(n.Close(), c.kvs[i].Close()); err != nil {
-			c.t.Fatalf("node %d: %v", i+1, err)
-		}
+	for id, cfg := range c.Configs {
+		c.Stop(id)
+		must(c.t, cfg.KV.Close())
 	}
 }
 
 // TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce shows what kill -9 can't: the page cache is lost
 // as well.
 func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
-	const rounds, perRound = 100, 20
+	t.Parallel()
+	const perRound = 20
+	rounds := testkit.Size(10, 100)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	c := newPowerCluster(t)
-	c.start(ctx)
-	for _, n := range c.nodes {
+	c.start()
+	for _, n := range c.Nodes {
 		if err := n.Ready(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
-	cl, err := client.Open(client.Config{Addrs: c.clients[:]})
+	cl, err := client.Open(client.Config{Addrs: clientAddrs(c.cluster)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +152,7 @@ func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
 			}
 		}
 		c.lose()
-		c.start(ctx)
+		c.start()
 	}
 	endAppends()
 	wg.Wait()

@@ -24,9 +24,10 @@ func firstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendI
 }
 
 func TestARecordThatIsSentAgainAfter40000OtherProducersIsStoredOnce(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	n := startAlone(ctx, t, "") // in memory: these producers never try again, as they would have to after a slow fsync
+	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	must(t, err)
 	defer func() { must(t, c.Close()) }()

@@ -1,9 +1,11 @@
 package node
 
 import (
-	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,28 +14,69 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
+// freezer is a dispatcher that runs no actor while it is locked.
+type freezer struct{ sync.RWMutex }
+
+func (f *freezer) Schedule(run func()) {
+	go func() {
+		f.RLock()
+		defer f.RUnlock()
+		run()
+	}()
+}
+
+func (*freezer) Throughput() int { return throughput }
+
+// A learner never campaigns, so Raft keeps naming the last leader. The node must still report that
+// it is not ready when that leader hangs with its connections open.
+//
+// The test freezes the leader's actors. Stopping only its clock is not a hang: it would keep
+// responding to the coordinator replicas that the controller places on the second node.
 func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	first := config("")
-	first.KV, first.PeerAddr, first.ElectionTimeout = store.NewMem(), freeAddr(t), 100*time.Millisecond
-	first.Bootstrap = map[raftcore.NodeID]string{1: first.PeerAddr}
-	leader, err := Start(ctx, first)
-	must(t, err)
-	defer leader.Close()
-	n, err := Start(ctx, Config{KV: store.NewMem(), Join: []string{first.PeerAddr}, ClientAddr: "127.0.0.1:0", PeerAddr: freeAddr(t), ElectionTimeout: first.ElectionTimeout})
-	must(t, err)
-	defer n.Close()
-	must(t, n.Ready(ctx))
-	leader.stop() // its connections stay, as those of a process that hangs
-	l := &live{t: t, ctx: ctx}
-	l.until("the node is not ready, and says why", func() bool {
-		err := n.unready()
-		return err != nil && strings.Contains(err.Error(), "no leader of the metadata group") && n.sight().leaderless == 1
+	t.Parallel()
+	var leader freezer
+	c := startCluster(t, 1, func(cfg *Config) { cfg.Dispatcher = &leader })
+	joiner := testConfig(t)
+	joiner.Join = []string{c.Configs[1].PeerAddr}
+	c.Configs[2] = joiner
+	c.Start(2)
+	n := c.Nodes[2]
+	testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
+		s := n.sight()
+		return len(s.groups) > 1 && s.leaderless == 0
 	})
+	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
+	if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
+		t.Fatal("node 2 is a voter of the metadata group")
+	}
+	leader.Lock()
+	defer leader.Unlock()
+	testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
+		if err := n.unready(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata group") {
+			return fmt.Errorf("its readiness error is %v", err)
+		}
+		if s := n.sight(); s.leaderless != len(s.groups)-s.leading {
+			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderless, len(s.groups), s.leading)
+		}
+		return nil
+	})
+}
+
+// A node that has not caught up denies requests as soon as the first user exists, even with
+// authorization off. Ready must not return during that time.
+func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
+	t.Parallel()
+	// The node catches up on a tick, so a long tick keeps that time from passing unnoticed.
+	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
+	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret")})
+	must(t, err)
+	if n.gate.On() {
+		t.Error("a ready node enforces ACLs although authorization is off")
+	}
 }
 
 func TestOnlyANodeWhoseDataIsRefusedIsToldToBeReplaced(t *testing.T) {
@@ -49,23 +92,10 @@ func TestOnlyANodeWhoseDataIsRefusedIsToldToBeReplaced(t *testing.T) {
 	}
 }
 
-// startAlone starts a cluster of one node, in memory.
-func startAlone(ctx context.Context, t *testing.T, advertiseClient string) *Node {
-	t.Helper()
-	cfg := config("")
-	cfg.KV, cfg.PeerAddr, cfg.AdvertiseClient = store.NewMem(), freeAddr(t), advertiseClient
-	cfg.Bootstrap[1] = cfg.PeerAddr
-	n, err := Start(ctx, cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, n.Close()) })
-	must(t, n.Ready(ctx))
-	return n
-}
-
 func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	n := startAlone(ctx, t, startAlone(ctx, t, "").ClientAddr())
+	t.Parallel()
+	ctx, other := testkit.Context(t), startNode(t)
+	n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })
 	err := n.registerAt(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
 		NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "leads to another cluster") {
@@ -74,46 +104,14 @@ func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.
 }
 
 func TestNodesThatHaveAllMovedFindEachOther(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	kvs, set := map[raftcore.NodeID]store.KV{}, map[raftcore.NodeID]string{}
-	for id := raftcore.NodeID(1); id <= 3; id++ {
-		kvs[id], set[id] = store.NewMem(), freeAddr(t)
+	t.Parallel()
+	// A node looks for its peers after ten election timeouts without a leader.
+	c := startCluster(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 300 * time.Millisecond })
+	c.Stop(c.IDs()...)
+	join := []string{testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)}
+	for id, cfg := range c.Configs {
+		cfg.Bootstrap, cfg.Join, cfg.PeerAddr, cfg.ClientAddr = nil, join, join[id-1], testkit.Addr(t)
+		c.Configs[id] = cfg
 	}
-	run := func(change func(*Config)) {
-		t.Helper()
-		nodes := make(chan *Node, len(kvs))
-		for id, kv := range kvs {
-			cfg := Config{ID: id, KV: kv, Bootstrap: set, PeerAddr: set[id], ClientAddr: freeAddr(t), ElectionTimeout: 100 * time.Millisecond}
-			change(&cfg)
-			go func() {
-				n, err := Start(ctx, cfg)
-				if err != nil {
-					t.Errorf("node %d: %v", id, err)
-				}
-				nodes <- n
-			}()
-		}
-		var all []*Node
-		for range kvs {
-			all = append(all, <-nodes)
-		}
-		for _, n := range all {
-			if n != nil {
-				must(t, n.Ready(ctx))
-			}
-		}
-		for _, n := range all {
-			if n != nil {
-				must(t, n.Close())
-			}
-		}
-	}
-	run(func(*Config) {})
-	var join []string
-	for id := range set {
-		set[id] = freeAddr(t)
-		join = append(join, set[id])
-	}
-	run(func(c *Config) { c.Bootstrap, c.Join = nil, join })
+	c.Start(c.IDs()...) // fails unless all three elect a leader and register their new addresses
 }

@@ -2,133 +2,92 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // away is a cluster of three whose node 3 is stopped and started, with everything that others say to it passing
 // through a wire that a test can cut and spoil.
 type away struct {
-	t       *testing.T
-	ctx     context.Context
-	peers   map[raftcore.NodeID]string
-	listen  map[raftcore.NodeID]string
-	clients map[raftcore.NodeID]string
-	disks   map[raftcore.NodeID]string // data directories
+	*cluster
+	t      *testing.T
+	ctx    context.Context
+	wire   *wire
+	client *client.Client
+	// The stores are Pebble on an in-memory file system, and are reopened at each start.
+	disks   map[raftcore.NodeID]vfs.FS
 	kvs     map[raftcore.NodeID]store.KV
-	nodes   map[raftcore.NodeID]*Node
-	wire    *wire
-	rate    int
-	silence time.Duration // the election timeout
-	keep    actors.Keep
-	client  *client.Client
-	// change is shown each Config before the node starts; it may put something before the store.
-	change  func(*Config)
 	options store.PebbleOptions
+	// change is called before each start of a node. It may wrap the store.
+	change func(*Config)
 }
 
 func newAway(t *testing.T, change func(*away)) *away {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	a := &away{t: t, ctx: ctx, peers: map[raftcore.NodeID]string{}, listen: map[raftcore.NodeID]string{}, clients: map[raftcore.NodeID]string{},
-		disks: map[raftcore.NodeID]string{}, kvs: map[raftcore.NodeID]store.KV{}, nodes: map[raftcore.NodeID]*Node{}, silence: 250 * time.Millisecond}
+	a := &away{t: t, ctx: ctx, disks: map[raftcore.NodeID]vfs.FS{}, kvs: map[raftcore.NodeID]store.KV{}, change: func(*Config) {}}
 	if change != nil {
 		change(a)
 	}
-	for id := raftcore.NodeID(1); id <= 3; id++ {
-		a.clients[id], a.listen[id], a.disks[id] = freeAddr(t), freeAddr(t), t.TempDir()
-		a.peers[id] = a.listen[id]
-	}
-	a.wire = newWire(t, a.listen[3])
-	a.peers[3] = a.wire.addr()
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	for id := range a.peers {
-		all.Go(func() { a.start(id, &mu) })
-	}
-	all.Wait()
+	configs := clusterConfigs(t, 3, func(cfg *Config) {
+		if cfg.ID == 3 {
+			a.wire = newWire(t, cfg.PeerAddr)
+			cfg.Bootstrap[3] = a.wire.addr()
+		}
+		cfg.AdvertisePeer, cfg.retentionTicks, a.disks[cfg.ID] = cfg.Bootstrap[cfg.ID], electionTicks, vfs.NewMem()
+	})
+	a.cluster = testkit.NewCluster(t, configs, Start)
 	t.Cleanup(func() {
-		for id := range a.nodes {
+		for id := range a.Nodes {
 			a.stop(id)
 		}
 	})
-	var err error
-	if a.client, err = client.Open(client.Config{Addrs: []string{a.clients[1], a.clients[2]}}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { must(t, a.client.Close()) })
-	for _, n := range a.nodes {
+	a.start(1, 2, 3)
+	a.client = openClient(t, client.Config{Addrs: clientAddrs(a.cluster)[:2]})
+	for _, n := range a.Nodes {
 		must(t, n.Ready(ctx))
 	}
 	return a
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func (a *away) start(id raftcore.NodeID, mu sync.Locker) {
-	options := a.options
-	options.Dir, options.OnFatal = a.disks[id], func(err error) { a.t.Error(err) }
-	kv, err := store.OpenPebble(options)
-	if err != nil {
-		a.t.Error(err)
-		return
-	}
-	cfg := Config{
-		ID: id, KV: kv, Bootstrap: a.peers, ElectionTimeout: a.silence, ClientAddr: a.clients[id],
-		PeerAddr: a.listen[id], AdvertisePeer: a.peers[id], HTTPAddr: "127.0.0.1:0", SnapshotBytesPerSecond: a.rate, metadataKeep: a.keep,
-	}
-	if a.change != nil {
+// start opens the stores of nodes and starts them, without waiting until they are ready.
+func (a *away) start(ids ...raftcore.NodeID) {
+	a.t.Helper()
+	for _, id := range ids {
+		options := a.options
+		options.Dir, options.FS, options.OnFatal = "store", a.disks[id], func(err error) { a.t.Error(err) }
+		kv, err := store.OpenPebble(options)
+		must(a.t, err)
+		cfg := a.Configs[id]
+		cfg.KV, a.kvs[id] = kv, kv
 		a.change(&cfg)
+		a.Configs[id] = cfg
 	}
-	n, err := Start(a.ctx, cfg)
-	if err != nil {
-		a.t.Error(err)
-		return
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	a.kvs[id], a.nodes[id] = kv, n
+	a.Launch(ids...)
 }
 
 func (a *away) stop(id raftcore.NodeID) {
 	a.t.Helper()
-	must(a.t, errors.Join(a.nodes[id].Close(), a.kvs[id].Close()))
-	delete(a.nodes, id)
-}
-
-func (a *away) until(what string, done func() bool) {
-	a.t.Helper()
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
-	for !done() {
-		select {
-		case <-look.C:
-		case <-a.ctx.Done():
-			a.t.Fatalf("it was never so that %s", what)
-		}
-	}
+	a.Stop(id)
+	must(a.t, a.kvs[id].Close())
 }
 
 func (a *away) status(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
-	if n := a.nodes[id]; n != nil {
+	if n := a.Nodes[id]; n != nil {
 		if h, ok := n.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
 		}
@@ -174,11 +133,11 @@ func (a *away) leftBehind(topic string) (g raftcore.GroupID, records int) {
 	}
 	g = a.group(topic)
 	a.append(topic, 0, 20, recordBytes)
-	a.until("node 3 has the first records", func() bool { return a.status(3, g).HighWatermark == 20 })
+	testkit.Eventually(a.t, "node 3 has the first records", func() bool { return a.status(3, g).HighWatermark == 20 })
 	last := a.status(3, g).Last
 	a.stop(3)
 	a.append(topic, 20, total, recordBytes)
-	a.until("both others have discarded what node 3 needs", func() bool {
+	testkit.Eventually(a.t, "both others have discarded what node 3 needs", func() bool {
 		return a.status(1, g).FirstIndex > last+1 && a.status(2, g).FirstIndex > last+1
 	})
 	return g, total
@@ -187,8 +146,8 @@ func (a *away) leftBehind(topic string) (g raftcore.GroupID, records int) {
 // wantBack starts node 3 again and waits until it has what the leader has.
 func (a *away) wantBack(g raftcore.GroupID) {
 	a.t.Helper()
-	a.start(3, &sync.Mutex{})
-	a.until("node 3 is like node 1", func() bool { return a.alike(g) })
+	a.start(3)
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) })
 }
 
 func (a *away) alike(g raftcore.GroupID) bool {
@@ -230,12 +189,14 @@ func (a *away) read(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcor
 }
 
 func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
+	t.Parallel()
 	for name, row := range map[string]struct{ cuts, flips int32 }{
 		"undisturbed":                {},
 		"with the wire cut 20 times": {cuts: 20},
 		"with bits flipped":          {flips: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			a := newAway(t, nil)
 			g, records := a.leftBehind("t")
 			a.wire.cuts.Store(row.cuts)
@@ -245,11 +206,11 @@ func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
 			if start == 0 || int(high) != records {
 				t.Fatalf("records [%d, %d), want to %d", start, high, records)
 			}
-			c := &a.nodes[3].counters.actors
+			c := &a.Nodes[3].counters.actors
 			if c.SnapshotsInstalled.Load() == 0 {
 				t.Fatal("without a snapshot")
 			}
-			resumed := a.nodes[1].peers.Counters().SnapshotStreamsResumed.Load() + a.nodes[2].peers.Counters().SnapshotStreamsResumed.Load()
+			resumed := a.Nodes[1].peers.Counters().SnapshotStreamsResumed.Load() + a.Nodes[2].peers.Counters().SnapshotStreamsResumed.Load()
 			if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
 				t.Fatalf("%d streams were resumed", resumed)
 			}
@@ -264,20 +225,21 @@ func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
 			}
 			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
 			a.append("t", records, records+10, 10)
-			a.until("node 3 goes on", func() bool { return a.alike(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
+			testkit.Eventually(a.t, "node 3 goes on", func() bool { return a.alike(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
 		})
 	}
 }
 
 func TestOtherGroupsGoOnWhileABigSnapshotIsSentSlowly(t *testing.T) {
-	a := newAway(t, func(a *away) { a.rate, a.silence = 3<<20, time.Second })
+	testkit.Long(t, "needs spare CPU during a rate-limited snapshot")
+	a := newAway(t, func(a *away) { a.change = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
 	_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 	must(t, err)
 	other := a.group("other")
 	g, _ := a.leftBehind("t")
-	a.start(3, &sync.Mutex{})
-	c := &a.nodes[3].counters.actors
-	a.until("the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
+	a.start(3)
+	c := &a.Nodes[3].counters.actors
+	testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
 	terms := [2]uint64{a.status(1, g).Term, a.status(1, other).Term}
 	began, appended, slowest, followed := time.Now(), 0, time.Duration(0), raftcore.Index(0)
 	first := a.status(3, other).Applied
@@ -296,13 +258,14 @@ func TestOtherGroupsGoOnWhileABigSnapshotIsSentSlowly(t *testing.T) {
 	if now := [2]uint64{a.status(1, g).Term, a.status(1, other).Term}; now != terms {
 		t.Errorf("terms %v, before %v: somebody has missed heartbeats", now, terms)
 	}
-	a.until("node 3 is like node 1", func() bool { return a.alike(g) && a.alike(other) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) && a.alike(other) })
 }
 
 func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
+	t.Parallel()
 	a := newAway(t, nil)
 	g, records := a.leftBehind("t")
-	a.start(3, &sync.Mutex{})
+	a.start(3)
 	stop := make(chan struct{})
 	var reads atomic.Int32
 	var reader sync.WaitGroup
@@ -326,10 +289,9 @@ func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
 			}
 		}
 	})
-	a.until("node 3 is like node 1", func() bool { return a.alike(g) })
-	for n := reads.Load(); reads.Load() < n+2; {
-		runtime.Gosched()
-	}
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) })
+	before := reads.Load()
+	testkit.Eventually(t, "a read has begun and ended on the new image", func() bool { return reads.Load() >= before+2 })
 	close(stop)
 	reader.Wait()
 	t.Logf("%d reads of the old image, %d of the new", old, replaced)
@@ -339,7 +301,10 @@ func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
 }
 
 func TestTheMetadataGroupTruncatesItsLogAndFillsWhoMissedIt(t *testing.T) {
-	a := newAway(t, func(a *away) { a.keep = actors.Keep{Entries: 10, Bytes: 1 << 20} })
+	t.Parallel()
+	a := newAway(t, func(a *away) {
+		a.change = func(cfg *Config) { cfg.metadataKeep = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+	})
 	a.stop(3)
 	for i := range 24 {
 		_, _, err := a.client.CreateTopic(a.ctx, fmt.Sprint("topic", i), 1, 3)
@@ -348,18 +313,18 @@ func TestTheMetadataGroupTruncatesItsLogAndFillsWhoMissedIt(t *testing.T) {
 	if first := a.status(1, raftcore.MetadataGroup).FirstIndex; first < 12 {
 		t.Fatalf("the log of the metadata group begins at %d", first)
 	}
-	a.start(3, &sync.Mutex{})
-	a.until("node 3 knows all topics", func() bool {
-		return len(a.nodes[3].core.Table().Meta.Topics()) == 24 && a.alike(raftcore.MetadataGroup)
+	a.start(3)
+	testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
+		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.alike(raftcore.MetadataGroup)
 	})
-	if n := a.nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
+	if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
 		t.Fatal("without a snapshot")
 	}
-	must(t, a.nodes[3].Ready(a.ctx))
+	must(t, a.Nodes[3].Ready(a.ctx))
 	a.stop(3)
-	a.start(3, &sync.Mutex{})
-	must(t, a.nodes[3].Ready(a.ctx))
-	if n := len(a.nodes[3].core.Table().Meta.Topics()); n != 24 {
+	a.start(3)
+	must(t, a.Nodes[3].Ready(a.ctx))
+	if n := len(a.Nodes[3].core.Table().Meta.Topics()); n != 24 {
 		t.Fatalf("%d topics after a restart", n)
 	}
 }

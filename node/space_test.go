@@ -93,6 +93,7 @@ func TestTheReserveIsGivenUpWhenTheDiskIsNearlyFullAndMadeAgain(t *testing.T) {
 
 // TestAFileSystemThatCannotAllocateGetsAReserveAllTheSame has one such as ext2, and one that refuses for another reason.
 func TestAFileSystemThatCannotAllocateGetsAReserveAllTheSame(t *testing.T) {
+	t.Parallel()
 	const total = 256 * mib
 	asked, refusal := 0, error(syscall.EOPNOTSUPP)
 	w := &spaceWatch{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),

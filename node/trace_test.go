@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -19,6 +18,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // tracedCluster is three real nodes in this process and a client, all of which export to memory.
@@ -26,7 +26,7 @@ type tracedCluster struct {
 	t        *testing.T
 	ctx      context.Context
 	exporter *memory
-	nodes    []*Node
+	nodes    map[raftcore.NodeID]*Node
 	client   *client.Client
 	tracer   *tracing.Tracer
 }
@@ -38,38 +38,14 @@ func (memory) Shutdown(context.Context) error { return nil }
 
 func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	c := &tracedCluster{t: t, ctx: ctx, exporter: &memory{tracetest.NewInMemoryExporter()}, nodes: make([]*Node, 3)}
-	peers := map[raftcore.NodeID]string{1: freeAddr(t), 2: freeAddr(t), 3: freeAddr(t)}
-	started := make(chan error, len(peers))
-	for id, addr := range peers {
-		go func() {
-			n, err := Start(ctx, Config{ID: id, DataDir: t.TempDir(), Bootstrap: peers, ClientAddr: freeAddr(t), PeerAddr: addr,
-				Tracing: tracing.Config{Ratio: ratio, Exporter: c.exporter}})
-			c.nodes[id-1] = n
-			started <- err
-		}()
-	}
-	for range peers {
-		must(t, <-started)
-	}
-	t.Cleanup(func() {
-		for _, n := range c.nodes {
-			must(t, n.Close())
-		}
-	})
+	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &memory{tracetest.NewInMemoryExporter()}}
+	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
+	c.nodes = nodes.Nodes
 	var err error
-	c.tracer, err = tracing.New(ctx, tracing.Config{Service: "client", Ratio: 1, Exporter: c.exporter})
+	c.tracer, err = tracing.New(c.ctx, tracing.Config{Service: "client", Ratio: 1, Exporter: c.exporter})
 	must(t, err)
-	addrs := []string{}
-	for _, n := range c.nodes {
-		must(t, n.Ready(ctx))
-		addrs = append(addrs, n.ClientAddr())
-	}
-	c.client, err = client.Open(client.Config{Addrs: addrs, Tracer: c.tracer})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.client.Close()); must(t, c.tracer.Close(context.Background())) })
+	t.Cleanup(func() { must(t, c.tracer.Close(context.Background())) })
+	c.client = openClient(t, client.Config{Addrs: clientAddrs(nodes), Tracer: c.tracer})
 	c.create("traced")
 	return c
 }
@@ -82,7 +58,7 @@ func (c *tracedCluster) create(topic string) *multiraftv1.PartitionInfo {
 	must(c.t, err)
 	g := raftcore.GroupID(c.partition(topic).GetGroupId())
 	for _, n := range c.nodes {
-		c.until("a leader that all nodes know", func() bool {
+		testkit.Eventually(c.t, "a leader that all nodes know", func() bool {
 			h, ok := n.core.Table().Hosted(g)
 			return ok && h.Board.Load() != nil && h.Board.Load().Leader != 0
 		})
@@ -100,20 +76,15 @@ func (c *tracedCluster) partition(topic string) *multiraftv1.PartitionInfo {
 // spans waits until every span of a trace has ended and was exported: a tree that is whole has so many.
 func (c *tracedCluster) spans(id string, want map[string]int) *spanTree {
 	c.t.Helper()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for {
-		tree := newSpanTree(id, c.exporter.GetSpans().Snapshots())
-		if missing := tree.missing(want); missing == "" {
-			return tree
-		} else if c.ctx.Err() != nil {
-			c.t.Fatalf("the trace %s is not whole: %s; it has\n%s", id, missing, tree)
+	var tree *spanTree
+	testkit.Eventually(c.t, "trace "+id+" is complete", func() error {
+		tree = newSpanTree(id, c.exporter.GetSpans().Snapshots())
+		if missing := tree.missing(want); missing != "" {
+			return fmt.Errorf("%s; it has\n%s", missing, tree)
 		}
-		select {
-		case <-look.C:
-		case <-c.ctx.Done():
-		}
-	}
+		return nil
+	})
+	return tree
 }
 
 // spanTree is the spans of one trace, by id.
@@ -245,6 +216,7 @@ func chain(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 }
 
 func TestASampledAppendIsOneTraceFromTheClientThroughAllReplicas(t *testing.T) {
+	t.Parallel()
 	c := startTraced(t, 0)
 	p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
 	must(t, err)
@@ -281,6 +253,7 @@ func linksTo(from, to sdktrace.ReadOnlySpan) bool {
 }
 
 func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLinks(t *testing.T) {
+	t.Parallel()
 	c := startTraced(t, 0)
 	const together = 16
 	once := map[string]int{}
@@ -308,7 +281,7 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 			merged = merged || attr(tree.named(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 		}
 	}
-	c.until("a link from every write to an fsync that links to it", func() bool { // which other nodes may export later
+	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool { // which other nodes may export later
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
 			return w.Name() == trace.SpanWrite && !slices.ContainsFunc(spans, func(f sdktrace.ReadOnlySpan) bool {
@@ -321,27 +294,20 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 // traces waits for n traces that have a span of this name.
 func (c *tracedCluster) traces(name string, n int) []string {
 	c.t.Helper()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for {
-		ids := map[string]bool{}
+	ids := map[string]bool{}
+	testkit.Eventually(c.t, fmt.Sprintf("%d traces have a span %q", n, name), func() bool {
 		for _, s := range c.exporter.GetSpans().Snapshots() {
 			if s.Name() == name {
 				ids[s.SpanContext().TraceID().String()] = true
 			}
 		}
-		if len(ids) >= n {
-			return slices.Sorted(maps.Keys(ids))
-		}
-		select {
-		case <-look.C:
-		case <-c.ctx.Done():
-			c.t.Fatalf("%d traces with %q, want %d", len(ids), name, n)
-		}
-	}
+		return len(ids) >= n
+	})
+	return slices.Sorted(maps.Keys(ids))
 }
 
 func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderThatServes(t *testing.T) {
+	t.Parallel()
 	c := startTraced(t, 0)
 	part := c.create("elects")
 	won := func() string {
@@ -352,9 +318,9 @@ func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderTh
 		}
 		return ""
 	}
-	c.until("an election of the group", func() bool { return won() != "" })
+	testkit.Eventually(c.t, "an election of the group", func() bool { return won() != "" })
 	var tree *spanTree
-	c.until("a whole trace of the election", func() bool {
+	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
 		return tree.missing(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.orphaned() &&
 			len(tree.named(trace.SpanAnswer)) > 3 // to pre-votes and votes, and of the first entry, on the other nodes
@@ -385,26 +351,14 @@ func (tree *spanTree) orphaned() bool {
 	})
 }
 
-func (c *tracedCluster) until(what string, done func() bool) {
-	c.t.Helper()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for !done() {
-		select {
-		case <-look.C:
-		case <-c.ctx.Done():
-			c.t.Fatalf("there was not %s", what)
-		}
-	}
-}
-
 func TestASnapshotIsATraceOverItsSenderAndItsReceiver(t *testing.T) {
+	t.Parallel()
 	exporter := &memory{tracetest.NewInMemoryExporter()}
 	a := newAway(t, func(a *away) { a.change = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} } })
 	g, _ := a.leftBehind("t")
 	a.wantBack(g)
 	var tree *spanTree
-	a.until("a whole trace of the snapshot", func() bool {
+	testkit.Eventually(a.t, "a whole trace of the snapshot", func() bool {
 		for _, s := range exporter.GetSpans().Snapshots() {
 			if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && attr(s, trace.AttrGroup) == fmt.Sprint(g) {
 				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())

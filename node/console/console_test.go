@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -14,7 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 func must(t testing.TB, err error) {
@@ -35,24 +35,9 @@ type rig struct {
 
 func newRig(t *testing.T, change func(*node.Config)) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	peer := lis.Addr().String()
-	must(t, lis.Close())
-	cfg := node.Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: peer, HTTPAddr: "127.0.0.1:0", ElectionTimeout: 100 * time.Millisecond,
-		Bootstrap: map[raftcore.NodeID]string{1: peer}, LagInterval: 50 * time.Millisecond}
-	change(&cfg)
-	n, err := node.Start(ctx, cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, n.Close()) })
-	must(t, n.Ready(ctx))
-	r := &rig{T: t, ctx: ctx, node: n}
-	r.client, err = client.Open(client.Config{Addrs: []string{n.ClientAddr()}, User: cfg.User, Password: cfg.Password})
-	must(t, err)
-	t.Cleanup(func() { must(t, r.client.Close()) })
-	return r
+	c := nodes.Start(t, 1, func(cfg *node.Config) { cfg.LagInterval = 50 * time.Millisecond }, change)
+	cl := c.Client(client.Config{User: c.Configs[1].User, Password: c.Configs[1].Password})
+	return &rig{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: cl}
 }
 
 // ask sends a request, with headers as NAME: VALUE, and returns how it was answered. With a form it is a POST.
@@ -87,25 +72,15 @@ func (r *rig) ask(path string, form url.Values, headers ...string) (code int, pa
 // until asks for a page until it has all of some words.
 func (r *rig) until(path string, words ...string) {
 	r.Helper()
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
-	for {
+	testkit.Eventually(r.T, path+" has the expected text", func() error {
 		code, page := r.ask(path, nil)
-		missing := ""
 		for _, w := range words {
 			if !strings.Contains(page, w) {
-				missing = w
+				return fmt.Errorf("status %d, and %q is missing:\n%s", code, w, page)
 			}
 		}
-		if missing == "" {
-			return
-		}
-		select {
-		case <-look.C:
-		case <-r.ctx.Done():
-			r.Fatalf("%s is answered with %d, and has no %q:\n%s", path, code, missing, page)
-		}
-	}
+		return nil
+	})
 }
 
 func (r *rig) topic(name string, values ...string) uint64 {
@@ -120,6 +95,7 @@ func (r *rig) topic(name string, values ...string) uint64 {
 }
 
 func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(*node.Config) {})
 	id := r.topic("orders", "a", "b")
 	must(t, r.client.CommitOffsets(r.ctx, "<b>billing</b>", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 1}))
@@ -129,6 +105,7 @@ func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
 }
 
 func TestWithoutAuthorizationRecordsAndChangesAreForTheNodesOwnHost(t *testing.T) {
+	t.Parallel()
 	here, open := newRig(t, func(*node.Config) {}), newRig(t, func(c *node.Config) { c.HTTPOpen = true })
 	form := url.Values{"name": {"orders"}, "value": {"by hand"}}
 	for _, r := range []*rig{here, open} {
@@ -159,6 +136,7 @@ func TestWithoutAuthorizationRecordsAndChangesAreForTheNodesOwnHost(t *testing.T
 }
 
 func TestWithAuthorizationThePageShowsWhatItsReaderMaySee(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *node.Config) {
 		c.Authorization, c.Admins, c.User, c.Password = true, []string{"User:root"}, "root", "secret"
 	})
@@ -201,6 +179,7 @@ func TestWithAuthorizationThePageShowsWhatItsReaderMaySee(t *testing.T) {
 func first(code int, _ string) int { return code }
 
 func TestAGroupGoesOnWhereThePlanSays(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(*node.Config) {})
 	id := r.topic("orders", "a", "b", "c", "d")
 	must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
@@ -220,6 +199,7 @@ func TestAGroupGoesOnWhereThePlanSays(t *testing.T) {
 }
 
 func TestASearchGoesOnWhereItStopped(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(*node.Config) {})
 	var values []string
 	for i := range 40 {

@@ -6,15 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/node"
-	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 // site is a node with a topic of two partitions, asked as curl does.
@@ -25,21 +23,9 @@ type site struct {
 
 func start(t *testing.T) *site {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	peer := lis.Addr().String()
-	must(t, lis.Close())
-	n, err := node.Start(ctx, node.Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: peer, HTTPAddr: "127.0.0.1:0",
-		ElectionTimeout: 100 * time.Millisecond, Bootstrap: map[raftcore.NodeID]string{1: peer}})
-	must(t, err)
-	t.Cleanup(func() { must(t, n.Close()) })
-	must(t, n.Ready(ctx))
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
-	must(t, err)
-	defer c.Close()
-	_, _, err = c.CreateTopic(ctx, "t", 2, 1)
+	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
+	n, c := cluster.Nodes[1], cluster.Client(client.Config{})
+	_, _, err := c.CreateTopic(ctx, "t", 2, 1)
 	must(t, err)
 	for p := range 2 { // until both have leaders
 		_, err := c.AppendOnce(ctx, "t", p, client.Record{Value: fmt.Appendf(nil, "first of %d", p)})
@@ -82,6 +68,7 @@ func (s *site) want(method, path, body string, code int, part string, header ...
 }
 
 func TestCurlAppendsAndReads(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	s.want("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
 	s.want("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
@@ -113,6 +100,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 }
 
 func TestWhatIsWrongIsSaid(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	s.want("GET", "/v1/topics/none/records", "", 404, "none")
 	s.want("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
@@ -128,6 +116,7 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 
 // TestPagesOfOthersAreKeptOut: a browser on this host sends what they say.
 func TestPagesOfOthersAreKeptOut(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	s.want("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
 	s.want("GET", "/v1/topics", "", 403, "ask for localhost", "Host", "elsewhere.example")
@@ -157,6 +146,7 @@ func (s *site) events(count int, id string, between func()) (ids []string, data 
 }
 
 func TestAStreamGoesOnWhereItsClientHadCome(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	add := func(values ...string) func() {
 		return func() {

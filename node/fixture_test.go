@@ -1,0 +1,72 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// This file adapts testkit.Cluster for the tests inside package node, which cannot import
+// test/testkit/nodes. The defaults are the same.
+
+type cluster = testkit.Cluster[raftcore.NodeID, Config, *Node]
+
+var must = testkit.Must
+
+// testConfig returns the configuration of a node with reserved addresses and an in-memory store.
+func testConfig(t testing.TB) Config {
+	return Config{KV: store.NewMem(), ClientAddr: testkit.Addr(t), PeerAddr: testkit.Addr(t), HTTPAddr: testkit.Addr(t)}
+}
+
+// clusterConfigs returns the configurations that bootstrap a cluster of size nodes.
+func clusterConfigs(t testing.TB, size int, options ...func(*Config)) map[raftcore.NodeID]Config {
+	configs, peers := map[raftcore.NodeID]Config{}, map[raftcore.NodeID]string{}
+	for i := range size {
+		cfg := testConfig(t)
+		cfg.ID, cfg.Bootstrap = raftcore.NodeID(i+1), peers
+		peers[cfg.ID] = cfg.PeerAddr
+		for _, option := range options {
+			option(&cfg)
+		}
+		configs[cfg.ID] = cfg
+	}
+	return configs
+}
+
+// onDisk replaces the in-memory store with a data directory.
+func onDisk(t testing.TB) func(*Config) {
+	return func(cfg *Config) { cfg.KV, cfg.DataDir = nil, t.TempDir() }
+}
+
+// startCluster bootstraps a cluster and waits until all nodes are ready.
+func startCluster(t testing.TB, size int, options ...func(*Config)) *cluster {
+	t.Helper()
+	c := testkit.NewCluster(t, clusterConfigs(t, size, options...), Start)
+	c.Start(c.IDs()...)
+	return c
+}
+
+// startNode bootstraps a cluster of one node and waits until it is ready.
+func startNode(t testing.TB, options ...func(*Config)) *Node {
+	t.Helper()
+	return startCluster(t, 1, options...).Nodes[1]
+}
+
+// openClient opens a client that is closed when the test ends.
+func openClient(t testing.TB, cfg client.Config) *client.Client {
+	t.Helper()
+	c, err := client.Open(cfg)
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	return c
+}
+
+func clientAddrs(c *cluster) (addrs []string) {
+	for _, id := range c.IDs() {
+		addrs = append(addrs, c.Configs[id].ClientAddr)
+	}
+	return addrs
+}
