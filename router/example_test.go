@@ -2,9 +2,9 @@ package router_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router"
+	"github.com/multiraftd/multiraftd/test/ports"
 )
 
 // alone is the outside world of a node without peers.
@@ -54,7 +55,12 @@ func ExampleServe() {
 	}
 	services := router.NewServices(router.ServicesConfig{Core: core, Cluster: "example", Start: 1, Counters: &counters,
 		RecordBytesMax: 1 << 20, BatchBytesMax: 4 << 20, ElectionTimeout: time.Second})
-	addr := freeAddr()
+	port, release, err := ports.Reserve(0)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	addr := fmt.Sprint("127.0.0.1:", port)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	ended := make(chan error, 1)
@@ -70,18 +76,9 @@ func ExampleServe() {
 
 	cancel()
 	fmt.Println("served:", <-ended)
-	fmt.Println("closed:", conn.Close(), core.Stop())
+	fmt.Println("closed:", conn.Close(), errors.Join(core.Stop(), release()))
 	// Output:
 	// node 1 <nil>
 	// served: <nil>
 	// closed: <nil> <nil>
-}
-
-func freeAddr() string {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return err.Error()
-	}
-	defer lis.Close()
-	return lis.Addr().String()
 }

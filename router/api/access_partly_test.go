@@ -10,6 +10,7 @@ import (
 
 // TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords is about the right that Kafka asks for quotas.
 func TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	quota := &multiraftv1.UserQuota{AppendBytes: 5}
 	_, err := g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})

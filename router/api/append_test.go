@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -64,8 +65,9 @@ func send(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, 
 }
 
 func TestOneItemsErrorEndsNeitherTheStreamNorTheOrder(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
@@ -112,8 +114,9 @@ func TestOneItemsErrorEndsNeitherTheStreamNorTheOrder(t *testing.T) {
 }
 
 func TestAReaderThatTakesNoResultsIsNotReadFrom(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	ctx, cancel := context.WithCancel(ctx)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
@@ -125,7 +128,7 @@ func TestAReaderThatTakesNoResultsIsNotReadFrom(t *testing.T) {
 	var handler sync.WaitGroup
 	handler.Go(st.read)
 	handler.Go(func() { _ = st.write() }) // its error is the client's end
-	eventually(t, "reading stops", func() bool {
+	testkit.Eventually(t, "reading stops", func() bool {
 		st.mu.Lock()
 		defer st.mu.Unlock()
 		return st.open+st.unsent >= streamItemsMax
@@ -175,8 +178,9 @@ func TestStreamsOfAHostTakeTurnsAtUnpacking(t *testing.T) {
 }
 
 func TestAStreamGivesItsTurnBackWhateverHasCome(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	client := &deafClient{ctx: ctx}
 	st := &appendStream{s: &n.services.recordService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), share: n.services.outflow.open(ctx),
@@ -224,11 +228,12 @@ func (d *deafClient) Send(*multiraftv1.AppendResponse) error {
 func (d *deafClient) Context() context.Context { return d.ctx }
 
 func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	topic := n.createTopic(testContext(t), "t", 1, 1)
+	topic := n.createTopic(testkit.Context(t), "t", 1, 1)
 	k := &keeper{}
 	n.held.intercept(k.take)
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
 	b := batch(t, recordbatch.None, "v")
@@ -240,7 +245,7 @@ func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
 		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
 		once <- err
 	}()
-	eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
+	testkit.Eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
 	if got := n.services.admitted.bytes.Load(); got != int64(11*len(b)) {
 		t.Fatalf("%d bytes admitted", got)
 	}
@@ -248,7 +253,7 @@ func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
 	if err := <-once; status.Code(err) != codes.Canceled {
 		t.Fatalf("the unary call ended with %v", err)
 	}
-	eventually(t, "the handlers have ended", func() bool {
+	testkit.Eventually(t, "the handlers have ended", func() bool {
 		n.services.mu.Lock()
 		defer n.services.mu.Unlock()
 		return n.services.active == 0
@@ -269,8 +274,9 @@ func firstHosted(n *testNode) *dispatch.Hosted {
 }
 
 func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
 	n.append(ctx, topic, 0, "before")
 	rpc, err := n.log.Append(ctx)
@@ -293,19 +299,20 @@ func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
 	if got := n.counters.ReplicasFailed.Load(); got != 1 {
 		t.Errorf("%d replicas failed", got)
 	}
-	eventually(t, "nothing is admitted", func() bool { return n.services.admitted.items.Load() == 0 })
+	testkit.Eventually(t, "nothing is admitted", func() bool { return n.services.admitted.items.Load() == 0 })
 }
 
 func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	k := &keeper{}
 	n.held.intercept(k.take)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
 	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
-	eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
+	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	n.services.sweep(time.Now().Add(outcomeTimeout / 2))
 	if n.counters.Abandoned.Load() != 0 {
 		t.Fatal("ended too early")
@@ -327,8 +334,9 @@ func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
 }
 
 func TestCloseEndsWhatIsInFlight(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	k := &keeper{}
 	n.held.intercept(k.take)
@@ -343,10 +351,10 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 	_, err = reading.Recv()
 	must(t, err)
 	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "drained")))
-	eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
+	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	closed := make(chan struct{})
 	go func() { n.server.Close(); close(closed) }()
-	eventually(t, "it is stopping", func() bool { return n.services.draining.Err() != nil })
+	testkit.Eventually(t, "it is stopping", func() bool { return n.services.draining.Err() != nil })
 	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
 	resp, err := rpc.Recv()
 	must(t, err)
@@ -368,8 +376,9 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 }
 
 func TestCloseWaitsForNobodyForLong(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	k := &keeper{}
 	n.held.intercept(k.take)
@@ -378,7 +387,7 @@ func TestCloseWaitsForNobodyForLong(t *testing.T) {
 		_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
 		once <- err
 	}()
-	eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
+	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	n.services.patience = time.Millisecond
 	n.services.Close()
 	wantReason(t, <-once, refusal.OutcomeUnknown)

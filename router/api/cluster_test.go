@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // batch encodes values as one batch of a producer.
@@ -41,7 +42,7 @@ func (n *testNode) append(ctx context.Context, topic uint64, partition uint32, v
 	n.t.Helper()
 	b := batch(n.t, recordbatch.Producer{ID: testProducers.Add(1)}, values...)
 	var resp *multiraftv1.AppendOnceResponse
-	retry(ctx, n.t, func() (err error) {
+	retry(n.t, func() (err error) {
 		resp, err = n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, partition, b)})
 		return err
 	})
@@ -80,8 +81,9 @@ func fromStart(topic uint64, partition uint32) *multiraftv1.ReadRequest {
 }
 
 func TestAnyNodeTakesAnyRequest(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[2].createTopic(ctx, "t", 3, 3)
 	offsets := map[uint32]int64{}
 	for round := range 3 {
@@ -125,12 +127,13 @@ func TestAnyNodeTakesAnyRequest(t *testing.T) {
 }
 
 func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 3, 1) // one partition on each node
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		n := c.nodes[id]
-		eventually(t, "the topic is known", func() bool { _, ok := n.core.Table().Meta.Topic(topic); return ok })
+		testkit.Eventually(t, "the topic is known", func() bool { _, ok := n.core.Table().Meta.Topic(topic); return ok })
 		for p := range uint32(3) {
 			n.append(ctx, topic, p, fmt.Sprint(id))
 		}
@@ -154,8 +157,9 @@ func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
 }
 
 func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 6, 3)
 	const partitions, each = 6, 50
 	var waiting []*multiraftv1.AppendItem
@@ -213,10 +217,11 @@ func results(t *testing.T, rpc interface {
 }
 
 func TestHealthNamesADeadNodeAndWhatItTakesWithIt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 2, 3)
-	eventually(t, "the cluster is healthy", func() bool {
+	testkit.Eventually(t, "the cluster is healthy", func() bool {
 		h, err := c.nodes[1].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && h.GetHealthy() && len(h.GetReasons()) == 0
 	})
@@ -232,7 +237,7 @@ func TestHealthNamesADeadNodeAndWhatItTakesWithIt(t *testing.T) {
 		t.Fatalf("%v", st)
 	}
 	c.kill(3)
-	eventually(t, "the others lead everything", func() bool {
+	testkit.Eventually(t, "the others lead everything", func() bool {
 		st, err = c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		return err == nil && len(st.GetLeaderless()) == 0 && len(st.GetUnderReplicated()) == 3
 	})
@@ -240,7 +245,7 @@ func TestHealthNamesADeadNodeAndWhatItTakesWithIt(t *testing.T) {
 		t.Fatalf("%v", st)
 	}
 	var h *multiraftv1.ClusterHealthResponse
-	eventually(t, "nobody has just heard of node 3", func() bool {
+	testkit.Eventually(t, "nobody has just heard of node 3", func() bool {
 		h, err = c.nodes[2].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && len(h.GetReasons()) == 4 && h.GetReasons()[0].GetWhat() == "node 3 is not alive"
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // compressed is a batch that shrinks by much.
@@ -25,7 +26,7 @@ func compressed(t *testing.T, codec recordbatch.Codec) []byte {
 // batchesOf reads a partition to its end as it now is.
 func (n *testNode) batchesOf(req *multiraftv1.ReadRequest) (all [][]byte) {
 	n.t.Helper()
-	rpc, err := n.log.Read(testContext(n.t), req)
+	rpc, err := n.log.Read(testkit.Context(n.t), req)
 	must(n.t, err)
 	for {
 		resp, err := rpc.Recv()
@@ -39,8 +40,9 @@ func (n *testNode) batchesOf(req *multiraftv1.ReadRequest) (all [][]byte) {
 
 // The topic has one replica: two of the nodes pass on what they are asked.
 func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsks(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 	for _, n := range c.nodes {
 		desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
@@ -50,7 +52,7 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 		n.core.Raise(raftcore.Version4)
 	}
 	for _, n := range c.nodes {
-		eventually(t, "the node says that it takes compressed batches", func() bool {
+		testkit.Eventually(t, "the node says that it takes compressed batches", func() bool {
 			desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 			return err == nil && desc.GetTakesCompressed()
 		})
@@ -59,7 +61,7 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 	for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
 		b := compressed(t, codec)
 		sent = append(sent, b)
-		retry(ctx, t, func() error {
+		retry(t, func() error {
 			_, err := c.nodes[1].log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, slices.Clone(b))})
 			return err
 		})
@@ -84,11 +86,12 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 }
 
 func TestWhatACompressedBatchHoldsIsCheckedBeforeItIsStored(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.core.Raise(raftcore.Version4)
-	eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
+	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
 	big, err := recordbatch.Compress(batch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
 	must(t, err)
 	large, err := recordbatch.Compress(batch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)

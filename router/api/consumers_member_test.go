@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func heartbeat(group, member string, epoch int32, reads ...*multiraftv1.PartitionsOfTopic) *multiraftv1.ConsumerHeartbeatRequest {
@@ -15,15 +16,16 @@ func heartbeat(group, member string, epoch int32, reads ...*multiraftv1.Partitio
 }
 
 func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	turn := 0
 	// ask has one node after the other asked, as long as there is an election.
 	ask := func(call func(multiraftv1.ConsumerServiceClient) error) {
 		t.Helper()
-		retry(ctx, t, func() error {
+		retry(t, func() error {
 			turn++
 			return call(multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(turn%3+1)].client))
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // coordinated waits until nodes speak for consumer groups.
@@ -19,8 +20,8 @@ func coordinated(t *testing.T, nodes ...*testNode) {
 		n.core.Raise(raftcore.Version4)
 	}
 	for _, n := range nodes {
-		eventually(t, "consumer groups are coordinated", func() bool {
-			_, err := multiraftv1.NewConsumerServiceClient(n.client).ListConsumerGroups(testContext(t), &multiraftv1.ListConsumerGroupsRequest{})
+		testkit.Eventually(t, "consumer groups are coordinated", func() bool {
+			_, err := multiraftv1.NewConsumerServiceClient(n.client).ListConsumerGroups(testkit.Context(t), &multiraftv1.ListConsumerGroupsRequest{})
 			return err == nil
 		})
 	}
@@ -31,25 +32,23 @@ func offsetAt(topic uint64, partition uint32, offset int64) *multiraftv1.OffsetT
 }
 
 func TestAnyNodeSaysHowFarConsumerGroupsHaveComeAndForgetsIt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 	for i, g := range groups {
 		asked := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].client)
-		retry(ctx, t, func() error {
+		retry(t, func() error {
 			_, err := asked.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 1, int64(i))}})
 			return err
 		})
 	}
 	for _, n := range c.nodes {
 		asked := multiraftv1.NewConsumerServiceClient(n.client)
-		var list *multiraftv1.ListConsumerGroupsResponse
-		retry(ctx, t, func() (err error) { // on a busy machine coordinators are elected anew
-			list, err = asked.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
-			return err
-		})
+		list, err := asked.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
+		must(t, err)
 		var names []string
 		for _, g := range list.GetGroups() {
 			names = append(names, g.GetGroup())
@@ -70,8 +69,9 @@ func TestAnyNodeSaysHowFarConsumerGroupsHaveComeAndForgetsIt(t *testing.T) {
 
 // TestHealthAndStatusKnowOfCoordinators: without one its consumer groups stand still.
 func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	st, err := c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	must(t, err)
@@ -79,7 +79,7 @@ func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
 		t.Errorf("%d groups and %d replicas, with %d coordinators", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 	}
 	c.kill(3)
-	eventually(t, "health misses a coordinator's replica", func() bool {
+	testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
 		h, err := c.nodes[1].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && slices.ContainsFunc(h.GetReasons(), func(r *multiraftv1.HealthReason) bool {
 			return strings.HasSuffix(r.GetWhat(), "(coordinator 0 of consumer groups) is under-replicated")
@@ -89,11 +89,8 @@ func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
 
 func wantPosition(ctx context.Context, t *testing.T, asked multiraftv1.ConsumerServiceClient, group string, offset int64) {
 	t.Helper()
-	var d *multiraftv1.DescribeConsumerGroupResponse
-	retry(ctx, t, func() (err error) {
-		d, err = asked.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
-		return err
-	})
+	d, err := asked.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
+	must(t, err)
 	if d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || len(d.GetPositions()) != 1 {
 		t.Fatalf("group %s is described as %v", group, d)
 	}

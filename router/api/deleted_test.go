@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // undeletions are the calls that only a cluster of Version6 answers.
@@ -35,7 +36,7 @@ func (r *errorRig) addUndeletions() {
 	undelete := calls["AdminService.UndeleteTopic"]
 	r.add("AdminService.UndeleteTopic", refusal.UnknownTopic, func() error {
 		r.core.Raise(raftcore.Version6)
-		eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 }) // an earlier row may have finalized it
+		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 }) // an earlier row may have finalized it
 		return undelete()
 	})
 	for rpc, call := range calls {
@@ -57,10 +58,11 @@ func (r *errorRig) addUndeletions() {
 }
 
 func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	n.core.Raise(raftcore.Version6)
-	eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
+	testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
 	old := n.createTopic(ctx, "t", 1, 1)
 	_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, batch(t, recordbatch.None, "v"))})
 	must(t, err)
@@ -105,12 +107,13 @@ func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
 }
 
 func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	g.core.Raise(raftcore.Version6)
-	eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
+	testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
 	_, err := g.admin.DeleteTopic(g.as("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topic}})
 	must(t, err)
-	eventually(t, "this node knows", func() bool { _, waits := g.core.Table().Meta.DeletedTopic(g.topic); return waits })
+	testkit.Eventually(t, "this node knows", func() bool { _, waits := g.core.Table().Meta.DeletedTopic(g.topic); return waits })
 	undelete := func(user, as string) (*multiraftv1.UndeleteTopicResponse, error) {
 		return g.admin.UndeleteTopic(g.as(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topic}, NewName: as})
 	}

@@ -8,13 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // led is a partition of topic t, when its leader can answer.
 func (n *testNode) led(ctx context.Context) *Led {
 	n.t.Helper()
 	var l *Led
-	retry(ctx, n.t, func() (err error) {
+	retry(n.t, func() (err error) {
 		if l, err = n.services.Direct(0).Led("t", 0); err == nil {
 			_, _, err = l.Bounds(ctx)
 		}
@@ -38,14 +39,15 @@ func (l *Led) store(ctx context.Context, t *testing.T, millis ...int64) {
 }
 
 func TestRecordsFromBeforeTheUpgradeAreFoundByTheirTimes(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	l := n.led(ctx)
 	l.store(ctx, t, 10, 50)
 	l.store(ctx, t, 20)
 	n.core.Raise(raftcore.Version4)
-	eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
+	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
 	l.store(ctx, t, 30)
 	if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
 		t.Errorf("%+v, %v, %v", got, ok, err)
@@ -75,9 +77,10 @@ func (k *lateKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func TestTheEndIsNeverBeforeWhatAClientWasTold(t *testing.T) {
+	t.Parallel()
 	late := &lateKV{}
 	n := newClusterOn(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	n.register(ctx)
 	n.createTopic(ctx, "t", 1, 1)
 	l := n.led(ctx)

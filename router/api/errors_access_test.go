@@ -6,6 +6,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // keysOf are those of a password that nobody knows.
@@ -57,7 +58,7 @@ func (r *errorRig) addAccess() {
 	}
 	r.add("AccessService.CreateUser", refusal.UserExists, func() error {
 		r.core.Raise(raftcore.Version5)
-		eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version5 })
+		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version5 })
 		must(r.t, create("ada")())
 		return create("ada")()
 	})
@@ -87,7 +88,7 @@ func (r *errorRig) addAccess() {
 	r.add("AccessService.SetAuthorization", refusal.NodeUnproven, func() error {
 		_, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
 		must(r.t, err)
-		eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })
+		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })
 		return authorize()
 	})
 }

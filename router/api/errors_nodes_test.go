@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func (r *errorRig) addNodes() {
@@ -51,13 +52,12 @@ func (r *errorRig) addNodes() {
 		resp, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
 		must(r.t, err)
 		must(r.t, remove(resp.GetNodeId())())
-		for {
-			_, err := r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: resp.GetNodeId()})
-			if err == nil || fromStatus(err).reason == refusal.UnknownNode { // the table follows a moment later
-				continue
-			}
-			return err
-		}
+		testkit.Eventually(r.t, "the routing table has the removal", func() bool {
+			_, removed := r.core.Table().Meta.Removed(raftcore.NodeID(resp.GetNodeId()))
+			return removed
+		})
+		_, err = r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: resp.GetNodeId()})
+		return err
 	})
 }
 
@@ -97,7 +97,7 @@ func (r *errorRig) addUpgrade() {
 	r.add("AdminService.FinalizeUpgrade", refusal.UpgradeIncomplete, func() error {
 		old, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 		must(r.t, err)
-		eventually(r.t, "the old node is known", func() bool {
+		testkit.Eventually(r.t, "the old node is known", func() bool {
 			_, known := r.core.Table().Meta.Node(raftcore.NodeID(old.GetNodeId()))
 			return known
 		})

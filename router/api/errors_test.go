@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func wantReason(t *testing.T, err error, want refusal.Reason) {
@@ -90,7 +91,7 @@ type errorRig struct {
 
 func newErrorRig(t *testing.T) *errorRig {
 	n := single(t)
-	r := &errorRig{testNode: n, ctx: testContext(t)}
+	r := &errorRig{testNode: n, ctx: testkit.Context(t)}
 	r.topic = n.createTopic(r.ctx, "t", 1, 1)
 	n.append(r.ctx, r.topic, 0, "v")
 	r.stopped = NewServices(n.services.cfg)
@@ -378,6 +379,7 @@ func (r *errorRig) addStopping() {
 }
 
 func TestEveryRPCFailsAsItsRowInTheCommittedTableSays(t *testing.T) {
+	t.Parallel()
 	r := newErrorRig(t)
 	r.addAppends()
 	r.addReads()

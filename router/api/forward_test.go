@@ -11,12 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // ledBy returns the node that leads the first partition and one that does not and knows who does.
 func (c *testCluster) ledBy() (leader, other *testNode) {
 	c.t.Helper()
-	eventually(c.t, "all know the leader", func() bool {
+	testkit.Eventually(c.t, "all know the leader", func() bool {
 		leader, other = nil, nil
 		for _, n := range c.nodes {
 			h := firstHosted(n)
@@ -35,8 +36,9 @@ func (c *testCluster) ledBy() (leader, other *testNode) {
 }
 
 func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	leader, other := c.ledBy()
 	for name, tc := range map[string]struct {
@@ -75,8 +77,9 @@ func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
 }
 
 func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	leader, other := c.ledBy()
 	k := &keeper{}
@@ -91,7 +94,7 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 	for id := range uint64(5) {
 		send(t, rpc, batchItem(id, topic, 0, batch(t, recordbatch.None, "v")))
 	}
-	eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
+	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
 	if other.services.admitted.items.Load() != 5 {
 		t.Errorf("%d items admitted on the way", other.services.admitted.items.Load())
 	}
@@ -109,7 +112,7 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 	wantReason(t, <-once, refusal.OutcomeUnknown)
 	k.answer(actors.ProposeResult{Err: actors.ErrStopped})
 	// The node cannot be reached now: nothing is sent, so that the end is definite.
-	eventually(t, "an item that was not sent says so", func() bool {
+	testkit.Eventually(t, "an item that was not sent says so", func() bool {
 		send(t, rpc, batchItem(9, topic, 0, batch(t, recordbatch.None, "v")))
 		r := recv(t, rpc)
 		return r[len(r)-1].GetError().GetReason() == "NO_LEADER"
@@ -128,20 +131,21 @@ func recv(t *testing.T, rpc interface {
 }
 
 func TestAForwardOutlivesNoClient(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	topic := c.nodes[1].createTopic(testContext(t), "t", 1, 3)
+	topic := c.nodes[1].createTopic(testkit.Context(t), "t", 1, 3)
 	leader, other := c.ledBy()
 	k := &keeper{}
 	leader.held.intercept(k.take)
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	rpc, err := other.log.Append(ctx)
 	must(t, err)
 	for id := range uint64(5) {
 		send(t, rpc, batchItem(id, topic, 0, batch(t, recordbatch.None, "v")))
 	}
-	eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
+	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 	cancel()
-	eventually(t, "nothing is admitted on the way", func() bool { return other.services.admitted.items.Load() == 0 })
+	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.services.admitted.items.Load() == 0 })
 	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	if n := leader.services.admitted.items.Load(); n != 0 {
 		t.Errorf("%d items admitted at the leader", n)
@@ -149,8 +153,9 @@ func TestAForwardOutlivesNoClient(t *testing.T) {
 }
 
 func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	for want := int64(1); want <= producerIDsPerRange+1; want++ {
 		resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 		must(t, err)
@@ -159,19 +164,20 @@ func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
 		}
 	}
 	next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
-	eventually(t, "the table shows the second range", func() bool { return next() >= 2*producerIDsPerRange+1 })
+	testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= 2*producerIDsPerRange+1 })
 	if got := next(); got != 2*producerIDsPerRange+1 {
 		t.Fatalf("the next range begins at %d: not one command per range", got)
 	}
 }
 
 func TestProducerIDsOfAllNodesAreDistinct(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	seen := map[int64]bool{}
 	for i := range 30 {
 		var resp *multiraftv1.InitProducerResponse
-		retry(ctx, t, func() (err error) {
+		retry(t, func() (err error) {
 			resp, err = c.nodes[raftcore.NodeID(i%3+1)].log.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 			return err
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // alterReplicas is what mrctl topic alter --replicas asks for.
@@ -24,10 +25,11 @@ func (n *testNode) alterReplicas(ctx context.Context, topic string, replicas uin
 // TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant: the RPC takes such a move, as earlier builds of mrctl
 // send it. Until the upgrade is finalized nobody can say that it is meant, and who upgrades waits for a healthy cluster.
 func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[2]
 	n.createTopic(ctx, "t", 1, 3)
-	retry(ctx, t, func() error {
+	retry(t, func() error {
 		_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1}})
 		return err
 	})
@@ -35,7 +37,7 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 	var health *multiraftv1.ClusterHealthResponse
 	says := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
 		t.Helper()
-		eventually(t, "health says "+what, func() (said bool) {
+		testkit.Eventually(t, "health says "+what, func() (said bool) {
 			var err error
 			health, err = n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			for _, r := range list() {
@@ -50,14 +52,14 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 	if !strings.Contains(err.Error(), "type mrctl cluster finalize") {
 		t.Errorf("the refusal does not say what to type: %v", err)
 	}
-	retry(ctx, t, func() error {
+	retry(t, func() error {
 		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	})
 	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "mrctl topic alter t --replicas 3, or, if no more than that are meant: mrctl topic alter t --replicas 1")
 	for _, replicas := range []uint32{1, 3} {
-		retry(ctx, t, func() error { return n.alterReplicas(ctx, "t", replicas) })
-		eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
+		retry(t, func() error { return n.alterReplicas(ctx, "t", replicas) })
+		testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
 			h, err := n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			d, gone := n.log.Describe(ctx, topicNamedInRequest("t"))
 			return err == nil && gone == nil && h.GetHealthy() && len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
@@ -66,11 +68,12 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 }
 
 func TestAnEarlierBuildThatMayLeadIsNotAskedForWhatItWouldPassOver(t *testing.T) {
-	n, ctx := single(t), testContext(t)
+	t.Parallel()
+	n, ctx := single(t), testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	_, err := n.admin.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 	must(t, err)
-	eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
+	testkit.Eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
 	_, err = n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
 	wantReason(t, err, refusal.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {

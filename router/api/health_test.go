@@ -9,6 +9,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestAClusterThatIsBeingFoundedHasOneIllness(t *testing.T) {
@@ -64,8 +65,9 @@ func TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt(t *testing.T) {
 
 // TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode: as long as the node is only away, health asks for it.
 func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 1, 1)
 	c.nodes[1].createTopic(ctx, "everywhere", 1, 3)
 	d, err := c.nodes[1].log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
@@ -85,15 +87,15 @@ func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
 			return err == nil && said[what] != nil
 		}
 	}
-	eventually(t, "the partition is under-replicated", says(partition+" is under-replicated"))
+	testkit.Eventually(t, "the partition is under-replicated", says(partition+" is under-replicated"))
 	if try := said[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try, fmt.Sprintf("start node %d again", gone)) {
 		t.Errorf("while node %d is away: %s", gone, try)
 	}
-	retry(ctx, t, func() error {
+	retry(t, func() error {
 		_, err := asked.admin.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
 		return err
 	})
-	eventually(t, "the partition is lost", says(partition+" is lost"))
+	testkit.Eventually(t, "the partition is lost", says(partition+" is lost"))
 	if try := said[partition+" is lost"].GetTry(); !strings.Contains(try, "mrctl topic delete t,") {
 		t.Errorf("when node %d is removed: %s", gone, try)
 	}

@@ -12,9 +12,11 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestCallsWithinTheNodePassTheSameDoor(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	conn := g.services.Inside()
 	log, admin := multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)
@@ -24,7 +26,7 @@ func TestCallsWithinTheNodePassTheSameDoor(t *testing.T) {
 	must(t, err)
 	for user, want := range map[string]codes.Code{"root": codes.OK, "ada": codes.NotFound} { // in any order
 		as := access.With(ctx, access.Caller{User: user, Host: "127.0.0.1"})
-		eventually(t, "the record can be read", func() bool {
+		testkit.Eventually(t, "the record can be read", func() bool {
 			rpc, err := log.Read(as, fromOffset(g.topic, 0))
 			must(t, err)
 			got, _, err := values(t, rpc)
@@ -43,9 +45,10 @@ func TestCallsWithinTheNodePassTheSameDoor(t *testing.T) {
 }
 
 func TestAStreamWithinTheNodeEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	topic := n.createTopic(testContext(t), "t", 1, 1)
-	ctx, cancel := context.WithCancel(access.With(testContext(t), access.Caller{}))
+	topic := n.createTopic(testkit.Context(t), "t", 1, 1)
+	ctx, cancel := context.WithCancel(access.With(testkit.Context(t), access.Caller{}))
 	req := fromOffset(topic, 0)
 	req.Follow = true
 	rpc, err := multiraftv1.NewLogServiceClient(n.services.Inside()).Read(ctx, req)

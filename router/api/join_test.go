@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T) {
@@ -18,7 +19,7 @@ func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T)
 	must(t, n.kv.Commit(b, true))
 	core := dispatch.StartCore(n.config())
 	defer func() { must(t, core.Stop()) }()
-	eventually(t, "the node leads", func() bool {
+	testkit.Eventually(t, "the node leads", func() bool {
 		core.Tick()
 		h, ok := core.Table().Hosted(raftcore.MetadataGroup)
 		return ok && h.Board.Load() != nil && h.Board.Load().Role == raftcore.Leader

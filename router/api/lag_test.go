@@ -11,12 +11,13 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // member joins a group, and is given partition 0 of a topic. It returns the node that coordinates the group, and the member's id.
 func (c *testCluster) member(ctx context.Context, group, topic string) (at *testNode, id string) {
 	c.t.Helper()
-	eventually(c.t, "a node coordinates the group", func() bool {
+	testkit.Eventually(c.t, "a node coordinates the group", func() bool {
 		for _, n := range c.nodes {
 			if n.services.Direct(0).Coordinates(group) {
 				at = n
@@ -41,19 +42,20 @@ func (c *testCluster) member(ctx context.Context, group, topic string) (at *test
 }
 
 func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "a", "b", "c")
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	at, member := c.member(ctx, "g", "t")
 	look := func() *standing {
 		var all []*standing
-		eventually(t, "the partition's leader answers", func() bool {
+		testkit.Eventually(t, "the partition's leader answers", func() bool {
 			_, all, _ = at.services.consumerService.lookAtGroups(ctx)
 			return len(all) == 1 && all[0].answer != nil
 		})
-		if p := all[0].position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testTimeout.Milliseconds() {
+		if p := all[0].position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
 			t.Errorf("it stands at %v", p)
 		}
 		return all[0]
@@ -72,27 +74,28 @@ func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
 		}
 		break
 	}
-	if st := look(); st.fetched < 0 || st.fetched > testTimeout {
+	if st := look(); st.fetched < 0 || st.fetched > testkit.Timeout {
 		t.Errorf("it has fetched %v ago", st.fetched)
 	}
 }
 
 func TestAGroupIsDescribedWithoutItsLagWhereAPartitionsLeaderDoesNotSay(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	at, _ := c.member(ctx, "g", "t")
 	id, err := groupOf(at.core.Table(), topic, 0)
 	must(t, err)
 	var leader raftcore.NodeID
-	eventually(t, "the partition has a leader", func() bool { leader = at.core.Leader(id).Node; return leader != 0 })
+	testkit.Eventually(t, "the partition has a leader", func() bool { leader = at.core.Leader(id).Node; return leader != 0 })
 	if leader == at.id {
 		at.move(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{uint64(at.id%3 + 1)}})
-		eventually(t, "another node leads it", func() bool { leader = at.core.Leader(id).Node; return leader != 0 && leader != at.id })
+		testkit.Eventually(t, "another node leads it", func() bool { leader = at.core.Leader(id).Node; return leader != 0 && leader != at.id })
 	}
 	describe := func() (p *multiraftv1.ConsumerPosition) {
-		retry(ctx, t, func() error {
+		retry(t, func() error {
 			d, err := at.services.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 			if err == nil {
 				p = d.GetPositions()[0]
@@ -101,7 +104,7 @@ func TestAGroupIsDescribedWithoutItsLagWhereAPartitionsLeaderDoesNotSay(t *testi
 		})
 		return p
 	}
-	eventually(t, "the leader says how far it goes", func() bool { return describe().End != nil })
+	testkit.Eventually(t, "the leader says how far it goes", func() bool { return describe().End != nil })
 	c.nodes[leader].server.Close()
 	if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {
 		t.Errorf("it stands at %v", p)

@@ -9,12 +9,13 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func (n *testNode) move(ctx context.Context, req *multiraftv1.MovePartitionRequest) (resp *multiraftv1.MovePartitionResponse) {
 	n.t.Helper()
 	req.Topic = "t"
-	retry(ctx, n.t, func() (err error) {
+	retry(n.t, func() (err error) {
 		resp, err = n.admin.MovePartition(ctx, req)
 		return err
 	})
@@ -32,7 +33,7 @@ func (c *testCluster) wantBack(ctx context.Context, topic uint64) {
 		}
 	}
 	var last *multiraftv1.MovePartitionResponse
-	eventually(c.t, "the partition is back", func() bool {
+	testkit.Eventually(c.t, "the partition is back", func() bool {
 		last = n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id})
 		return last.GetDone()
 	})
@@ -51,7 +52,7 @@ func (c *testCluster) wantBack(ctx context.Context, topic uint64) {
 }
 
 func startedOnThree(t *testing.T) (c *testCluster, ctx context.Context, topic uint64) {
-	c, ctx = newCluster(t, 5), testContext(t)
+	c, ctx = newCluster(t, 5), testkit.Context(t)
 	topic = c.nodes[2].createTopic(ctx, "t", 1, 3)
 	if on := c.nodes[2].move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
 		t.Fatalf("%v", on)
@@ -61,11 +62,12 @@ func startedOnThree(t *testing.T) (c *testCluster, ctx context.Context, topic ui
 }
 
 func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
+	t.Parallel()
 	c, ctx, topic := startedOnThree(t)
 	n := c.nodes[2]
 	c.kill(4)
 	id := n.move(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
-	eventually(t, "the learner is a member", func() bool {
+	testkit.Eventually(t, "the learner is a member", func() bool {
 		return slices.Contains(n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
 	})
 	_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
@@ -79,6 +81,7 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 // TestAMoveIsTakenBackFromBetweenTwoMemberships cuts off two of the three new voters when the joint membership is in force: it
 // can't be left, and there is no leader. That is tried until it is so: it may be over before anybody has seen it.
 func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
+	t.Parallel()
 	c, ctx, topic := startedOnThree(t)
 	n := c.nodes[2]
 	joint := func() bool {
@@ -90,7 +93,7 @@ func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
 	}
 	for caught := false; !caught; {
 		id := moving(2, 4, 5)
-		eventually(t, "the memberships overlap, or have done so", func() bool {
+		testkit.Eventually(t, "the memberships overlap, or have done so", func() bool {
 			return joint() || n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
 		})
 		for _, a := range []uint64{4, 5} {
@@ -100,7 +103,7 @@ func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
 			}
 		}
 		seen := n.core.Liveness().Tick()
-		eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
+		testkit.Eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
 		if caught = joint(); !caught {
 			for _, a := range []uint64{4, 5} {
 				for _, b := range []uint64{1, 2, 3} {
@@ -108,16 +111,17 @@ func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
 					c.net.Heal(b, a)
 				}
 			}
-			eventually(t, "it has moved", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
+			testkit.Eventually(t, "it has moved", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
 			back := moving(1, 2, 3)
-			eventually(t, "it is back for another try", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
+			testkit.Eventually(t, "it is back for another try", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
 		}
 	}
 	c.wantBack(ctx, topic)
 }
 
 func TestACancelThatNamesNodesIsRefused(t *testing.T) {
-	n, ctx := single(t), testContext(t)
+	t.Parallel()
+	n, ctx := single(t), testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
 		req.Topic, req.Cancel = "t", true

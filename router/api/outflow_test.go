@@ -20,6 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // shareOf opens a share of a host.
@@ -102,14 +103,14 @@ func (s *share) waits(t *testing.T, n int64, takes bool) (served <-chan error) {
 		}
 		return n
 	}
-	before, ctx, done := waiting(), testContext(t), make(chan error, 1)
+	before, ctx, done := waiting(), testkit.Context(t), make(chan error, 1)
 	go func() { done <- s.wait(ctx, n, takes) }()
-	eventually(t, "it is in line", func() bool { return waiting() == before+1 })
+	testkit.Eventually(t, "it is in line", func() bool { return waiting() == before+1 })
 	return done
 }
 
 func TestRoomIsGivenInTurnAndNobodyElseWakesUp(t *testing.T) {
-	o, ctx := newOutflow(0), testContext(t)
+	o, ctx := newOutflow(0), testkit.Context(t)
 	a, b, other := shareOf(ctx, o, "a"), shareOf(ctx, o, "b"), shareOf(ctx, o, "c")
 	for _, s := range []*share{a, b} {
 		must(t, s.take(ctx, outflowHostBytesMax)) // all there is
@@ -150,14 +151,14 @@ func TestRoomIsGivenInTurnAndNobodyElseWakesUp(t *testing.T) {
 }
 
 func TestWhoGoesAwayLeavesTheLineToOthers(t *testing.T) {
-	o, ctx := newOutflow(0), testContext(t)
+	o, ctx := newOutflow(0), testkit.Context(t)
 	full := shareOf(ctx, o, "a")
 	must(t, full.take(ctx, outflowHostBytesMax-5))
 	gone, cancel := context.WithCancel(ctx)
 	wanted := shareOf(gone, o, "a")
 	left := make(chan error, 1)
 	go func() { left <- wanted.wait(gone, 6, true) }()
-	eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.turns) == 1 })
+	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.turns) == 1 })
 	behind := shareOf(ctx, o, "a").waits(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
@@ -167,7 +168,7 @@ func TestWhoGoesAwayLeavesTheLineToOthers(t *testing.T) {
 }
 
 func TestWhoWaitsForRoomGetsItWhenItIsGiven(t *testing.T) {
-	o, ctx := newOutflow(0), testContext(t)
+	o, ctx := newOutflow(0), testkit.Context(t)
 	full, waiting := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
 	must(t, full.take(ctx, outflowHostBytesMax))
 	short, cancel := context.WithCancel(ctx)
@@ -192,7 +193,7 @@ func TestWhoWaitsForRoomGetsItWhenItIsGiven(t *testing.T) {
 }
 
 func TestAMessageThatIsHereDoesNotWaitAndFewWaitForOneThatIsNot(t *testing.T) {
-	o, ctx := newOutflow(0), testContext(t)
+	o, ctx := newOutflow(0), testkit.Context(t)
 	full, s := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
 	must(t, full.take(ctx, outflowHostBytesMax-10))
 	must(t, s.await(ctx, 10))
@@ -202,7 +203,7 @@ func TestAMessageThatIsHereDoesNotWaitAndFewWaitForOneThatIsNot(t *testing.T) {
 	wantReason(t, s.mustTake(1), refusal.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.await(ctx, 1) }()
-	eventually(t, "one waits", func() bool { return o.count(0) == 1 })
+	testkit.Eventually(t, "one waits", func() bool { return o.count(0) == 1 })
 	o.count(outflowWaitingMax - 1)
 	wantReason(t, shareOf(ctx, o, "host").await(ctx, 1), refusal.Overloaded)
 	must(t, shareOf(ctx, o, "another").await(ctx, 1))
@@ -242,7 +243,7 @@ func stuffed(t *testing.T, views *atomic.Int64) (n *testNode, topic uint64) {
 	t.Helper()
 	c := newSilentCluster(t)
 	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return countedViews{kv, views} })
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	n.register(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
 	n.stuff(ctx, topic)
@@ -286,11 +287,12 @@ func (o *outflow) snapshot() (bytes int64, sending int) {
 }
 
 func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
+	t.Parallel()
 	var views atomic.Int64
 	n, topic := stuffed(t, &views)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	rpc := n.slow(ctx, topic)
-	eventually(t, "the reader is stuck", func() bool {
+	testkit.Eventually(t, "the reader is stuck", func() bool {
 		bytes, sending := n.services.outflow.snapshot()
 		return sending == 1 && bytes > readBytesDefault
 	})
@@ -315,9 +317,10 @@ func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
 }
 
 func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
+	t.Parallel()
 	var views atomic.Int64
 	n, topic := stuffed(t, &views)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	rpc := n.slow(ctx, topic)
 	for next := int64(0); next < stuffedRecords; {
 		resp, err := rpc.Recv()
@@ -330,7 +333,7 @@ func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
 	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != stuffedRecords || resp.GetHighWatermark() != stuffedRecords || resp.GetEndOffset() != -1 {
 		t.Errorf("%v", resp)
 	}
-	eventually(t, "nothing is held", func() bool { bytes, sending := n.services.outflow.snapshot(); return bytes == 0 && sending == 0 })
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.services.outflow.snapshot(); return bytes == 0 && sending == 0 })
 	n.append(ctx, topic, 0, "one more")
 	resp, err = rpc.Recv()
 	must(t, err)
@@ -340,8 +343,9 @@ func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
 }
 
 func TestAReadThatIsPassedOnCountsToo(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
 	c.nodes[1].stuff(ctx, topic)
 	var at, other *testNode
@@ -357,20 +361,21 @@ func TestAReadThatIsPassedOnCountsToo(t *testing.T) {
 	}
 	rpc := other.slow(ctx, topic)
 	// What the other node has read is here by now, as far as gRPC's windows between the two have grown for it.
-	eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.services.outflow.snapshot(); return bytes > 0 })
+	testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.services.outflow.snapshot(); return bytes > 0 })
 	for next := int64(0); next < stuffedRecords; {
 		resp, err := rpc.Recv()
 		must(t, err)
 		next = resp.GetNextOffset()
 	}
 	for _, n := range c.nodes {
-		eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == 0 })
+		testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == 0 })
 	}
 }
 
 func TestResultsThatNobodyTakesTakeRoom(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
@@ -380,12 +385,12 @@ func TestResultsThatNobodyTakesTakeRoom(t *testing.T) {
 	for i := range uint64(items) {
 		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, batch(t, recordbatch.None, "v"))}}))
 	}
-	eventually(t, "all results have their room", func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == items*resultBytes })
-	eventually(t, "all are on their way", func() bool { return k.len() == items })
+	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == items*resultBytes })
+	testkit.Eventually(t, "all are on their way", func() bool { return k.len() == items })
 	k.answer(actors.ProposeResult{Err: actors.ErrOverloaded})
 	must(t, rpc.CloseSend())
 	if got := len(results(t, rpc)); got != items {
 		t.Errorf("%d results", got)
 	}
-	eventually(t, "nothing is held", func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == 0 })
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.services.outflow.snapshot(); return bytes == 0 })
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -20,7 +21,7 @@ func lonely(t *testing.T) *testNode {
 	t.Helper()
 	c := newSilentCluster(t)
 	n := c.start(1, c.members(3), nil)
-	eventually(t, "the replica has opened", func() bool {
+	testkit.Eventually(t, "the replica has opened", func() bool {
 		h, ok := n.core.Table().Hosted(1)
 		return ok && h.Board.Load() != nil
 	})
@@ -33,7 +34,7 @@ func header(group, from uint64) *raftv1.Header {
 
 func TestTheCanonicalRPCsVoteAndAppendDurably(t *testing.T) {
 	n := lonely(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	p := n.services.Peers()
 	const term = 50
 	vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(1, 2), Term: term, CandidateId: 2, LastLogIndex: 1, LastLogTerm: 1, LeadershipTransfer: true})
@@ -60,7 +61,7 @@ func TestTheCanonicalRPCsVoteAndAppendDurably(t *testing.T) {
 
 func TestPeersGetCodesForWhatIsRefused(t *testing.T) {
 	n := lonely(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	p := n.services.Peers()
 	_, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(99, 2), Term: 5, CandidateId: 2})
 	wantCode(t, err, codes.NotFound)

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // late admits appends that are due so many seconds from now.
@@ -69,7 +70,7 @@ func (n *testNode) limit(ctx context.Context, q *multiraftv1.UserQuota) {
 	before := n.core.Table().Meta.Access().Revision()
 	_, err := multiraftv1.NewAccessServiceClient(n.client).AlterUser(ctx, &multiraftv1.AlterUserRequest{Quota: q})
 	must(n.t, err)
-	eventually(n.t, "the quota is known", func() bool { return n.core.Table().Meta.Access().Revision() > before })
+	testkit.Eventually(n.t, "the quota is known", func() bool { return n.core.Table().Meta.Access().Revision() > before })
 }
 
 // addQuotas comes when the cluster has users.
@@ -96,11 +97,12 @@ func (r *errorRig) addQuotas() {
 }
 
 func TestWhatANodePassesOnCountsForItsUserWhereItIsStoredAndRead(t *testing.T) {
-	c, ctx := newCluster(t, 2), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 2), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 	for _, n := range c.nodes {
 		n.core.Raise(raftcore.Version5)
-		eventually(t, "the cluster has users", func() bool { return n.core.Version() >= raftcore.Version5 })
+		testkit.Eventually(t, "the cluster has users", func() bool { return n.core.Version() >= raftcore.Version5 })
 	}
 	owed := func(n *testNode, use access.Use) time.Duration {
 		return n.services.cfg.Quotas.Owed(access.With(ctx, access.Caller{User: "ada"}), use)
@@ -111,7 +113,7 @@ func TestWhatANodePassesOnCountsForItsUserWhereItIsStoredAndRead(t *testing.T) {
 	}
 	(&guarded{testNode: at, ctx: ctx, access: multiraftv1.NewAccessServiceClient(at.client)}).createUser(ctx, "ada")
 	at.limit(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
-	eventually(t, "the other node knows the quota", func() bool { return other.core.Table().Meta.Access().QuotaOf("ada") != nil })
+	testkit.Eventually(t, "the other node knows the quota", func() bool { return other.core.Table().Meta.Access().QuotaOf("ada") != nil })
 	ada := (&guarded{ctx: ctx}).as("ada")
 	_, err := other.log.AppendOnce(ada, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
 	must(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func fromOffset(topic uint64, o int64) *multiraftv1.ReadRequest {
@@ -22,15 +23,16 @@ func fromOffset(topic uint64, o int64) *multiraftv1.ReadRequest {
 }
 
 func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, topic, 0, "a", "b")
 	between := time.Now().UnixMilli() + 2
-	eventually(t, "time passes", func() bool { return time.Now().UnixMilli() > between })
+	testkit.Eventually(t, "time passes", func() bool { return time.Now().UnixMilli() > between })
 	n.append(ctx, topic, 0, "c")
 	n.append(ctx, topic, 0, "d", "e")
-	eventually(t, "the last record can be read", func() bool { // an acknowledgement does not wait for that
+	testkit.Eventually(t, "the last record can be read", func() bool { // an acknowledgement does not wait for that
 		rpc, err := n.log.Read(ctx, fromOffset(topic, 0))
 		must(t, err)
 		got, _, err := values(t, rpc)
@@ -75,10 +77,11 @@ func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
 }
 
 func TestAFollowerOfTheLogWaitsForRecordsAndLeavesNoWaitBehind(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	topic := c.nodes[1].createTopic(testContext(t), "t", 1, 3)
+	topic := c.nodes[1].createTopic(testkit.Context(t), "t", 1, 3)
 	_, other := c.ledBy()
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	waits, canceled := make(chan uint64, 100), make(chan uint64, 100)
 	other.held.intercept(func(it dispatch.Routed) bool {
@@ -121,8 +124,9 @@ func TestAFollowerOfTheLogWaitsForRecordsAndLeavesNoWaitBehind(t *testing.T) {
 }
 
 func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	unfreeze := n.held.freeze(t) // as a replica that waits for its first snapshot
 	n.append(ctx, topic, 0, "a")
@@ -137,7 +141,7 @@ func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T
 		t.Errorf("%v, and the log has one record", first)
 	}
 	cancel()
-	eventually(t, "the reader has gone", func() bool { return n.services.reads.Load() == 0 })
+	testkit.Eventually(t, "the reader has gone", func() bool { return n.services.reads.Load() == 0 })
 	unfreeze()
 }
 
@@ -150,8 +154,9 @@ func TestTheStartOfAPartitionIsNotBeforeThatOfItsLeader(t *testing.T) {
 }
 
 func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "a")
 	_, behind := c.ledBy()
@@ -162,7 +167,7 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 		must(t, err)
 		return first
 	}
-	eventually(t, "the first record is here", func() bool {
+	testkit.Eventually(t, "the first record is here", func() bool {
 		return ask().GetHighWatermark() == 1 && firstHosted(behind).Board.Load().HighWatermark == 1
 	})
 	unfreeze := behind.held.freeze(t)
@@ -191,7 +196,7 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 	if wait.Offset != 1 {
 		t.Fatalf("waits for offset %d", wait.Offset)
 	}
-	eventually(t, "the records are here", func() bool { return firstHosted(behind).Board.Load().HighWatermark == 3 })
+	testkit.Eventually(t, "the records are here", func() bool { return firstHosted(behind).Board.Load().HighWatermark == 3 })
 	behind.held.intercept(nil)
 	unfreeze()
 	wait.Reply <- nil
@@ -203,6 +208,7 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 }
 
 func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
+	t.Parallel()
 	n := single(t)
 	r := &reading{s: &n.services.recordService, h: &dispatch.Hosted{}, known: 5}
 	for name, tc := range map[string]struct {
@@ -230,8 +236,9 @@ func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
 }
 
 func TestReadsAreBoundedInNumber(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.services.readsMax = 1
 	req := fromStart(topic, 0)
@@ -246,7 +253,7 @@ func TestReadsAreBoundedInNumber(t *testing.T) {
 	_, err = again.Recv()
 	wantReason(t, err, refusal.Overloaded)
 	cancel()
-	eventually(t, "the first has ended", func() bool { return n.services.reads.Load() == 0 })
+	testkit.Eventually(t, "the first has ended", func() bool { return n.services.reads.Load() == 0 })
 	_, err = n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 	must(t, err)
 }

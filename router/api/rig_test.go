@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"runtime/debug"
 	"sync"
@@ -27,16 +26,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	testElectionTimeout = 100 * time.Millisecond
+	testElectionTimeout = time.Second // a shorter one makes leaders change on a busy machine
 	testRecordBytesMax  = 1000
 	testBatchBytesMax   = 4000
-	testTimeout         = 30 * time.Second // ends what hangs; no measure of speed
 )
 
 // testNode is a whole node but for its disk, which is memory, and its peer connections, which are an
@@ -155,9 +154,10 @@ type testCluster struct {
 // newSilentCluster is a network without nodes.
 func newSilentCluster(t *testing.T) *testCluster {
 	var mu sync.Mutex // of the random numbers
+	random := testkit.Rand()
 	return &testCluster{t: t, nodes: map[raftcore.NodeID]*testNode{}, net: transport.NewInproc(
 		func(d time.Duration, f func()) { time.AfterFunc(d, f) },
-		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return rand.Uint64N(n) })}
+		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
 }
 
 // members are nodes 1 to n, as the metadata group has them.
@@ -186,14 +186,14 @@ func newClusterOn(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) stor
 		}
 		c.start(id+1, c.members(n), own)
 	}
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	var all sync.WaitGroup // together: a node can be asked once the leader is registered
 	for _, node := range c.nodes {
 		all.Go(func() { node.register(ctx) })
 	}
 	all.Wait()
 	for _, node := range c.nodes {
-		eventually(t, "all nodes are registered everywhere", func() bool { return len(node.core.Table().Meta.Nodes()) == n })
+		testkit.Eventually(t, "all nodes are registered everywhere", func() bool { return len(node.core.Table().Meta.Nodes()) == n })
 	}
 	return c
 }
@@ -213,7 +213,7 @@ func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]r
 	if wrap != nil {
 		n.kv = wrap(n.kv)
 	}
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := net.Listen("tcp", testkit.Addr(c.t))
 	must(c.t, err)
 	n.addr = lis.Addr().String()
 	boot := make([]byte, 16)
@@ -317,7 +317,7 @@ func (c *testCluster) kill(id raftcore.NodeID) {
 
 func (n *testNode) register(ctx context.Context) {
 	n.t.Helper()
-	retry(ctx, n.t, func() error {
+	retry(n.t, func() error {
 		_, err := n.services.RegisterNode(ctx, &multiraftv1.RegisterNodeRequest{NodeId: uint64(n.id), StoreId: fmt.Sprint("store-", n.id),
 			StartNumber: 1, ClientAddr: n.addr, PeerAddr: "unused", Rack: "", Rules: uint32(raftcore.VersionKnown)})
 		return err
@@ -330,7 +330,7 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 	id := make([]byte, 16)
 	copy(id, name)
 	var resp *multiraftv1.CreateTopicResponse
-	retry(ctx, n.t, func() (err error) {
+	retry(n.t, func() (err error) {
 		resp, err = n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id})
 		return err
 	})
@@ -340,51 +340,20 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 	return resp.GetTopicId()
 }
 
-// retry repeats a call until it ends otherwise than for the moment.
-func retry(ctx context.Context, t *testing.T, call func() error) {
+// retry repeats a call while it fails with a retriable error, as the API requires of its clients.
+func retry(t *testing.T, call func() error) {
 	t.Helper()
-	pause := time.NewTicker(5 * time.Millisecond)
-	defer pause.Stop()
-	for {
-		err := call()
-		if err == nil {
-			return
+	var err error
+	testkit.Eventually(t, "the call has a final result", func() error {
+		if err = call(); err != nil && IsRetriable(err) {
+			return err
 		}
-		if !IsRetriable(err) || ctx.Err() != nil {
-			t.Error(err)
-			return
-		}
-		<-pause.C
-	}
+		return nil
+	})
+	must(t, err)
 }
 
-// eventually waits for something that happens by itself.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	pause := time.NewTicker(2 * time.Millisecond)
-	defer pause.Stop()
-	late := time.After(testTimeout)
-	for !cond() {
-		select {
-		case <-late:
-			t.Fatalf("it never came true: %s", what)
-		case <-pause.C:
-		}
-	}
-}
-
-func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // topicOf is a topic as it would be placed, in groups that nobody has.
 func topicOf(req *multiraftv1.CreateTopicRequest) *metav1.Topic {

@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var update = flag.Bool("update", false, "write the table of rights in docs/rights.md anew")
@@ -40,18 +41,18 @@ func (g *guarded) as(user string) context.Context {
 
 func newGuarded(t *testing.T) *guarded {
 	t.Helper()
-	g := &guarded{testNode: single(t), ctx: testContext(t)}
+	g := &guarded{testNode: single(t), ctx: testkit.Context(t)}
 	g.access = multiraftv1.NewAccessServiceClient(g.client)
 	g.topic = g.createTopic(g.ctx, "orders", 1, 1)
 	coordinated(t, g.testNode)
 	g.core.Raise(raftcore.Version5)
-	eventually(t, "the cluster has users", func() bool { return g.core.Version() >= raftcore.Version5 })
+	testkit.Eventually(t, "the cluster has users", func() bool { return g.core.Version() >= raftcore.Version5 })
 	for _, user := range []string{"root", "ada"} {
 		g.createUser(g.ctx, user)
 	}
 	_, err := g.access.SetAuthorization(g.as("root"), &multiraftv1.SetAuthorizationRequest{On: true})
 	must(t, err)
-	eventually(t, "rules are asked", g.services.cfg.Gate.On)
+	testkit.Eventually(t, "rules are asked", g.services.cfg.Gate.On)
 	return g
 }
 
@@ -80,7 +81,7 @@ func (g *guarded) change(add, remove []*multiraftv1.AccessRule) {
 	before := g.core.Table().Meta.Access().Revision()
 	_, err := g.access.ChangeRules(g.as("root"), &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 	must(g.t, err)
-	eventually(g.t, "the rules are known", func() bool { return g.core.Table().Meta.Access().Revision() > before })
+	testkit.Eventually(g.t, "the rules are known", func() bool { return g.core.Table().Meta.Access().Revision() > before })
 }
 
 // asked is a call with all the rights that it needs. One without any shows less to who has none.
@@ -200,6 +201,7 @@ func (g *guarded) check(t *testing.T, a asked) {
 var otherwise = map[string]string{"AdminService.AlterTopic": " for another number of replicas", "AdminService.UndeleteTopic": " under another name"}
 
 func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	var table strings.Builder
 	seen := map[string]bool{}
@@ -254,6 +256,7 @@ func holdPage(t *testing.T, table string) {
 }
 
 func TestATopicThatSomebodyMayNotKnowIsNamedToHimNowhere(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	g.createTopicAs("root", "secret")
 	g.change([]*multiraftv1.AccessRule{parsed("describe topic:orders", false), parsed("describe group:g", false)}, nil)
@@ -287,13 +290,14 @@ func TestATopicThatSomebodyMayNotKnowIsNamedToHimNowhere(t *testing.T) {
 
 func (g *guarded) createTopicAs(user, name string) {
 	g.t.Helper()
-	retry(g.ctx, g.t, func() error {
+	retry(g.t, func() error {
 		_, err := g.admin.CreateTopic(g.as(user), &multiraftv1.CreateTopicRequest{Name: name, Partitions: 1, Replicas: 1, RequestId: []byte("0123456789abcdef")})
 		return err
 	})
 }
 
 func TestAPasswordThatHasChangedEndsWhatRuns(t *testing.T) {
+	t.Parallel()
 	g := newGuarded(t)
 	g.change([]*multiraftv1.AccessRule{parsed("read topic:orders", false)}, nil)
 	g.append(g.as("root"), g.topic, 0, "one")
@@ -310,7 +314,7 @@ func TestAPasswordThatHasChangedEndsWhatRuns(t *testing.T) {
 	}
 	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: keysOf(string(scram.SHA256))})
 	must(t, err)
-	eventually(t, "the new password counts", func() bool {
+	testkit.Eventually(t, "the new password counts", func() bool {
 		_, err := g.log.Describe(g.as("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})
 		return err != nil && fromStatus(err).reason == refusal.LoginFailed
 	})

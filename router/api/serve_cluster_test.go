@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // addStrangers calls every RPC on behalf of another cluster.
@@ -39,7 +40,8 @@ func (r *errorRig) addStrangers() {
 }
 
 func TestARefusalOfACallForAnotherClusterNamesBoth(t *testing.T) {
-	_, err := single(t).admin.ListTopics(metadata.AppendToOutgoingContext(testContext(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
+	t.Parallel()
+	_, err := single(t).admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, refusal.WrongCluster)
 	if f := fromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
 		t.Errorf("%q with %v", f.message, f.metadata)
@@ -47,13 +49,14 @@ func TestARefusalOfACallForAnotherClusterNamesBoth(t *testing.T) {
 }
 
 func TestAnAnswerSaysWhichClusterGaveIt(t *testing.T) {
+	t.Parallel()
 	n := single(t)
 	for name, ctx := range map[string]func(*testing.T) metadata.MD{
 		"of a client that names none":     func(*testing.T) metadata.MD { return nil },
 		"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterKey, "test") },
 	} {
 		var answered metadata.MD
-		_, err := n.admin.ListTopics(metadata.NewOutgoingContext(testContext(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
+		_, err := n.admin.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
 		must(t, err)
 		if got := answered.Get(clusterKey); len(got) != 1 || got[0] != "test" {
 			t.Errorf("%s: %v", name, got)
@@ -62,7 +65,8 @@ func TestAnAnswerSaysWhichClusterGaveIt(t *testing.T) {
 }
 
 func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "orders", 1, 3)
 	leader, other := c.ledBy()
 	stranger := single(t)
@@ -78,7 +82,7 @@ func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
 	defer server.Close()
 
 	item := func() *multiraftv1.AppendItem { return batchItem(1, topic, 0, batch(t, recordbatch.None, "v")) }
-	eventually(t, "a forwarded call meets the other cluster", func() bool {
+	testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
 		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
 		f := fromStatus(err)
 		return f.reason == refusal.NoLeader && strings.Contains(f.message, "another cluster has the address")
@@ -96,8 +100,9 @@ func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
 }
 
 func TestACallFromAfterARecoveryIsRefusedOnAnOldDisk(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	_, err := n.admin.ListTopics(metadata.AppendToOutgoingContext(testContext(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
+	_, err := n.admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, refusal.WrongCluster)
 
 	recovered := cluster{id: "test", recovery: 7}

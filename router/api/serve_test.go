@@ -23,6 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // closings is a service without RPCs that counts how often it is closed.
@@ -32,9 +33,9 @@ func (c *closings) Register(grpc.ServiceRegistrar) {}
 func (c *closings) Close()                         { *c++ }
 
 func TestServeEndsWithItsContextAndSaysWhyItCannotBegin(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := net.Listen("tcp", testkit.Addr(t))
 	must(t, err)
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	svc := new(closings)
 	if err := Serve(ctx, lis.Addr().String(), svc); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Fatalf("%v", err)
@@ -70,8 +71,9 @@ func TestAListenerThatBreaksEndsTheServerWithAReason(t *testing.T) {
 }
 
 func TestHealthAndReflectionAreServedAndHealthEndsFirst(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	for _, name := range []string{"", "multiraft.v1.LogService", "multiraft.v1.AdminService"} {
 		resp, err := healthv1.NewHealthClient(n.client).Check(ctx, &healthv1.HealthCheckRequest{Service: name})
 		must(t, err)
@@ -101,8 +103,9 @@ func TestHealthAndReflectionAreServedAndHealthEndsFirst(t *testing.T) {
 }
 
 func TestNodeStatusIsTheNodesOwnView(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 2, 1)
 	all, err := n.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 	must(t, err)
@@ -117,14 +120,15 @@ func TestNodeStatusIsTheNodesOwnView(t *testing.T) {
 }
 
 func TestARegistrationThatCanNeverBeTakenStaysOutOfTheLog(t *testing.T) {
+	t.Parallel()
 	n := single(t)
 	h, _ := n.core.Table().Hosted(1)
-	eventually(t, "the controller has recorded who votes, and that the group has heard so", func() bool {
+	testkit.Eventually(t, "the controller has recorded who votes, and that the group has heard so", func() bool {
 		b := h.Board.Load()
 		return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 	})
 	before := h.Board.Load().Last
-	_, err := n.admin.RegisterNode(testContext(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
+	_, err := n.admin.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
 		Rack: strings.Repeat("r", 5<<20)})
 	wantReason(t, err, refusal.InvalidArgument)
 	if after := h.Board.Load().Last; after != before {
@@ -133,8 +137,9 @@ func TestARegistrationThatCanNeverBeTakenStaysOutOfTheLog(t *testing.T) {
 }
 
 func TestATopicsNameIsNotSaidBackWhateverItsLength(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	_, err := n.log.Describe(testContext(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+	_, err := n.log.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
 	wantReason(t, err, refusal.UnknownTopic)
 	if got := len(fromStatus(err).message); got > 200 {
 		t.Errorf("an error of %d bytes", got)
@@ -142,8 +147,9 @@ func TestATopicsNameIsNotSaidBackWhateverItsLength(t *testing.T) {
 }
 
 func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 2, 3)
 	again := c.nodes[3].createTopic(ctx, "t", 2, 3) // the same request id: the same topic
 	if again != 1 {
@@ -152,7 +158,7 @@ func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
 	// A replica that is alone never has a leader.
 	req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	var leader *testNode
-	eventually(t, "the metadata leader is known", func() bool {
+	testkit.Eventually(t, "the metadata leader is known", func() bool {
 		for _, n := range c.nodes {
 			if h, _ := n.core.Table().Hosted(1); h.Board.Load().Leader == n.id {
 				leader = n
@@ -166,7 +172,7 @@ func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
 		t.Fatal("the topic is gone")
 	}
 	// Ready may have been learned from another node: the first heartbeat of a new leader is still to come here.
-	eventually(t, "its own replicas know their leaders", func() bool {
+	testkit.Eventually(t, "its own replicas know their leaders", func() bool {
 		for _, p := range topic.GetPartitions() {
 			h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
 			if !ok || h.Board.Load() == nil || h.Board.Load().Leader == 0 {

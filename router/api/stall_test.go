@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // stallingKV holds synced commits while it is stalled, as a disk that does not answer does.
@@ -25,7 +26,8 @@ func (k *stallingKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func TestLeadershipMovesAwayFromADiskThatHasStalledAndHealthSaysSo(t *testing.T) {
-	ctx := testContext(t)
+	t.Parallel()
+	ctx := testkit.Context(t)
 	disks := map[raftcore.NodeID]*stallingKV{}
 	c := newClusterOn(t, 3, func(id raftcore.NodeID, kv store.KV) store.KV {
 		disks[id] = &stallingKV{KV: kv}
@@ -41,11 +43,11 @@ func TestLeadershipMovesAwayFromADiskThatHasStalledAndHealthSaysSo(t *testing.T)
 		_, err := leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "meanwhile"))})
 		stuck <- err
 	}()
-	eventually(t, "another node leads", func() bool {
+	testkit.Eventually(t, "another node leads", func() bool {
 		st := firstHosted(other).Board.Load()
 		return st.Leader != 0 && st.Leader != leader.id
 	})
-	eventually(t, "health names the disk", func() bool {
+	testkit.Eventually(t, "health names the disk", func() bool {
 		health, err := other.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		if err != nil {
 			return false
@@ -62,7 +64,7 @@ func TestLeadershipMovesAwayFromADiskThatHasStalledAndHealthSaysSo(t *testing.T)
 	if err := <-stuck; err != nil && fromStatus(err).reason != refusal.OutcomeUnknown {
 		t.Errorf("the append to the stalled leader: %v", err)
 	}
-	eventually(t, "all replicas are alike again", func() bool {
+	testkit.Eventually(t, "all replicas are alike again", func() bool {
 		a, b := firstHosted(leader).Board.Load(), firstHosted(other).Board.Load()
 		return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func topicNamedInRequest(name string) *multiraftv1.DescribeRequest {
@@ -23,14 +24,15 @@ func topicNamedInRequest(name string) *multiraftv1.DescribeRequest {
 }
 
 func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[1]
 	topic := n.createTopic(ctx, "t", 1, 3)
 	for range 20 {
 		n.append(ctx, topic, 0, "v")
 	}
 	size := int64(len(batch(t, recordbatch.None, "v")))
-	retry(ctx, t, func() error {
+	retry(t, func() error {
 		resp, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 			Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionBytes: proto.Int64(5 * size)})
 		if err == nil && (resp.GetTopicId() != topic || resp.GetRetention().GetRetentionBytes() != 5*size || resp.GetRetention().GetRetentionMs() != 0) {
@@ -39,7 +41,7 @@ func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
 		return err
 	})
 	for _, node := range c.nodes {
-		eventually(t, "the log start is where it should be", func() bool {
+		testkit.Eventually(t, "the log start is where it should be", func() bool {
 			st := firstHosted(node).Board.Load()
 			return st.LogStart == 15 && st.HighWatermark == 20 && st.Bytes == 5*size && st.FirstIndex > 15
 		})
@@ -64,8 +66,9 @@ func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
 }
 
 func TestATopicCreatedWithARetentionHasIt(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	_, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"),
 		Retention: &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}})
 	must(t, err)
@@ -77,13 +80,14 @@ func TestATopicCreatedWithARetentionHasIt(t *testing.T) {
 	topic := list.GetTopics()[0].GetTopicId()
 	n.append(ctx, topic, 0, "v")
 	n.append(ctx, topic, 0, "v")
-	eventually(t, "the first record goes for its bytes", func() bool { return firstHosted(n).Board.Load().LogStart == 1 })
-	eventually(t, "the second for its age", func() bool { return firstHosted(n).Board.Load().LogStart == 2 })
+	testkit.Eventually(t, "the first record goes for its bytes", func() bool { return firstHosted(n).Board.Load().LogStart == 1 })
+	testkit.Eventually(t, "the second for its age", func() bool { return firstHosted(n).Board.Load().LogStart == 2 })
 }
 
 // A leader that has not heard of a longer retention would drop what a client was told is kept.
 func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[1]
 	topic := n.createTopic(ctx, "t", 3, 1)
 	var mu sync.Mutex
@@ -102,7 +106,7 @@ func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
 		_, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
 		return err
 	}
-	retry(ctx, t, func() error { return alter(n) })
+	retry(t, func() error { return alter(n) })
 	mu.Lock()
 	if len(told) != 3 {
 		t.Errorf("told: %v, want three groups", told)
@@ -113,19 +117,20 @@ func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
 	placed, _ := meta.Topic(topic)
 	lost := slices.IndexFunc(placed.GetPartitions(), func(p *metav1.Partition) bool { return p.GetReplicas()[0].GetNodeId() == 3 })
 	c.kill(3)
-	eventually(t, "the others name the partition that nobody leads", func() bool {
+	testkit.Eventually(t, "the others name the partition that nobody leads", func() bool {
 		err := alter(n)
 		return err != nil && fromStatus(err).reason == refusal.NoLeader && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 	})
-	eventually(t, "the change is made all the same", func() bool {
+	testkit.Eventually(t, "the change is made all the same", func() bool {
 		now, _ := n.core.Table().Meta.Topic(topic)
 		return now.GetConfig().GetRetentionMs() == 1<<40
 	})
 }
 
 func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	old := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, old, 0, "v")
 	for again := range 2 { // a repeated request is no failure
@@ -137,7 +142,7 @@ func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
 	}
 	_, err := n.admin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
 	wantReason(t, err, refusal.UnknownTopic)
-	eventually(t, "this node knows", func() bool { _, ok := n.core.Table().Meta.Topic(old); return !ok })
+	testkit.Eventually(t, "this node knows", func() bool { _, ok := n.core.Table().Meta.Topic(old); return !ok })
 	id := make([]byte, 16)
 	resp, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
 	must(t, err)
@@ -155,8 +160,9 @@ func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
 }
 
 func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
+	t.Parallel()
 	n := single(t)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, topic, 0, "v")
 	for _, level := range []actors.SpaceLevel{actors.SpaceLow, actors.SpaceShort} {
@@ -176,7 +182,8 @@ func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
 }
 
 func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "v")
 	leader, _ := c.ledBy()
@@ -190,7 +197,7 @@ func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
 		}
 	}
 	full(1)
-	eventually(t, "the leader hears of one", func() bool { return len(leader.core.Table().Full) == 1 })
+	testkit.Eventually(t, "the leader hears of one", func() bool { return len(leader.core.Table().Full) == 1 })
 	health, err := leader.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	must(t, err)
 	if health.GetHealthy() || len(health.GetReasons()) != 1 || !strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
@@ -198,16 +205,17 @@ func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
 	}
 	leader.append(ctx, topic, 0, "v")
 	full(2)
-	eventually(t, "the leader hears of two", func() bool { return len(leader.core.Table().Full) == 2 })
+	testkit.Eventually(t, "the leader hears of two", func() bool { return len(leader.core.Table().Full) == 2 })
 	_, err = leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
 	wantReason(t, err, refusal.DiskFull)
 	full(0)
-	eventually(t, "the leader forgets", func() bool { return len(leader.core.Table().Full) == 0 })
+	testkit.Eventually(t, "the leader forgets", func() bool { return len(leader.core.Table().Full) == 0 })
 	leader.append(ctx, topic, 0, "v")
 }
 
 func TestAPartitionIsLedWhereThereIsRoomOnceItIsAppendedTo(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "v")
 	first, second := c.ledBy()
@@ -216,7 +224,7 @@ func TestAPartitionIsLedWhereThereIsRoomOnceItIsAppendedTo(t *testing.T) {
 			n.space.Set(actors.SpaceLow)
 		}
 	}
-	eventually(t, "the leader hears of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
+	testkit.Eventually(t, "the leader hears of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
 	appended := func() bool {
 		_, err := first.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
 		return err == nil
@@ -230,7 +238,7 @@ func TestAPartitionIsLedWhereThereIsRoomOnceItIsAppendedTo(t *testing.T) {
 			n.space.Set(actors.SpaceEnough)
 		}
 	}
-	eventually(t, "it is appended to", appended)
+	testkit.Eventually(t, "it is appended to", appended)
 	if leader, _ := c.ledBy(); leader == first {
 		t.Fatal("by the node whose disk is full")
 	}

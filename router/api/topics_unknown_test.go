@@ -7,12 +7,14 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone: after power loss a node knows what it had applied and
 // stored, and hears the rest from the next leader of the metadata group. Clients give up what there is not.
 func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T) {
-	c, ctx := newSilentCluster(t), testContext(t)
+	t.Parallel()
+	c, ctx := newSilentCluster(t), testkit.Context(t)
 	first := c.start(1, c.members(3), nil)
 	ask := map[string]func() error{
 		"append": func() error {
@@ -53,7 +55,7 @@ func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T)
 		t.Run("without a leader "+what, func(t *testing.T) { wantReason(t, f(), refusal.NoLeader) })
 	}
 	c.start(2, c.members(3), nil)
-	eventually(t, "node 1 has applied something of a leader", func() bool {
+	testkit.Eventually(t, "node 1 has applied something of a leader", func() bool {
 		h, ok := first.core.Table().Hosted(raftcore.MetadataGroup)
 		if !ok {
 			return false

@@ -44,6 +44,7 @@ const (
 )
 
 func TestTheContextOfAnAppendIsItsOwnElseThatOfItsRecords(t *testing.T) {
+	t.Parallel()
 	header := func(values ...string) []recordbatch.Record {
 		var records []recordbatch.Record
 		for _, v := range values {
@@ -51,6 +52,7 @@ func TestTheContextOfAnAppendIsItsOwnElseThatOfItsRecords(t *testing.T) {
 		}
 		return records
 	}
+	s := single(t).services
 	for _, c := range []struct {
 		name, own string
 		records   []recordbatch.Record
@@ -72,7 +74,6 @@ func TestTheContextOfAnAppendIsItsOwnElseThatOfItsRecords(t *testing.T) {
 		for _, encoded := range []bool{true, false} {
 			it := &multiraftv1.AppendItem{TopicId: 1, Traceparent: c.own}
 			setContent(t, it, c.records, encoded)
-			s := single(t).services
 			s.cfg.Tracing = TracingConfig{Tracer: &samples{}, Headers: c.headers}
 			span := s.traceAppend(it, "Append")
 			if (span != nil) != c.sampled {

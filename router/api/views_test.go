@@ -14,6 +14,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // part cuts all that two nodes have to say to each other: peer connections, and those to client addresses.
@@ -48,12 +49,13 @@ func (n *testNode) health(ctx context.Context) (what []string, try string) {
 }
 
 func TestACutLinkIsNamedAlikeByEveryNode(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 3, 3)
-	eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
+	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
 	c.part(1, 2)
 	const link = "the link between nodes 1 and 2 is cut"
-	eventually(t, "all say the same, and that it is the link", func() bool {
+	testkit.Eventually(t, "all say the same, and that it is the link", func() bool {
 		first, try := c.nodes[1].health(ctx)
 		for id := raftcore.NodeID(2); id <= 3; id++ {
 			if other, _ := c.nodes[id].health(ctx); !slices.Equal(first, other) {
@@ -77,15 +79,16 @@ func TestACutLinkIsNamedAlikeByEveryNode(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffSaysSoAndRemovesNobody(t *testing.T) {
-	c, ctx := newCluster(t, 3), testContext(t)
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.part(1, 2)
 	c.part(1, 3)
-	eventually(t, "node 1 says that it is alone", func() bool {
+	testkit.Eventually(t, "node 1 says that it is alone", func() bool {
 		what, try := c.nodes[1].health(ctx)
 		return slices.Contains(what, "node 1 does not reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 	})
-	eventually(t, "the others say that it is not alive", func() bool {
+	testkit.Eventually(t, "the others say that it is not alive", func() bool {
 		what, try := c.nodes[2].health(ctx)
 		return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
 	})

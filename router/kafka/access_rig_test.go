@@ -17,6 +17,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	keys "github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const rootPassword = "root's"
@@ -35,7 +36,7 @@ func startGuarded(t testing.TB, change ...func(*node.Config)) *guarded {
 	})...)
 	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
 	g := administrate(c, insecure.NewCredentials())
-	g.until("the first user is there", func() bool {
+	testkit.Eventually(g.t, "the first user is there", func() bool {
 		all, err := g.access.ListUsers(c.ctx, &multiraftv1.ListUsersRequest{})
 		return err == nil && len(all.GetUsers()) == 1
 	})
@@ -44,19 +45,10 @@ func startGuarded(t testing.TB, change ...func(*node.Config)) *guarded {
 
 func administrate(c *cluster, creds credentials.TransportCredentials) *guarded {
 	c.t.Helper()
-	conn, err := grpc.NewClient(c.nodes[0].ClientAddr(), grpc.WithTransportCredentials(creds))
+	conn, err := grpc.NewClient(c.Nodes[1].ClientAddr(), grpc.WithTransportCredentials(creds))
 	must(c.t, err)
 	c.t.Cleanup(func() { must(c.t, conn.Close()) })
 	return &guarded{c, multiraftv1.NewAccessServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
-}
-
-func (g *guarded) until(what string, holds func() bool) {
-	g.t.Helper()
-	for !holds() {
-		if g.ctx.Err() != nil {
-			g.t.Fatalf("it never holds that %s", what)
-		}
-	}
 }
 
 func keysFor(t testing.TB, password string) (all []*multiraftv1.PasswordKeys) {

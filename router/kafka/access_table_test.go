@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/kafka"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // asked is each request, about a topic and a group of that name.
@@ -92,6 +93,7 @@ func deniedIn(v reflect.Value) bool {
 // TestEachRequestTakesTheRightThatStandsInTheTable asks as nobody, as a user without rules, with the rules of the row, and with a deny beside
 // each of them.
 func TestEachRequestTakesTheRightThatStandsInTheTable(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.user("ada")
 	nobody, ada, root := g.kafka(), g.kafka(as("ada")), g.kafka(byPassword("root", rootPassword))
@@ -105,7 +107,7 @@ func TestEachRequestTakesTheRightThatStandsInTheTable(t *testing.T) {
 		}
 		refuses := func(cl *kgo.Client, req kmsg.Request) bool {
 			if key == kmsg.ListGroups || key == kmsg.OffsetDelete { // there must be a group, with an offset
-				g.until("an offset is committed", func() bool {
+				testkit.Eventually(g.t, "an offset is committed", func() bool {
 					resp := askNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, asked(t, name)[kmsg.OffsetCommit])
 					return resp.Topics[0].Partitions[0].ErrorCode == 0
 				})
@@ -124,16 +126,16 @@ func TestEachRequestTakesTheRightThatStandsInTheTable(t *testing.T) {
 			}
 			allowed := func() bool { return !refuses(ada, req) }
 			g.change(rules, nil)
-			g.until(fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
+			testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
 			for _, r := range rules {
 				deny := []*multiraftv1.AccessRule{{Principal: r.GetPrincipal(), Operation: r.GetOperation(), Kind: r.GetKind(), Name: r.GetName(), Deny: true}}
 				g.change(deny, nil)
-				g.until(fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
+				testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
 				g.change(nil, deny)
-				g.until(key.Name()+" is allowed again", allowed)
+				testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
 			}
 			g.change(nil, rules)
-			g.until(key.Name()+" is refused again", func() bool { return !allowed() })
+			testkit.Eventually(g.t, key.Name()+" is refused again", func() bool { return !allowed() })
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
@@ -57,6 +58,7 @@ func listed(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
 }
 
 func TestRulesAreFoundByTheFiltersOfKafka(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	cl, text := c.kafka(), kmsg.StringPtr
 	literal, prefixed, all := aclFor("ada", "orders"), aclFor("bob", "ord"), aclFor("eve", "*")
@@ -95,6 +97,7 @@ func TestRulesAreFoundByTheFiltersOfKafka(t *testing.T) {
 }
 
 func TestARuleThatCanNotBeIsRefusedByItself(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	cl, right := c.kafka(), aclFor("ada", "orders")
 	wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
@@ -122,6 +125,7 @@ func TestARuleThatCanNotBeIsRefusedByItself(t *testing.T) {
 
 // TestPasswordsComeAndGoOneByOne has a user log in by each mechanism for as long as there is a password for it.
 func TestPasswordsComeAndGoOneByOne(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	root := g.kafka(byPassword("root", rootPassword))
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) (codes []int16) {
@@ -168,6 +172,7 @@ func TestPasswordsComeAndGoOneByOne(t *testing.T) {
 
 // TestAUserWithoutPasswordsKeepsItsRules is also about one that never had any, and comes by certificate.
 func TestAUserWithoutPasswordsKeepsItsRules(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	root := g.kafka(byPassword("root", rootPassword))
 	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{rule("ada", rights.Read, rights.Topic, "t")}})
@@ -191,6 +196,7 @@ func TestAUserWithoutPasswordsKeepsItsRules(t *testing.T) {
 
 // TestQuotasAreThoseOfUsers changes them key by key, as Kafka's tools do.
 func TestQuotasAreThoseOfUsers(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	cl, ada := c.kafka(), kmsg.StringPtr("ada")
 	alter := func(entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
@@ -238,6 +244,7 @@ func TestQuotasAreThoseOfUsers(t *testing.T) {
 
 // TestAQuotaThatKafkasToolsHaveSetHolds is for a user who has none of its own, and gets one for reads alone.
 func TestAQuotaThatKafkasToolsHaveSetHolds(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.newTopic("t")
 	g.user("ada", rule("ada", rights.All, rights.Topic, "t"))
@@ -256,6 +263,7 @@ func TestAQuotaThatKafkasToolsHaveSetHolds(t *testing.T) {
 
 // TestEachNodeChangesUsersAndRules asks the nodes one after the other: one of them leads the metadata group, and the others pass it on.
 func TestEachNodeChangesUsersAndRules(t *testing.T) {
+	t.Parallel()
 	c := start(t, 2)
 	cl := c.kafka()
 	for id := range 2 {
@@ -264,7 +272,7 @@ func TestEachNodeChangesUsersAndRules(t *testing.T) {
 		must(t, kerr.ErrorForCode(made.Results[0].ErrorCode))
 		altered := askNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, name, "x", 1)}})
 		must(t, kerr.ErrorForCode(altered.Results[0].ErrorCode))
-		at, err := kgo.NewClient(kgo.SeedBrokers(c.nodes[id].KafkaAddrs()...), byPassword(name, "x"))
+		at, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), byPassword(name, "x"))
 		must(t, err)
 		if err := at.Ping(c.ctx); err != nil {
 			t.Errorf("node %d has made %s, who can't log in there: %v", id+1, name, err)

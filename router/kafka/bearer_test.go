@@ -62,6 +62,7 @@ func (i *issuer) as(user string, until time.Time) kgo.Opt {
 }
 
 func TestClientsLogInByTokens(t *testing.T) {
+	t.Parallel()
 	i := newIssuer(t)
 	g := startGuarded(t, i.trusted)
 	g.newTopic("t")
@@ -101,10 +102,11 @@ func (w *wire) shows(token string) (lifetime time.Duration, code int16) {
 
 // TestATokenThatExpiresEndsItsConnectionUnlessThereIsAnother has one connection that shows the next token in time, and one that does not.
 func TestATokenThatExpiresEndsItsConnectionUnlessThereIsAnother(t *testing.T) {
+	t.Parallel()
 	i := newIssuer(t)
 	g := startGuarded(t, i.trusted)
 	soon, later := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
-	ends, stays, becomes := g.dial(g.nodes[0].KafkaAddrs()[0]), g.dial(g.nodes[0].KafkaAddrs()[0]), g.dial(g.nodes[0].KafkaAddrs()[0])
+	ends, stays, becomes := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
 	for _, w := range []*wire{ends, stays, becomes} {
 		if lifetime, code := w.shows(i.token("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
 			t.Fatalf("it holds for %v, code %d", lifetime, code)

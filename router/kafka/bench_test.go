@@ -19,7 +19,7 @@ import (
 // BenchmarkOneRequestAtATime is what a request costs of which nothing is to be waited for, on a connection that is at rest before.
 func BenchmarkOneRequestAtATime(b *testing.B) {
 	c := start(b, 1)
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	req := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ApiVersionsRequest{}, 1)
 	for b.Loop() {
 		w.send(req)
@@ -46,7 +46,7 @@ func BenchmarkRead(b *testing.B) {
 	b.Run("kafka", func(b *testing.B) {
 		fetch := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.FetchRequest{Version: 11, ReplicaID: -1, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, SessionEpoch: -1,
 			Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}}}}}, 1)
-		w := c.dial(c.nodes[0].KafkaAddrs()[0])
+		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
 		for b.Loop() {
@@ -57,7 +57,7 @@ func BenchmarkRead(b *testing.B) {
 		}
 	})
 	b.Run("grpc", func(b *testing.B) {
-		conn, err := grpc.NewClient(c.nodes[0].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		conn, err := grpc.NewClient(c.Nodes[1].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20))
 		must(b, err)
 		defer conn.Close()

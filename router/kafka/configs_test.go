@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/router/settings"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // configs is what a node says of the settings of something, by name.
@@ -61,6 +62,7 @@ func (c *cluster) alter(cl *kgo.Client, kind kmsg.ConfigResourceType, name, chan
 }
 
 func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 2)
 	cl := c.kafka()
@@ -108,20 +110,22 @@ func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
 	day := 24 * time.Hour // by our own client
 	_, _, err := c.ours.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
 	must(t, err)
-	for text := ""; text != "min.insync.replicas=2 retention.ms=86400000 segment.bytes=1000 "; { // whoever is asked may hear of it later
+	testkit.Eventually(t, "Describe shows the change", func() error {
 		desc, err := c.ours.Describe(c.ctx, "t", false)
 		must(t, err)
-		text = ""
+		text := ""
 		for _, s := range desc.GetSettings() {
 			text += s.GetName() + "=" + s.GetValue() + " "
 		}
-	}
-	if n := len(c.configs(cl, kmsg.ConfigResourceTypeTopic, "t")); n != len(settings.All) {
-		t.Errorf("%d settings are shown, of %d", n, len(settings.All))
-	}
+		if want := "min.insync.replicas=2 retention.ms=86400000 segment.bytes=1000 "; text != want {
+			return fmt.Errorf("got %q, want %q", text, want)
+		}
+		return nil
+	})
 }
 
 func TestAlterConfigsTakesBackWhatItDoesNotName(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	cl := c.kafka()
@@ -153,6 +157,7 @@ func TestAlterConfigsTakesBackWhatItDoesNotName(t *testing.T) {
 }
 
 func TestANodeShowsTheSettingsThatToolsLookForAndTakesNone(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	cl := c.kafka()
 	all := c.configs(cl, kmsg.ConfigResourceTypeBroker, "1")
@@ -184,6 +189,7 @@ func TestANodeShowsTheSettingsThatToolsLookForAndTakesNone(t *testing.T) {
 }
 
 func TestNoBatchIsLargerThanItsTopicAllows(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -11,19 +11,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // consumer adds a member that uses our client, over connections of its own: when they are closed, the member is as good as killed.
 func (c *cluster) consumer(cfg client.ConsumerConfig) (*client.Consumer, *client.Client) {
 	c.t.Helper()
-	var addrs []string
-	for _, n := range c.nodes {
-		addrs = append(addrs, n.ClientAddr())
-	}
-	conns, err := client.Open(client.Config{Addrs: addrs})
-	must(c.t, err)
-	c.t.Cleanup(func() { must(c.t, conns.Close()) })
+	conns := c.Client(client.Config{})
 	k, err := conns.NewConsumer(c.ctx, "readers", []string{"t"}, cfg)
 	must(c.t, err)
 	return k, conns
@@ -32,13 +29,13 @@ func (c *cluster) consumer(cfg client.ConsumerConfig) (*client.Consumer, *client
 // shared waits until so many members read so many partitions each.
 func (c *cluster) shared(members, partitions int) (coordinator uint64) {
 	c.t.Helper()
-	for {
+	testkit.Eventually(c.t, fmt.Sprintf("%d members have %d partitions each", members, partitions), func() bool {
 		d, err := c.ours.DescribeConsumerGroup(c.ctx, "readers")
 		must(c.t, err)
-		if len(d.GetMembers()) == members && !slices.ContainsFunc(d.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return len(m.GetPartitions()) != partitions }) {
-			return d.GetCoordinator()
-		}
-	}
+		coordinator = d.GetCoordinator()
+		return len(d.GetMembers()) == members && !slices.ContainsFunc(d.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return len(m.GetPartitions()) != partitions })
+	})
+	return coordinator
 }
 
 // work notes what k reads, until ctx ends; then it leaves.
@@ -60,7 +57,8 @@ func (c *cluster) work(ctx context.Context, k *client.Consumer, r *reading) (end
 }
 
 func TestWhatAKilledConsumerHasNotCommittedComesToTheOthers(t *testing.T) {
-	c := start(t, 3)
+	t.Parallel()
+	c := start(t, 3, func(cfg *node.Config) { cfg.ConsumerSessionTimeout = 6 * time.Second })
 	c.topic("t", 8)
 	killed, conns := c.consumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
 	stays, _ := c.consumer(client.ConsumerConfig{})
@@ -104,8 +102,12 @@ func TestWhatAKilledConsumerHasNotCommittedComesToTheOthers(t *testing.T) {
 }
 
 func TestAGroupHasMembersThatUseOurClientAndSuchThatUseKafkas(t *testing.T) {
+	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupOpt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {
-		t.Run(name, func(t *testing.T) { sharesWith(t, balancer) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sharesWith(t, balancer)
+		})
 	}
 }
 
@@ -132,6 +134,7 @@ func sharesWith(t *testing.T, balancer kgo.GroupOpt) {
 }
 
 func TestAConsumerOutlivesItsCoordinator(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 6)
 	c.fill("t", 1000)
@@ -143,7 +146,7 @@ func TestAConsumerOutlivesItsCoordinator(t *testing.T) {
 		r.note(&kgo.Record{Value: rec.Value})
 	}
 	coordinator := c.shared(1, 6)
-	must(t, c.nodes[coordinator-1].Close())
+	c.Stop(raftcore.NodeID(coordinator))
 	must(t, k.Commit(c.ctx))
 	for range 500 {
 		rec, err := k.Next(c.ctx)

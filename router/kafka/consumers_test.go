@@ -8,9 +8,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 6)
 	c.fill("t", 1000)
@@ -21,10 +24,10 @@ func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
 	cl := c.kafka()
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
 	describe.Groups = []string{"readers"}
-	reads := 0
-	for reads < 6 {
+	testkit.Eventually(t, "two members share all partitions", func() bool {
+		reads := 0
 		g := ask[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
-		if reads = 0; g.ErrorCode != 0 || g.AssignorName != "uniform" {
+		if g.ErrorCode != 0 || g.AssignorName != "uniform" {
 			t.Fatalf("described %+v", g)
 		}
 		for _, m := range g.Members {
@@ -32,7 +35,8 @@ func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
 				reads += len(m.Assignment.TopicPartitions[0].Partitions)
 			}
 		}
-	}
+		return reads >= 6
+	})
 	must(t, a.CommitUncommittedOffsets(c.ctx))
 	must(t, b.CommitUncommittedOffsets(c.ctx))
 	cancel()
@@ -74,6 +78,7 @@ func (c *cluster) rolling(r *reading, opts ...kgo.Opt) (stop func()) {
 }
 
 func TestAGroupIsRolledOverToTheOtherProtocolAndBack(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 6)
 	const each, steps = 300, 7

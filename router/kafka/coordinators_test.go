@@ -1,55 +1,48 @@
 package kafka_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// join adds a node to a cluster that began with fewer.
-func (c *cluster) join() {
+// awaitCoordinators waits until every coordinator of consumer groups has a leader.
+func (c *cluster) awaitCoordinators() {
 	c.t.Helper()
-	cfg := node.Config{DataDir: c.t.TempDir(), Join: []string{c.nodes[0].ClientAddr()}, ClientAddr: "127.0.0.1:0", PeerAddr: freeAddr(c.t), KafkaAddrs: []string{"127.0.0.1:0"},
-		ElectionTimeout: 300 * time.Millisecond}
-	n, err := node.Start(c.ctx, cfg)
-	must(c.t, err)
-	c.t.Cleanup(func() { must(c.t, n.Close()) })
-	must(c.t, n.Ready(c.ctx))
-	c.nodes = append(c.nodes, n)
+	testkit.Eventually(c.t, "all coordinators have a leader", func() error {
+		_, err := c.ours.ListConsumerGroups(c.ctx)
+		return err
+	})
 }
 
 // awaitCopies waits until the metadata group and the coordinators have so many voters, as all of them know. Another group is that of the
 // topic "t".
 func (c *cluster) awaitCopies(last uint64, copies int) {
 	c.t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for g := uint64(1); g <= last; {
-		d, err := c.ours.DescribeGroup(c.ctx, g)
-		voting := 0
-		for _, r := range d.GetReplicas() {
-			if len(r.GetVoters()) == copies && !r.GetJoint() {
-				voting++
+	for g := uint64(1); g <= last; g++ {
+		testkit.Eventually(c.t, fmt.Sprintf("group %d has %d voters", g, copies), func() error {
+			d, err := c.ours.DescribeGroup(c.ctx, g)
+			voting := 0
+			for _, r := range d.GetReplicas() {
+				if len(r.GetVoters()) == copies && !r.GetJoint() {
+					voting++
+				}
 			}
-		}
-		if err == nil && (d.GetTopic() == "t" || voting == copies) {
-			g++
-			continue
-		}
-		select {
-		case <-tick.C:
-		case <-c.ctx.Done():
-			c.t.Fatalf("group %d has not %d copies: %v (%v)", g, copies, d, err)
-		}
+			if err == nil && d.GetTopic() != "t" && voting != copies {
+				return fmt.Errorf("it is %v", d)
+			}
+			return err
+		})
 	}
 }
 
 func TestWhatWasCommittedOnOneNodeOutlivesIt(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	c.fill("t", 10)
@@ -60,8 +53,8 @@ func TestWhatWasCommittedOnOneNodeOutlivesIt(t *testing.T) {
 	must(t, member.CommitUncommittedOffsets(c.ctx))
 	want := member.CommittedOffsets()["t"][0].Offset
 	member.Close()
-	c.join()
-	c.join()
+	c.Join()
+	c.Join()
 	c.awaitCopies(2+16, 3)
 	h, err := c.ours.ClusterHealth(c.ctx)
 	must(t, err)
@@ -70,8 +63,8 @@ func TestWhatWasCommittedOnOneNodeOutlivesIt(t *testing.T) {
 			t.Errorf("with as many copies as there are nodes: %v", r)
 		}
 	}
-	must(t, c.nodes[0].Close())
-	if got := c.committed("g", "t", c.nodes[1].KafkaAddrs()); got != want {
+	c.Stop(1)
+	if got := c.committed("g", "t", c.Nodes[2].KafkaAddrs()); got != want {
 		t.Errorf("committed is %d, was %d", got, want)
 	}
 }
@@ -81,17 +74,11 @@ func (c *cluster) committed(group, topic string, addrs []string) int64 {
 	c.t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{0}}}}}
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		resp, err := c.kafka(kgo.SeedBrokers(addrs...)).Request(c.ctx, req)
-		if err == nil {
-			return resp.(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0].Offset
-		}
-		select { // some still say that the old one leads, until they hear of its end, and a client would remember that
-		case <-tick.C:
-		case <-c.ctx.Done():
-			c.t.Fatal(err)
-		}
-	}
+	var resp *kmsg.OffsetFetchResponse
+	testkit.Eventually(c.t, "the group has a coordinator that is up", func() (err error) {
+		cl := c.kafka(kgo.SeedBrokers(addrs...)) // a new client, because each one caches the coordinator
+		resp, err = req.RequestWith(c.ctx, cl)
+		return err
+	})
+	return resp.Groups[0].Topics[0].Partitions[0].Offset
 }

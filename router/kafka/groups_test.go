@@ -52,6 +52,7 @@ func (c *cluster) consume(ctx context.Context, r *reading, opts ...kgo.Opt) *kgo
 }
 
 func TestTheMembersOfAGroupReadEachRecordOnceAndTheNextOnesGoOn(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 6)
 	c.fill("t", 1000)
@@ -90,6 +91,7 @@ func ask[T kmsg.Response](c *cluster, cl *kgo.Client, req kmsg.Request) T {
 }
 
 func TestGroupsAreListedDescribedAndDeleted(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 2)
 	c.fill("t", 10)

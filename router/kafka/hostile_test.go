@@ -123,6 +123,7 @@ var groups = map[string]string{"a group without a name": "", "a group with a nam
 
 // TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing: after each a client that means well goes on, on its own connection.
 func TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing(t *testing.T) {
+	t.Parallel()
 	said := &journal{Handler: slog.DiscardHandler, news: make(chan struct{}, 1)}
 	c := start(t, 1, func(cfg *node.Config) { cfg.Logger = slog.New(said) })
 	c.topic("t", 1)
@@ -137,7 +138,7 @@ func TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing(t *testing.T)
 		delete(rows, what)
 		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
 	}
-	addr := c.nodes[0].KafkaAddrs()[0]
+	addr := c.Nodes[1].KafkaAddrs()[0]
 	for what, b := range severed { // in any order, like what follows
 		w := c.dial(addr)
 		w.send(b)
@@ -151,11 +152,10 @@ func TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing(t *testing.T)
 		must(t, err)
 		hold(what, kerr.ErrorForCode(c.dial(addr).produce(spoil(batch))).Error())
 	}
+	c.awaitCoordinators()
 	for what, group := range groups {
-		resp, w := &kmsg.JoinGroupResponse{ErrorCode: kerr.NotCoordinator.Code}, c.dial(addr)
-		for resp.ErrorCode == kerr.NotCoordinator.Code { // as long as coordinators are being made
-			must(t, resp.ReadFrom(w.ask(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
-		}
+		resp := new(kmsg.JoinGroupResponse)
+		must(t, resp.ReadFrom(c.dial(addr).ask(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
 		hold(what, kerr.ErrorForCode(resp.ErrorCode).Error())
 	}
 	if len(rows) > 0 {

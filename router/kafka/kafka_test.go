@@ -14,9 +14,11 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestWhatAKafkaProducerWritesAnybodyReads(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	for codec, how := range map[string]kgo.CompressionCodec{ // in any order
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
@@ -73,6 +75,7 @@ func (c *cluster) read(topic string, partitions int) (values []string) {
 }
 
 func TestAFetchWaitsForTheNextRecord(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	cl := c.kafka(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(20*time.Second))
@@ -93,21 +96,23 @@ func TestAFetchWaitsForTheNextRecord(t *testing.T) {
 }
 
 func TestClientsAreToldTheAddressesThatGoWithTheirOwn(t *testing.T) {
-	doors := [][]string{{freeAddr(t), freeAddr(t)}, {freeAddr(t), freeAddr(t)}}
+	t.Parallel()
+	doors := [][]string{{testkit.Addr(t), testkit.Addr(t)}, {testkit.Addr(t), testkit.Addr(t)}}
 	c := start(t, 2, func(cfg *node.Config) {
 		cfg.KafkaAddrs = doors[cfg.ID-1]
 		cfg.AdvertiseKafka = []string{fmt.Sprintf("host:%d", 9091+cfg.ID), fmt.Sprintf("container-%d:9092", cfg.ID)}
 	})
 	for door, want := range []string{"host:9092 host:9093", "container-1:9092 container-2:9092"} {
 		var told []string
-		for len(told) < 2 { // the other node may register a moment later
+		testkit.Eventually(t, "node 1 lists both brokers", func() bool {
 			resp := kmsg.NewPtrMetadataResponse()
 			must(t, resp.ReadFrom(c.dial(doors[0][door]).ask(1, kmsg.NewPtrMetadataRequest())[4:]))
 			told = nil
 			for _, b := range resp.Brokers {
 				told = append(told, fmt.Sprintf("%s:%d", b.Host, b.Port))
 			}
-		}
+			return len(told) >= 2
+		})
 		if got := strings.Join(told, " "); got != want {
 			t.Errorf("who comes by address %d is told %s, want %s", door, got, want)
 		}
@@ -115,6 +120,7 @@ func TestClientsAreToldTheAddressesThatGoWithTheirOwn(t *testing.T) {
 }
 
 func TestAProducerHearsWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1, func(cfg *node.Config) { cfg.RecordBytesMax = 1000 })
 	c.topic("t", 1)
 	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(1))
@@ -135,9 +141,10 @@ func TestAProducerHearsWhatIsWrong(t *testing.T) {
 }
 
 func TestRequestsAreAnsweredInTheirOrder(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	f := kmsg.NewRequestFormatter()
 	var all []byte
 	for id := range int32(100) {
@@ -152,8 +159,9 @@ func TestRequestsAreAnsweredInTheirOrder(t *testing.T) {
 }
 
 func TestVersionsThatAreNotOffered(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	req := kmsg.NewPtrApiVersionsRequest()
 	b := kmsg.NewRequestFormatter().AppendRequest(nil, req, 7)
 	b[7] = 99 // its version
@@ -171,8 +179,9 @@ func TestVersionsThatAreNotOffered(t *testing.T) {
 }
 
 func TestWhoWantsNoAnswerIsCutOffWhenRecordsAreNotTaken(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	partition := kmsg.NewProduceRequestTopicPartition()
 	topic := kmsg.NewProduceRequestTopic()
 	topic.Topic, topic.Partitions = "no-such", []kmsg.ProduceRequestTopicPartition{partition}

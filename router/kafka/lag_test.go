@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // faults are what is planted in consumers, each in a group of its own name.
@@ -22,15 +23,22 @@ var faults = map[string]multiraftv1.LagCause{
 }
 
 func TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind(t *testing.T) {
-	c := start(t, 3, func(cfg *node.Config) { cfg.LagInterval, cfg.HTTPAddr = time.Second, "127.0.0.1:0" })
+	t.Parallel()
+	c := start(t, 3, func(cfg *node.Config) { cfg.LagInterval = time.Second })
 	c.topic("t", 1)
-	c.fill("t", 5)
-	early := time.Now()
+	c.awaitCoordinators()
+	fill := func(records int) [2]time.Time {
+		began := time.Now()
+		c.fill("t", records)
+		return [2]time.Time{began, time.Now()}
+	}
+	early := fill(5)
 	c.commitAll("nobody")
-	c.fill("t", 1000)
-	late := time.Now()
-	// The oldest record that each lacks was stored then; one that gets on lacks newer ones by and by.
-	stored := map[string][2]time.Time{"nobody": {late, late}, "idle": {early, early}, "careless": {early, early}, "slow": {early, late}, "well": {early, late}}
+	late := fill(1000)
+	// The interval in which each group's oldest uncommitted record was stored. A group that commits
+	// moves from the early records to the late ones.
+	either := [2]time.Time{early[0], late[1]}
+	stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
 	var work sync.WaitGroup
 	ctx, stop := context.WithCancel(c.ctx)
 	t.Cleanup(func() { stop(); work.Wait() })
@@ -39,18 +47,15 @@ func TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind(t *testing.T)
 			work.Go(func() { consume(ctx, c.member(name), name) })
 		}
 	}
-	look := time.NewTicker(200 * time.Millisecond)
-	defer look.Stop()
-	for left := []string{"nobody", "idle", "careless", "slow"}; len(left) > 0; {
+	left := []string{"nobody", "idle", "careless", "slow"}
+	testkit.Eventually(t, "every fault is diagnosed", func() error {
 		left = slices.DeleteFunc(left, func(g string) bool { return c.blamed(g, stored[g]) })
-		c.blamed("well", stored["well"])
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			t.Fatalf("nobody says what is wrong with %q", left)
+		if c.blamed("well", stored["well"]); len(left) > 0 {
+			return fmt.Errorf("no cause for the groups %q", left)
 		}
-	}
-	c.wantLagInMetrics(time.Since(late))
+		return nil
+	})
+	c.wantLagInMetrics(stored)
 }
 
 // commitAll has a group read all that there is.
@@ -112,23 +117,34 @@ func (c *cluster) blamed(group string, stored [2]time.Time) bool {
 	return true
 }
 
-func (c *cluster) wantLagInMetrics(age time.Duration) {
+func (c *cluster) wantLagInMetrics(stored map[string][2]time.Time) {
 	c.t.Helper()
+	const tolerance = 3 * time.Second // the figures are refreshed once per LagInterval
+	began := time.Now()
 	groups, err := c.ours.ListConsumerGroups(c.ctx)
 	must(c.t, err)
-	for _, g := range groups {
-		if lag := time.Duration(g.GetLagMs()) * time.Millisecond; g.LagMs == nil || g.GetGroup() != "well" && (lag < age-3*time.Second || lag > age+3*time.Second) {
-			c.t.Errorf("behind for %v: the list has %v", age, g)
-		}
-	}
 	sums := map[string]float64{}
-	for i := range c.nodes {
-		for name, v := range c.shown(i) {
+	for id := range c.Nodes {
+		for name, v := range c.shown(id) {
 			sums[name] += v
 		}
 	}
-	if s := sums["consumer_lag_seconds"]; s < 4*(age-3*time.Second).Seconds() || s > 4*(age+3*time.Second).Seconds() {
-		c.t.Errorf("four groups are behind for %v, and the metrics say %v s in all", age, s)
+	var leastSum, mostSum time.Duration
+	for _, g := range groups {
+		if g.LagMs == nil {
+			c.t.Errorf("the list has no lag for %v", g)
+		}
+		if g.GetGroup() == "well" {
+			continue
+		}
+		least, most := began.Sub(stored[g.GetGroup()][1])-tolerance, time.Since(stored[g.GetGroup()][0])+tolerance
+		if lag := time.Duration(g.GetLagMs()) * time.Millisecond; lag < least || lag > most {
+			c.t.Errorf("the list has %v, want a lag of %v to %v", g, least, most)
+		}
+		leastSum, mostSum = leastSum+least, mostSum+most
+	}
+	if s := sums["consumer_lag_seconds"]; s < leastSum.Seconds() || s > mostSum.Seconds() {
+		c.t.Errorf("the metrics report %v s of lag in total, want %v to %v", s, leastSum, mostSum)
 	}
 	if n := sums["consumer_lag_records"]; n < 1000+2*1005 || n > 1000+3*1005 {
 		c.t.Errorf("the metrics say that %v records lack: %s", n, fmt.Sprint(sums))

@@ -1,9 +1,11 @@
 package kafka_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -17,9 +19,11 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestClientsLogInByEachMechanism(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.user("ada", rule("ada", rights.All, rights.Topic, "t"))
 	g.newTopic("t")
@@ -43,8 +47,9 @@ func TestClientsLogInByEachMechanism(t *testing.T) {
 
 // TestALogInWithoutKafkasHeaderIsUnderstood speaks as clients of Kafka 0.10 do.
 func TestALogInWithoutKafkasHeaderIsUnderstood(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
-	addr := g.nodes[0].KafkaAddrs()[0]
+	addr := g.Nodes[1].KafkaAddrs()[0]
 	handshake := func(w *wire) {
 		resp := kmsg.NewPtrSASLHandshakeResponse()
 		must(t, resp.ReadFrom(w.ask(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})[4:]))
@@ -73,8 +78,9 @@ func TestALogInWithoutKafkasHeaderIsUnderstood(t *testing.T) {
 }
 
 func TestWhoFailsToLogInWaitsForTheEnd(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
-	w := g.dial(g.nodes[0].KafkaAddrs()[0])
+	w := g.dial(g.Nodes[1].KafkaAddrs()[0])
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	must(t, resp.ReadFrom(w.ask(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
 	answered := time.Now()
@@ -104,7 +110,7 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 		cl := g.kafka(as(name))
 		must(t, cl.Ping(g.ctx))
 		fetch := asked(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
-		g.until("the partition has a leader", func() bool {
+		testkit.Eventually(g.t, "the partition has a leader", func() bool {
 			got, err := fetch.RequestWith(g.ctx, cl)
 			must(t, err)
 			return got.Topics[0].Partitions[0].ErrorCode == 0
@@ -112,12 +118,10 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 		fetch.MaxWaitMillis, fetch.MinBytes = 30_000, 1
 		ended := make(chan error, 1)
 		go func() {
-			got, err := fetch.RequestWith(g.ctx, cl.Broker(1))
-			for err == nil && got.Topics[0].Partitions[0].ErrorCode != 0 { // it came after the rules had gone, and did not wait
-				got, err = fetch.RequestWith(g.ctx, cl.Broker(1))
-			}
+			_, err := fetch.RequestWith(g.ctx, cl.Broker(1))
 			ended <- err
 		}()
+		testkit.Eventually(t, "the fetch waits for records", fetchIsWaiting)
 		must(t, end())
 		ctx, cancel := context.WithTimeout(g.ctx, 5*time.Second)
 		select {
@@ -129,11 +133,20 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 			t.Errorf("%s: the connection goes on", name)
 		}
 		cancel()
+		testkit.Eventually(t, "the fetch has ended on the server", func() bool { return !fetchIsWaiting() })
 	}
+}
+
+// fetchIsWaiting reports whether any node in this process has a Fetch that waits for records. A test
+// that calls it must not be parallel.
+func fetchIsWaiting() bool {
+	stacks := make([]byte, 4<<20)
+	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("kafka.(*fetching).pause("))
 }
 
 // TestBeforeAuthorizationLogInsAreTaken: clients can be given their passwords before the cluster asks for them.
 func TestBeforeAuthorizationLogInsAreTaken(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	g := administrate(c, insecure.NewCredentials())
 	g.user("ada")

@@ -19,13 +19,14 @@ func (w *wire) leaders(topic string) (all []int32) {
 }
 
 func TestAClientIsSentToALeaderWhileLeadershipIsHandedOver(t *testing.T) {
+	t.Parallel()
 	const handovers = 40
 	c := start(t, 3)
 	c.topic("t", 1)
-	w, ended := c.dial(c.nodes[0].KafkaAddrs()[0]), make(chan error, 1)
+	w, ended := c.dial(c.Nodes[1].KafkaAddrs()[0]), make(chan error, 1)
 	go func() {
 		for done := 0; done < handovers && c.ctx.Err() == nil; {
-			if _, err := c.ours.TransferLeader(c.ctx, "t", 0, uint64(done%len(c.nodes)+1)); err == nil { // else the next one has not caught up yet
+			if _, err := c.ours.TransferLeader(c.ctx, "t", 0, uint64(done%len(c.Configs)+1)); err == nil { // else the next one has not caught up yet
 				done++
 			}
 		}

@@ -12,12 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // shown is what a node's metrics add up to, by name.
-func (c *cluster) shown(node int) map[string]float64 {
+func (c *cluster) shown(id raftcore.NodeID) map[string]float64 {
 	c.t.Helper()
-	resp, err := http.Get("http://" + c.nodes[node].HTTPAddr() + "/metrics")
+	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
 	must(c.t, err)
 	page, err := io.ReadAll(resp.Body)
 	must(c.t, errors.Join(err, resp.Body.Close()))
@@ -31,10 +32,11 @@ func (c *cluster) shown(node int) map[string]float64 {
 }
 
 func TestWhatKafkasClientsDoShowsInTheMetrics(t *testing.T) {
-	c := start(t, 1, func(cfg *node.Config) { cfg.HTTPAddr, cfg.KafkaNoAutoCreate = "127.0.0.1:0", true })
+	t.Parallel()
+	c := start(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
 	c.topic("t", 1)
 	names := []string{"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups", "kafka_group_members"}
-	before := c.shown(0)
+	before := c.shown(1)
 	for _, name := range names {
 		if v, there := before[name]; !there || v != 0 {
 			t.Errorf("%s is %v before there is a client, there: %v", name, v, there)
@@ -46,7 +48,7 @@ func TestWhatKafkasClientsDoShowsInTheMetrics(t *testing.T) {
 		t.Errorf("a topic that is not there: %v", err)
 	}
 	must(t, cl.PollFetches(c.ctx).Err())
-	during := c.shown(0)
+	during := c.shown(1)
 	for _, name := range names {
 		if during[name] == 0 {
 			t.Errorf("%s has not moved", name)

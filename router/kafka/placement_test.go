@@ -1,12 +1,19 @@
 package kafka_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 // partition is what a node says of partition 0 of a topic.
@@ -17,7 +24,29 @@ func (c *cluster) partition(cl *kgo.Client, node int, topic string) kmsg.Metadat
 	return askNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions[0]
 }
 
+// awaitLeader waits until every node reports the leader of partition 0 of topic "t", and every
+// replica has applied the leader's whole log. Leadership can then move to any of them.
+func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
+	c.t.Helper()
+	topic, err := c.ours.Describe(c.ctx, "t", false)
+	must(c.t, err)
+	testkit.Eventually(c.t, fmt.Sprintf("all replicas follow node %d", leader), func() bool {
+		for id := range c.Nodes {
+			if c.partition(cl, int(id), "t").Leader != leader {
+				return false
+			}
+		}
+		group, err := c.ours.DescribeGroup(c.ctx, topic.GetPartitions()[0].GetGroupId())
+		must(c.t, err)
+		first := group.GetReplicas()[0]
+		return !slices.ContainsFunc(group.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool {
+			return r.GetApplied() != r.GetLastIndex() || r.GetLastIndex() != first.GetLastIndex()
+		})
+	})
+}
+
 func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 1)
 	cl := c.kafka()
@@ -33,19 +62,14 @@ func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
 		return codes
 	}
 	preferred := c.partition(cl, 1, "t").Replicas[0]
+	c.awaitLeader(cl, preferred)
 	_, err := c.ours.TransferLeader(c.ctx, "t", 0, uint64(preferred%3+1))
 	must(t, err)
-	for c.partition(cl, 1, "t").Leader != preferred%3+1 { // it hears of it a moment later
-	}
-	codes := elect(0)
-	for codes["t"] == kerr.PreferredLeaderNotAvailable.Code { // it may be behind, on a busy machine
-		codes = elect(0)
-	}
-	if len(codes) != 1 || codes["t"] != 0 {
+	c.awaitLeader(cl, preferred%3+1)
+	if codes := elect(0); len(codes) != 1 || codes["t"] != 0 {
 		t.Errorf("of all partitions: %v", codes)
 	}
-	for c.partition(cl, 1, "t").Leader != preferred {
-	}
+	c.awaitLeader(cl, preferred)
 	if codes := elect(0); len(codes) != 0 {
 		t.Errorf("where nothing is to do: %v", codes)
 	}
@@ -65,10 +89,11 @@ func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
 			t.Errorf("%v of %+v: %v", x.kind, x.topic, codes)
 		}
 	}
-	must(t, c.nodes[preferred-1].Close())
+	c.Stop(raftcore.NodeID(preferred))
 	other := int(preferred%3 + 1)
-	for !slices.Contains(c.partition(cl, other, "t").OfflineReplicas, preferred) {
-	}
+	testkit.Eventually(t, "the stopped node is offline", func() bool {
+		return slices.Contains(c.partition(cl, other, "t").OfflineReplicas, preferred)
+	})
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{named}, 20_000
 	if p := askNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
@@ -77,6 +102,7 @@ func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
 }
 
 func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	_, _, err := c.ours.CreateTopic(c.ctx, "t", 1, 2)
 	must(t, err)
@@ -99,8 +125,7 @@ func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
 	if code := move("t", 0, to); code != 0 {
 		t.Fatalf("code %d", code)
 	}
-	for len(under()) > 0 {
-	}
+	testkit.Eventually(t, "the move has ended", func() bool { return len(under()) == 0 })
 	if p := c.partition(cl, 1, "t"); !slices.Equal(p.Replicas, to) {
 		t.Errorf("moved to %v, want %v", p.Replicas, to)
 	}
@@ -131,6 +156,7 @@ func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
 }
 
 func TestAMoveCanBeTakenBack(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	_, _, err := c.ours.CreateTopic(c.ctx, "t", 1, 1)
 	must(t, err)
@@ -138,7 +164,11 @@ func TestAMoveCanBeTakenBack(t *testing.T) {
 	home := c.partition(cl, 1, "t").Replicas
 	gone := home[0]%3 + 1 // a node that can't take what it is to have
 	by := int(6 - home[0] - gone)
-	must(t, c.nodes[gone-1].Close())
+	c.Stop(raftcore.NodeID(gone))
+	testkit.Eventually(t, "a running node is the controller", func() bool {
+		id := askNode[*kmsg.DescribeClusterResponse](c, cl, by, kmsg.NewPtrDescribeClusterRequest()).ControllerID
+		return id > 0 && id != gone
+	})
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.TimeoutMillis = 20_000
 	for _, x := range []struct {
@@ -147,16 +177,16 @@ func TestAMoveCanBeTakenBack(t *testing.T) {
 	}{{[]int32{gone}, true}, {nil, false}} {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}}}}
 		p := askNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
-		for p.ErrorCode == kerr.NotController.Code { // the node that is gone may have led the metadata group
-			p = askNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
-		}
 		if p.ErrorCode != 0 {
 			t.Fatalf("to %v: %s", x.to, *p.ErrorMessage)
 		}
-		list := askNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
-		for !x.moving && len(list) > 0 { // back at once, and settled a moment later
-			list = askNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
+		moves := func() []kmsg.ListPartitionReassignmentsResponseTopic {
+			return askNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 		}
+		if !x.moving {
+			testkit.Eventually(t, "the canceled move is no longer listed", func() bool { return len(moves()) == 0 })
+		}
+		list := moves()
 		if x.moving && (len(list) != 1 || !slices.Equal(list[0].Partitions[0].AddingReplicas, x.to) || !slices.Equal(list[0].Partitions[0].RemovingReplicas, home)) {
 			t.Errorf("on its way to %v: %+v", x.to, list)
 		}
@@ -167,7 +197,8 @@ func TestAMoveCanBeTakenBack(t *testing.T) {
 }
 
 func TestTheClusterAndItsDisksAreDescribed(t *testing.T) {
-	c := start(t, 3)
+	t.Parallel()
+	c := start(t, 3, nodes.OnDisk(t))
 	_, _, err := c.ours.CreateTopic(c.ctx, "t", 3, 1)
 	must(t, err)
 	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -12,6 +12,7 @@ import (
 )
 
 func TestWhoIsOverItsQuotaIsToldToWaitAndGetsNoRecords(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.newTopic("t")
 	for _, name := range []string{"ada", "bob"} {

@@ -27,6 +27,7 @@ func readersValue(partition, offset int) string {
 
 // What is read for one goes to memory in which others have read before, and over both protocols.
 func TestReadersAtOnceSeeTheRecordsOfTheirOwnPartition(t *testing.T) {
+	t.Parallel()
 	const readers, rounds = 4, 15
 	c := start(t, 1)
 	c.topic("t", readersPartitions)
@@ -74,7 +75,7 @@ func (c *cluster) readOurs(partition, records int, bytes uint32) {
 
 // readKafkas does that with a client of Kafka's.
 func (c *cluster) readKafkas(partition, records int, bytes int32) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.nodes[0].KafkaAddrs()...), kgo.FetchMaxPartitionBytes(bytes),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[1].KafkaAddrs()...), kgo.FetchMaxPartitionBytes(bytes),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {int32(partition): kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		c.t.Error(err)
@@ -98,6 +99,7 @@ func (c *cluster) readKafkas(partition, records int, bytes int32) {
 }
 
 func TestOthersReadWhileAnAnswerWaitsForItsClient(t *testing.T) {
+	t.Parallel()
 	const batches, batchBytes = 30, 250_000 // more than the system takes of a connection whose client takes nothing
 	c := start(t, 1)
 	c.topic("t", 2)
@@ -111,11 +113,11 @@ func TestOthersReadWhileAnAnswerWaitsForItsClient(t *testing.T) {
 		return kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.FetchRequest{Version: 11, ReplicaID: -1, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, SessionEpoch: -1,
 			Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: partition, PartitionMaxBytes: 50 << 20, CurrentLeaderEpoch: -1}}}}}, 1)
 	}
-	slow := c.dial(c.nodes[0].KafkaAddrs()[0])
+	slow := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	slow.send(fetch(0))
 	answer := make([]byte, slow.size()) // it is on its way
 	for range 4 {
-		other := c.dial(c.nodes[0].KafkaAddrs()[0])
+		other := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		other.send(fetch(1))
 		other.answer()
 	}

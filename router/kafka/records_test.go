@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // call asks the first node something, in a version.
@@ -19,7 +20,7 @@ func call[R kmsg.Response](c *cluster, version int16, req kmsg.Request) R {
 	c.t.Helper()
 	req.SetVersion(version)
 	resp := req.ResponseKind().(R)
-	body := c.dial(c.nodes[0].KafkaAddrs()[0]).ask(1, req)[4:]
+	body := c.dial(c.Nodes[1].KafkaAddrs()[0]).ask(1, req)[4:]
 	if resp.IsFlexible() {
 		body = body[1:] // the header's tags
 	}
@@ -39,7 +40,7 @@ func (c *cluster) listOffset(version int16, topic string, millis int64) kmsg.Lis
 func (c *cluster) deleteRecords(version int16, topic string, before int64) kmsg.DeleteRecordsResponseTopicPartition {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
-	req.TimeoutMillis = int32(testTimeout.Milliseconds())
+	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}}}
 	return call[*kmsg.DeleteRecordsResponse](c, version, req).Topics[0].Partitions[0]
 }
@@ -64,6 +65,7 @@ func (c *cluster) produce(cl *kgo.Client, topic string, millis ...int64) {
 }
 
 func TestATimeMeansTheRecordsOwnAndNotWhenTheyWereStored(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	cl := c.kafka(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(time.Second))
@@ -87,6 +89,7 @@ func TestATimeMeansTheRecordsOwnAndNotWhenTheyWereStored(t *testing.T) {
 }
 
 func TestRecordsBeforeAnyOffsetAreDeletedForEverybody(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	cl := c.kafka(kgo.ProducerLinger(time.Second))
@@ -120,6 +123,7 @@ func TestRecordsBeforeAnyOffsetAreDeletedForEverybody(t *testing.T) {
 }
 
 func TestAnEpochEndsWhereRecordsOfALaterOneBegin(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 1)
 	c.produce(c.kafka(), "t", 1, 2, 3)
@@ -150,10 +154,11 @@ func (v *validations) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _
 }
 
 func TestAConsumerGoesOnAtTheNextLeaderWhereItWas(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 1)
 	var addrs []string
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		addrs = append(addrs, n.KafkaAddrs()...)
 	}
 	asked := &validations{}
@@ -188,5 +193,5 @@ func (c *cluster) closeLeader(cl *kgo.Client, topic string) {
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(topic)}}
 	resp, err := req.RequestWith(c.ctx, cl)
 	must(c.t, err)
-	must(c.t, c.nodes[raftcore.NodeID(resp.Topics[0].Partitions[0].Leader)-1].Close())
+	c.Stop(raftcore.NodeID(resp.Topics[0].Partitions[0].Leader))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/backup"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
@@ -109,7 +110,7 @@ func produced(c *cluster) map[string]string {
 func (c *cluster) cut(partition int32, before int64) {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
-	req.TimeoutMillis = int32(testTimeout.Milliseconds())
+	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}}}}
 	if got := call[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]; got.LowWatermark != before {
 		c.t.Fatalf("partition %d begins at %d after those before %d were deleted", partition, got.LowWatermark, before)
@@ -131,6 +132,7 @@ func (c *cluster) offsetAt(topic string, partition int32, millis int64) int64 {
 // TestConsumersGoOnInARestoredClusterWithTheNextRecord: half is read in one cluster, the first records go, and the rest is read in another
 // one, to which all was restored.
 func TestConsumersGoOnInARestoredClusterWithTheNextRecord(t *testing.T) {
+	t.Parallel()
 	from := start(t, 1)
 	from.topic("orders", resumedPartitions)
 	j := &diary{read: map[string][]string{}, all: make(chan struct{})}

@@ -12,68 +12,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/node"
-	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-const testTimeout = time.Minute
+var must = testkit.Must
 
-// cluster is one of real nodes in this process, with addresses for Kafka's clients.
+// cluster is an in-process cluster with a Go client.
 type cluster struct {
-	t     testing.TB
-	ctx   context.Context
-	nodes []*node.Node
-	ours  *client.Client
+	*nodes.Cluster
+	t    testing.TB
+	ctx  context.Context
+	ours *client.Client
 }
 
-func start(t testing.TB, nodes int, change ...func(*node.Config)) *cluster {
+func start(t testing.TB, size int, options ...nodes.Option) *cluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	t.Cleanup(cancel)
-	c := &cluster{t: t, ctx: ctx, nodes: make([]*node.Node, nodes)}
-	peers := map[raftcore.NodeID]string{}
-	for i := range nodes {
-		peers[raftcore.NodeID(i+1)] = freeAddr(t)
-	}
-	started := make(chan error, nodes)
-	for id, addr := range peers { // in any order: they wait for each other
-		cfg := node.Config{ID: id, DataDir: t.TempDir(), Bootstrap: peers, ClientAddr: "127.0.0.1:0", PeerAddr: addr, KafkaAddrs: []string{"127.0.0.1:0"},
-			ElectionTimeout: 300 * time.Millisecond}
-		for _, f := range change {
-			f(&cfg)
-		}
-		go func() {
-			n, err := node.Start(ctx, cfg)
-			c.nodes[id-1] = n
-			started <- err
-		}()
-	}
-	for range peers {
-		must(t, <-started)
-	}
-	var addrs []string
-	for _, n := range c.nodes {
-		t.Cleanup(func() { must(t, n.Close()) })
-		must(t, n.Ready(ctx))
-		addrs = append(addrs, n.ClientAddr())
-	}
-	var err error
-	c.ours, err = client.Open(client.Config{Addrs: addrs})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.ours.Close()) })
-	return c
+	c := nodes.Start(t, size, options...)
+	return &cluster{Cluster: c, t: t, ctx: testkit.Context(t), ours: c.Client(client.Config{})}
 }
 
 func (c *cluster) topic(name string, partitions int) {
 	c.t.Helper()
-	_, _, err := c.ours.CreateTopic(c.ctx, name, uint32(partitions), uint32(len(c.nodes)))
+	_, _, err := c.ours.CreateTopic(c.ctx, name, uint32(partitions), uint32(len(c.Configs)))
 	must(c.t, err)
 }
 
 // kafka returns a client of others, which knows the first node only.
 func (c *cluster) kafka(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.nodes[0].KafkaAddrs()...)}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Configs[1].KafkaAddrs...)}, opts...)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
@@ -98,7 +66,7 @@ func (c *cluster) dial(addr string) *wire {
 	conn, err := net.Dial("tcp", addr)
 	must(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
-	must(c.t, conn.SetDeadline(time.Now().Add(testTimeout)))
+	must(c.t, conn.SetDeadline(time.Now().Add(testkit.Timeout)))
 	return &wire{conn, c.t}
 }
 
@@ -136,19 +104,4 @@ func (w *wire) size() uint32 {
 func (w *wire) ends() bool {
 	n, err := w.Read(make([]byte, 1))
 	return n == 0 && err != nil
-}
-
-func freeAddr(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	must(t, l.Close())
-	return l.Addr().String()
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -34,6 +34,7 @@ func certified(t *testing.T) (tlsfiles.Paths, *tls.Config) {
 }
 
 func TestWithCertificatesClientsNeedThemHereToo(t *testing.T) {
+	t.Parallel()
 	paths, shown := certified(t)
 	c := start(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
 	shown.MinVersion, shown.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 // as Java 8 does
@@ -51,6 +52,7 @@ func TestWithCertificatesClientsNeedThemHereToo(t *testing.T) {
 
 // TestAnAddressTakesPlaintextBesideTLSWhileAClusterChangesOver has clients of both kinds write and read the same topic.
 func TestAnAddressTakesPlaintextBesideTLSWhileAClusterChangesOver(t *testing.T) {
+	t.Parallel()
 	paths, shown := certified(t)
 	c := start(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
 	c.topic("t", 1)
@@ -64,7 +66,7 @@ func TestAnAddressTakesPlaintextBesideTLSWhileAClusterChangesOver(t *testing.T) 
 			t.Errorf("%s: read are %d records", name, len(got))
 		}
 	}
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
 	if !w.ends() {
 		t.Error("another protocol is answered")

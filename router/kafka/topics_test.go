@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/settings"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // summary is what our own client knows of a topic; nil = there is none.
@@ -26,6 +28,7 @@ func (c *cluster) summary(name string) *multiraftv1.TopicSummary {
 }
 
 func TestTopicsAreCreatedAndDeleted(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	cl := c.kafka()
 	const day = 24 * 3600 * 1000
@@ -94,6 +97,7 @@ func TestTopicsAreCreatedAndDeleted(t *testing.T) {
 }
 
 func TestATopicIsGivenMorePartitions(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("t", 2)
 	cl := c.kafka(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -132,6 +136,7 @@ func TestATopicIsGivenMorePartitions(t *testing.T) {
 }
 
 func TestATopicIsCreatedForWhoUsesItUnlessThatIsSwitchedOff(t *testing.T) {
+	t.Parallel()
 	for _, off := range []bool{false, true} {
 		c := start(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = off })
 		cl := c.kafka(kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1))
@@ -144,6 +149,7 @@ func TestATopicIsCreatedForWhoUsesItUnlessThatIsSwitchedOff(t *testing.T) {
 }
 
 func TestATopicThatARequestNamesTwiceIsNotCreated(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 20_000
@@ -167,9 +173,10 @@ func TestATopicThatARequestNamesTwiceIsNotCreated(t *testing.T) {
 }
 
 func TestATopicIsDescribedOnceHoweverOftenAndByWhateverNameItIsAskedFor(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.topic("t", 2)
-	w := c.dial(c.nodes[0].KafkaAddrs()[0])
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	ask := func(topics ...kmsg.MetadataRequestTopic) []kmsg.MetadataResponseTopic {
 		req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 		req.Version, resp.Version, req.Topics = 12, 12, topics
@@ -195,21 +202,22 @@ func TestATopicIsDescribedOnceHoweverOftenAndByWhateverNameItIsAskedFor(t *testi
 }
 
 func TestANodeNamesTheLeadersOfPartitionsThatAreElsewhere(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	_, _, err := c.ours.CreateTopic(c.ctx, "t", 6, 1)
 	must(t, err)
 	cl, name := c.kafka(), "t"
 	for node := 1; node <= 3; node++ {
-		leaders := map[int32]int{}
-		for len(leaders) != 3 || leaders[-1] > 0 { // it hears of them a moment later than the client
+		testkit.Eventually(t, fmt.Sprintf("node %d knows all leaders", node), func() bool {
 			req := kmsg.NewPtrMetadataRequest()
 			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-			clear(leaders)
+			leaders := map[int32]int{}
 			for _, p := range askNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
 				if leaders[p.Leader]++; p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
 					t.Fatalf("node %d: %+v", node, p)
 				}
 			}
-		}
+			return len(leaders) == 3 && leaders[-1] == 0
+		})
 	}
 }

@@ -9,26 +9,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestAProduceRequestIsOneTraceOverAllReplicas: who made the records names the trace in a header, compressed or not.
 func TestAProduceRequestIsOneTraceOverAllReplicas(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 }) // so that headers are looked at, and nothing else is sampled
 	c.topic("t", 1)
 	for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {
 		id := fmt.Sprintf("%032x", i+1)
 		cl := c.kafka(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-		for missing := []string{"?"}; len(missing) > 0; {
-			missing = c.lacks(id, "append receive", "commit", "apply", "log write", "log write", "log write")
-			if c.ctx.Err() != nil {
-				t.Fatalf("trace %d lacks %v", i, missing)
-			}
-		}
+		c.awaitSpans(id, "append receive", "commit", "apply", "log write", "log write", "log write")
 	}
 }
 
 func TestATraceSaysWhichGroupHasReadARecordAndCommittedIt(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
 	c.topic("t", 1)
 	id := fmt.Sprintf("%032x", 7)
@@ -37,12 +35,17 @@ func TestATraceSaysWhichGroupHasReadARecordAndCommittedIt(t *testing.T) {
 	billing := c.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	must(t, billing.PollFetches(c.ctx).Err())
 	must(t, billing.CommitUncommittedOffsets(c.ctx))
-	for missing := []string{"?"}; len(missing) > 0; {
-		missing = c.lacks(id, "append receive", "fetch", "consume")
-		if c.ctx.Err() != nil {
-			t.Fatalf("the trace lacks %v", missing)
+	c.awaitSpans(id, "append receive", "fetch", "consume")
+}
+
+func (c *cluster) awaitSpans(trace string, spans ...string) {
+	c.t.Helper()
+	testkit.Eventually(c.t, "trace "+trace+" is complete", func() error {
+		if missing := c.lacks(trace, slices.Clone(spans)...); len(missing) > 0 {
+			return fmt.Errorf("missing spans: %q", missing)
 		}
-	}
+		return nil
+	})
 }
 
 // lacks returns which of the spans are not in a trace yet.

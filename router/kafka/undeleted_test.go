@@ -8,10 +8,12 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestConsumersGoOnInATopicThatWasTakenBack: half is read, a client of Kafka's deletes the topic, it is taken back, and the rest is read.
 func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.topic("orders", resumedPartitions)
 	_, err := c.ours.FinalizeUpgrade(c.ctx)
@@ -46,6 +48,7 @@ func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
 
 // TestARunningConsumerGoesOnWhenItsTopicIsBack: it has read half when the topic is deleted, and commits that afterwards.
 func TestARunningConsumerGoesOnWhenItsTopicIsBack(t *testing.T) {
+	t.Parallel()
 	const records = 1000
 	c := start(t, 3)
 	c.topic("t", 2)
@@ -67,12 +70,12 @@ func TestARunningConsumerGoesOnWhenItsTopicIsBack(t *testing.T) {
 	}
 	_, err = c.ours.DeleteTopic(c.ctx, "t")
 	must(t, err)
-	for reads := true; reads; { // until the group has taken the partitions from it
+	testkit.Eventually(t, "the group has revoked the partitions", func() bool {
 		must(t, reader.Commit(c.ctx))
 		group, err := c.ours.DescribeConsumerGroup(c.ctx, "readers")
 		must(t, err)
-		reads = len(group.GetMembers()[0].GetPartitions()) > 0
-	}
+		return len(group.GetMembers()[0].GetPartitions()) == 0
+	})
 	_, err = c.ours.UndeleteTopic(c.ctx, client.Undelete{Name: "t"})
 	must(t, err)
 	for len(seen) < records {

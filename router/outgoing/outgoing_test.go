@@ -119,7 +119,30 @@ func TestAnExpectationThatCannotBeTakesNoMemoryForIt(t *testing.T) {
 	}
 }
 
-func TestThereIsNothingToReleaseOfNoMemory(*testing.T) {
+// Release must return each buffer to the pool once, however often it is called and on whatever Memory.
+func TestReleaseReturnsBuffersOnce(t *testing.T) {
+	counting, shared := &countingPool{BufferPool: pool}, pool
+	pool = counting
+	t.Cleanup(func() { pool = shared })
 	(*Memory)(nil).Release()
-	new(Memory).Release()
+	var m Memory
+	if m.Release(); counting.puts != 0 {
+		t.Errorf("a nil and an empty Memory returned %d buffers, want 0", counting.puts)
+	}
+	m.Expect(1 << 10)
+	m.Expect(1 << 20)
+	m.Release()
+	if m.Release(); counting.puts != 2 || m.free != nil {
+		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.puts, len(m.free))
+	}
+}
+
+type countingPool struct {
+	mem.BufferPool
+	puts int
+}
+
+func (p *countingPool) Put(b *[]byte) {
+	p.puts++
+	p.BufferPool.Put(b)
 }
