@@ -117,11 +117,15 @@ func (c *Cluster) StartNode(id uint64) error {
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is running", id)
 	}
+	if n.free == nil {
+		if addr, free, err := reserve(n.addr); err == nil { // else addr is a host name, or Listen fails as well
+			n.addr, n.free = addr, free
+		}
+	}
 	lis, err := net.Listen("tcp", n.addr)
 	if err != nil {
 		return fmt.Errorf("clienttest: %w", err)
 	}
-	n.release()
 	n.addr = lis.Addr().String()
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(messageBytesMax), grpc.MaxSendMsgSize(messageBytesMax),
 		grpc.UnaryInterceptor(c.unary), grpc.StreamInterceptor(c.stream))
@@ -153,13 +157,6 @@ func (c *Cluster) StopNode(id uint64) {
 		return
 	}
 	server.Stop()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if n := c.nodes[id-1]; n.server == nil && n.free == nil {
-		if free, err := reserve(n.addr); err == nil { // else somebody has it already, as StartNode will say
-			n.free = free
-		}
-	}
 }
 
 func (n *node) release() {

@@ -1,6 +1,6 @@
-//go:build !unix
+//go:build !linux
 
 package clienttest
 
-// reserve does nothing where a bound address keeps everybody from listening there.
-func reserve(string) (free func(), err error) { return func() {}, nil }
+// reserve holds nothing: only Linux lets a listener share a port with a bound socket.
+func reserve(addr string) (bound string, free func(), err error) { return addr, func() {}, nil }

@@ -1,0 +1,42 @@
+package clienttest
+
+import (
+	"net/netip"
+	"syscall"
+)
+
+// reserve binds a socket to addr without listening, so that the system assigns the port to no other
+// socket while its node is stopped. The node can still listen there, and connections are refused
+// while it does not. Port 0 selects a free port. free ends the reservation.
+func reserve(addr string) (bound string, free func(), err error) {
+	at, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return "", nil, err
+	}
+	family, to := syscall.AF_INET6, syscall.Sockaddr(&syscall.SockaddrInet6{Port: int(at.Port()), Addr: at.Addr().As16()})
+	if ip := at.Addr().Unmap(); ip.Is4() {
+		family, to = syscall.AF_INET, &syscall.SockaddrInet4{Port: int(at.Port()), Addr: ip.As4()}
+	}
+	fd, err := syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return "", nil, err
+	}
+	if err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err == nil {
+		err = syscall.Bind(fd, to)
+	}
+	if err == nil {
+		to, err = syscall.Getsockname(fd)
+	}
+	if err != nil {
+		_ = syscall.Close(fd) // there is a better error
+		return "", nil, err
+	}
+	var port int
+	switch to := to.(type) {
+	case *syscall.SockaddrInet4:
+		port = to.Port
+	case *syscall.SockaddrInet6:
+		port = to.Port
+	}
+	return netip.AddrPortFrom(at.Addr(), uint16(port)).String(), func() { _ = syscall.Close(fd) }, nil // nothing was written to it
+}
