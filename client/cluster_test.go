@@ -93,6 +93,7 @@ func appendOne(t *testing.T, p *Producer) (int64, error) {
 }
 
 func TestAReaderEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
+	t.Parallel()
 	cluster, c := filled(t, 3, 10)
 	r := newTestReader(t, c, ReadConfig{Follow: true})
 	wantRun(t, r, 0, 10)

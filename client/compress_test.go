@@ -77,6 +77,7 @@ func (w *wire) repeated(t *testing.T) (n int) {
 }
 
 func TestCompressedBatchesAreStoredOnceAndInOrderAndRepeatedByteForByteWhateverFails(t *testing.T) {
+	t.Parallel()
 	for _, compression := range compressions {
 		t.Run(compression.String(), func(t *testing.T) {
 			cluster, _ := startCluster(t, 3)

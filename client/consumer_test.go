@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func newTestConsumer(t *testing.T, c *Client, cfg ConsumerConfig) *Consumer {
@@ -76,15 +77,14 @@ func (s seen) total() (n int64) {
 // awaitGroup describes the group until that is as wanted.
 func awaitGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsumerGroupResponse) bool) {
 	t.Helper()
-	for {
+	testkit.Eventually(t, "the group is in the wanted state", func() error {
 		d, err := c.DescribeConsumerGroup(testContext(t), "g")
-		if err != nil {
-			t.Fatalf("%v, %v", d, err)
+		testkit.Must(t, err)
+		if !wanted(d) {
+			return fmt.Errorf("it is %v", d)
 		}
-		if wanted(d) {
-			return
-		}
-	}
+		return nil
+	})
 }
 
 func TestAConsumerGoesOnWhereTheGroupStopped(t *testing.T) {
@@ -274,6 +274,7 @@ func TestAConsumerNoticesWhatBecomesOfItsTopics(t *testing.T) {
 }
 
 func TestAConsumerWaitsForNodesThatHaveNotHeardOfAPartition(t *testing.T) {
+	t.Parallel()
 	cluster, c := filled(t, 1, 10)
 	left := unknownTopicTriesMax + 2 // more than a Reader has
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {

@@ -39,6 +39,7 @@ func TestAUserLogsInWithEachCall(t *testing.T) {
 }
 
 func TestAProducerAndAReaderEndWhenTheUserIsGone(t *testing.T) {
+	t.Parallel()
 	for _, unary := range []bool{false, true} {
 		cluster, _ := startCluster(t, 3)
 		cluster.CreateTopic("t", 1)

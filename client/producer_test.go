@@ -149,6 +149,7 @@ func faults(seed uint64, kinds ...clienttest.Fault) func(clienttest.Call) client
 }
 
 func TestEveryRecordIsStoredOnceAndInOrderWhateverFails(t *testing.T) {
+	t.Parallel()
 	kinds := map[string][]clienttest.Fault{
 		"refusals":         {clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded},
 		"unknown outcomes": {clienttest.UnknownLost, clienttest.UnknownStored},
@@ -366,6 +367,7 @@ func TestAProducerWhoseClientIsClosedSaysSoAndEnds(t *testing.T) {
 }
 
 func TestADeliveryTimeoutNamesTheCause(t *testing.T) {
+	t.Parallel()
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 500 * time.Millisecond})

@@ -73,6 +73,7 @@ func TestReadsBeginAndStopWhereTold(t *testing.T) {
 }
 
 func TestAReadGoesOnAtTheNextOffsetWhateverFails(t *testing.T) {
+	t.Parallel()
 	cluster, c := filled(t, 3, 500)
 	cluster.SetFault(faults(3, clienttest.NoLeader, clienttest.BreakBefore))
 	r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})

@@ -12,18 +12,15 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // unused returns addresses of this host at which nobody listens.
 func unused(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for range n {
-		lis, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer lis.Close()
-		addrs = append(addrs, lis.Addr().String())
+		addrs = append(addrs, testkit.Addr(t))
 	}
 	return addrs
 }

@@ -53,6 +53,7 @@ func TestATopicIsDeletedOnceThoughItsAnswerIsLost(t *testing.T) {
 }
 
 func TestWhoHoldsADeletedTopicsIDIsToldSoThoughTheNameIsBack(t *testing.T) {
+	t.Parallel()
 	cluster, c := startCluster(t, 2)
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 1)

@@ -28,6 +28,7 @@ func wholeBatches(t *testing.T, r *Reader) (batches [][]byte) {
 }
 
 func TestWholeBatchesComeAsTheyAreStoredWhateverFails(t *testing.T) {
+	t.Parallel()
 	cluster, c := filled(t, 3, 2000)
 	want := cluster.Batches("t", 0)
 	calls := 0
@@ -94,6 +95,7 @@ func someBatches(t *testing.T, n int) (batches [][]byte, records int) {
 }
 
 func TestWholeBatchesAreStoredOnceAndInOrderWhateverFails(t *testing.T) {
+	t.Parallel()
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	cluster.SetFault(faults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))

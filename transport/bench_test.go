@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // flowing is a Receiver that says how many envelopes each frame had.
@@ -40,7 +41,7 @@ func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 	}
 	pair[0].SetPeers(map[uint64]string{2: pair[1].Addr().String()})
 	pair[1].SetPeers(map[uint64]string{1: pair[0].Addr().String()})
-	until(func() bool { return pair[0].Connected(2) && pair[1].Connected(1) })
+	testkit.Eventually(b, "both nodes are connected", func() bool { return pair[0].Connected(2) && pair[1].Connected(1) })
 	return pair
 }
 

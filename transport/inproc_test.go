@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // agenda is a virtual clock: it runs what is scheduled, in order of time, then of scheduling.
@@ -211,7 +212,7 @@ func TestInprocFramesOfAnOlderIncarnationDoNotArriveAfterTheNewerAttached(t *tes
 
 func TestInprocServesRealGoroutinesInOrder(t *testing.T) {
 	var running sync.WaitGroup
-	net := NewInproc(func(_ time.Duration, f func()) { running.Go(f) }, rand.Uint64N)
+	net := NewInproc(func(_ time.Duration, f func()) { running.Go(f) }, func(n uint64) uint64 { return n / 2 })
 	var got recorder
 	net.Attach(identity(2, 1, "b"), &got)
 	a := net.Attach(identity(1, 1, "a"), &recorder{})
@@ -223,7 +224,7 @@ func TestInprocServesRealGoroutinesInOrder(t *testing.T) {
 			}
 		})
 	}
-	until(func() bool { return len(got.envelopes()) == 4*each })
+	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(got.envelopes()) == 4*each })
 	running.Wait()
 	next := map[uint64]uint64{}
 	for _, e := range got.envelopes() {

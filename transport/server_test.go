@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -186,7 +187,7 @@ func TestANewerExchangeSupersedesTheOlder(t *testing.T) {
 	if err := again.Send(frameMessage(&raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{message(typeVote, 1, 7, 0)}})); err != nil {
 		t.Fatal(err)
 	}
-	until(func() bool { return len(n.envelopes()) == 1 })
+	testkit.Eventually(t, "the envelope arrives", func() bool { return len(n.envelopes()) == 1 })
 }
 
 func TestUnaryCallsAreRefusedWhileAnotherIncarnationHoldsAnExchange(t *testing.T) {
@@ -325,7 +326,7 @@ func TestStrangersAreFewAndForgottenWhenTheyGo(t *testing.T) {
 		t.Errorf("a registered node: %v", err)
 	}
 	last()
-	until(func() bool { _, err := shake(99); return err == nil })
+	testkit.Eventually(t, "a handshake is accepted", func() bool { _, err := shake(99); return err == nil })
 	seen := n.session.Load().incarnations
 	seen.mu.Lock()
 	defer seen.mu.Unlock()

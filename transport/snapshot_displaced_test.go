@@ -10,6 +10,7 @@ import (
 
 // A node whose disk has stalled takes chunks no longer. Snapshots for it must not hold all places, one after the other.
 func TestASnapshotOnWhichNothingMovesGivesWayToOneForAnotherNode(t *testing.T) {
+	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
 	from, to := pairFor(t, &assembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotPatiences * 500 * time.Millisecond}, "")

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestWhatIsRefusedOfSnapshotsDoesNotSpendTheRate(t *testing.T) {
@@ -53,7 +54,7 @@ func TestASupersededSnapshotWaitsForNothing(t *testing.T) {
 		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: stranger.header()}); err != nil {
 			t.Fatal(err)
 		}
-		until(func() bool {
+		testkit.Eventually(t, "the incoming snapshot is replaced or removed", func() bool {
 			to.Transport.mu.Lock()
 			defer to.Transport.mu.Unlock()
 			return to.snapshotsIn[key] != before

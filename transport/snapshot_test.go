@@ -164,6 +164,7 @@ func TestASnapshotArrivesWholeAndEndsOnceWithTheAnswer(t *testing.T) {
 
 // The stream is cut at a chunk drawn by lot, 20 times, by a proxy that closes the connection.
 func TestAStreamCutAtARandomChunkTwentyTimesGoesOnWhereItWas(t *testing.T) {
+	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 1))
 	proxy := listen(t, "127.0.0.1:0")
 	t.Cleanup(func() { _ = proxy.Close() })
@@ -285,6 +286,7 @@ func TestWhatTheReceiverRefusesForGoodIsNotSentAgain(t *testing.T) {
 }
 
 func TestASnapshotThatNeverComesFurtherIsGivenUp(t *testing.T) {
+	t.Parallel()
 	a, c := &assembler{}, newContent(7, 3, 1<<10)
 	a.before = func(n int) error { return status.Error(codes.DataLoss, "planted") }
 	from, _ := pairFor(t, a, Config{}, "")
@@ -389,6 +391,7 @@ func TestCloseEndsWhatIsBeingSentAndReceived(t *testing.T) {
 }
 
 func TestASilentStreamIsEndedOnBothSides(t *testing.T) {
+	t.Parallel()
 	n := unstarted(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
 	n.start(t, identity(2, 1, "b"))
 	stream, err := rawClient(t, n).InstallSnapshot(t.Context())

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
@@ -88,7 +89,7 @@ func TestNodesWithCertificatesExchangeEnvelopes(t *testing.T) {
 		a.Send(2, message(typeAppend, 1, i, 32))
 		b.Send(1, message(typeAppend, 1, i, 32))
 	}
-	until(func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
+	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
 	if answer, err := Probe(t.Context(), a.Addr().String(), ca.files(3)); err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
 		t.Errorf("probed: %v, %v", answer, err)
 	}
@@ -141,7 +142,7 @@ func TestWhoDialsANodeWantsItsCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	a, b := started(t, identity(1, 1, "a"), Config{TLS: ca.files(0)}), started(t, identity(2, 1, "b"), Config{TLS: ca.files(3)})
 	a.peerAt(2, b.Addr().String())
-	until(func() bool { return a.Counters().Refused(ErrWrongCert) > 1 })
+	testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().Refused(ErrWrongCert) > 1 })
 	if a.Connected(2) {
 		t.Error("it is connected")
 	}
@@ -184,7 +185,7 @@ func TestNodesOfOtherCAsClientsAndPlaintextAreKeptOut(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("it hears %v, want %q", err, tc.want)
 			}
-			until(func() bool { return n.Counters().Shed.Handshakes.Load() > before || ctx.Err() != nil })
+			testkit.Eventually(t, "the failed handshake is counted", func() bool { return n.Counters().Shed.Handshakes.Load() > before || ctx.Err() != nil })
 		})
 	}
 	plain := started(t, identity(2, 1, "b"), Config{})

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
@@ -81,13 +81,6 @@ func (r *recorder) lostTo(node uint64) []uint64 {
 	return append([]uint64(nil), r.lost[node]...)
 }
 
-// until yields until the condition holds; the test's own deadline is the limit.
-func until(condition func() bool) {
-	for !condition() {
-		runtime.Gosched()
-	}
-}
-
 // node is a started Transport with its recorder.
 type node struct {
 	*Transport
@@ -134,7 +127,7 @@ func emptyProbe() *raftv1.ProbeResponse {
 func unstarted(t *testing.T, cfg Config) *node {
 	t.Helper()
 	if cfg.Listener == nil {
-		cfg.Listener = listen(t, "127.0.0.1:0")
+		cfg.Listener = listen(t, testkit.Addr(t))
 	}
 	if cfg.Probe == nil {
 		cfg.Probe = emptyProbe
@@ -180,7 +173,7 @@ func TestTwoNodesExchangeEnvelopesInOrderBothWays(t *testing.T) {
 		to     *node
 		groups uint64
 	}{{b, 7}, {a, 5}} {
-		until(func() bool { return len(side.to.envelopes()) == each })
+		testkit.Eventually(t, "all envelopes arrive", func() bool { return len(side.to.envelopes()) == each })
 		last := map[uint64]uint64{}
 		for _, e := range side.to.envelopes() {
 			if e.Index < last[e.GroupId] {
@@ -214,9 +207,9 @@ func TestWhatWaitsForTheConnectionLeavesInOneFrame(t *testing.T) {
 		a.Send(2, heartbeat(i%10, i, ""))
 	}
 	close(release)
-	until(func() bool { return len(b.envelopes()) == 1000 })
+	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(b.envelopes()) == 1000 })
 	c := a.Counters()
-	until(func() bool { return c.FramesSent.Load() > 0 }) // counted after it is sent
+	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 }) // counted after it is sent
 	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsFolded.Load() != 990 {
 		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsFolded.Load())
 	}
@@ -238,10 +231,10 @@ func TestAFailedConnectReportsLostAppendsOncePerGroup(t *testing.T) {
 		a.Send(2, message(typeVote, 12, 1, 0))
 	}
 	close(refuse)
-	until(func() bool { return len(a.lostTo(2)) > 0 })
+	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostTo(2)) > 0 })
 	a.Send(2, message(typeAppend, 11, 2, 0))
 	a.Send(2, message(typeAppend, 13, 2, 0))
-	until(func() bool { return len(a.lostTo(2)) > 1 })
+	testkit.Eventually(t, "another loss is reported", func() bool { return len(a.lostTo(2)) > 1 })
 	wantGroups(t, a.lostTo(2), 11, 13)
 	if n := a.Counters().ConnectFailures.Load(); n == 0 || a.Connected(2) {
 		t.Errorf("%d failures, connected %v", n, a.Connected(2))
@@ -253,17 +246,17 @@ func TestALostConnectionIsReportedAndTheNextIncarnationReached(t *testing.T) {
 	addr := b.Addr().String()
 	a.peerAt(2, addr)
 	a.Send(2, message(typeAppend, 5, 1, 0))
-	until(func() bool { return len(b.envelopes()) == 1 })
+	testkit.Eventually(t, "the envelope arrives", func() bool { return len(b.envelopes()) == 1 })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	until(func() bool { return len(a.lostTo(2)) > 0 })
+	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostTo(2)) > 0 })
 	wantGroups(t, a.lostTo(2), 5)
 	again := started(t, identity(2, 2, "c"), Config{Listener: listen(t, addr)})
 	again.peerAt(1, a.Addr().String())
-	until(func() bool { return a.Connected(2) })
+	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	a.Send(2, message(typeAppend, 5, 2, 0))
-	until(func() bool { return len(again.envelopes()) == 1 })
+	testkit.Eventually(t, "the envelope arrives", func() bool { return len(again.envelopes()) == 1 })
 	if a.Counters().ConnectionsLost.Load() != 1 || a.Counters().Connects.Load() != 2 {
 		t.Errorf("lost %d, connects %d", a.Counters().ConnectionsLost.Load(), a.Counters().Connects.Load())
 	}
@@ -273,22 +266,22 @@ func TestANodeWhoseProcessEndedIsToldFromOneWhoseConnectionBroke(t *testing.T) {
 	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
 	a.peerAt(2, addr)
-	until(func() bool { return a.Connected(2) })
+	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	until(func() bool { return slices.Equal(a.goneNodes(), []uint64{2}) })
+	testkit.Eventually(t, "node 2 is reported as gone", func() bool { return slices.Equal(a.goneNodes(), []uint64{2}) })
 
 	// A proxy in between that breaks the connection and goes on listening: nobody has ended.
 	c := started(t, identity(3, 1, "c"), Config{})
-	proxy := listen(t, "127.0.0.1:0")
+	proxy := listen(t, testkit.Addr(t))
 	defer proxy.Close()
 	cut := make(chan struct{})
 	go forward(proxy, c.Addr().String(), cut)
 	a.peerAt(3, proxy.Addr().String())
-	until(func() bool { return a.Connected(3) })
+	testkit.Eventually(t, "node 3 is connected", func() bool { return a.Connected(3) })
 	close(cut)
-	until(func() bool { return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3) })
+	testkit.Eventually(t, "node 3 has reconnected", func() bool { return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3) })
 	if !slices.Equal(a.goneNodes(), []uint64{2}) {
 		t.Fatalf("gone: %v", a.goneNodes())
 	}
@@ -322,13 +315,13 @@ func TestControlsGoBackOnTheExchangeThatThePeerHolds(t *testing.T) {
 		t.Fatalf("%d controls dropped, want 1", n)
 	}
 	a.peerAt(2, b.Addr().String())
-	until(func() bool { return a.Connected(2) })
+	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
-	until(func() bool { return a.controls() == 1 })
+	testkit.Eventually(t, "the first control arrives", func() bool { return a.controls() == 1 })
 	b.peerAt(1, a.Addr().String())
-	until(func() bool { return b.Connected(1) })
+	testkit.Eventually(t, "node 1 is connected", func() bool { return b.Connected(1) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 9})
-	until(func() bool { return a.controls() == 2 })
+	testkit.Eventually(t, "the second control arrives", func() bool { return a.controls() == 2 })
 }
 
 func TestPeersCanBeChangedAndDropped(t *testing.T) {
@@ -337,14 +330,14 @@ func TestPeersCanBeChangedAndDropped(t *testing.T) {
 	a.SetPeers(map[uint64]string{1: "self:1", 2: b.Addr().String()})
 	a.Send(2, message(typeVote, 1, 1, 0))
 	a.start(t, identity(1, 1, "a"))
-	until(func() bool { return a.Connected(2) })
+	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	a.Send(1, message(typeVote, 1, 1, 0))
 	if n := a.Counters().EnvelopesDropped(UnknownPeer); n != 2 {
 		t.Errorf("%d dropped before Start and to itself, want 2", n)
 	}
 	a.peerAt(2, c.Addr().String())
 	a.Send(2, message(typeVote, 1, 2, 0))
-	until(func() bool { return len(c.envelopes()) == 1 })
+	testkit.Eventually(t, "the envelope arrives", func() bool { return len(c.envelopes()) == 1 })
 	a.SetPeers(nil)
 	if a.Connected(2) {
 		t.Error("a dropped peer counts as connected")
@@ -357,7 +350,7 @@ func TestWhereNodesAreIsKnownFromTheirConnections(t *testing.T) {
 		t.Error("there is a node before any is known")
 	}
 	a.peerAt(2, b.Addr().String())
-	until(func() bool { return a.IsNode("127.0.0.1") })
+	testkit.Eventually(t, "the host is known as a node", func() bool { return a.IsNode("127.0.0.1") })
 	if b.IsNode("127.0.0.1") || a.IsNode("127.0.0.2") {
 		t.Error("there are nodes where none is known")
 	}
@@ -370,7 +363,7 @@ func TestWhereNodesAreIsKnownFromTheirConnections(t *testing.T) {
 func TestANodeThatIsNotTheOneMeantIsNotTalkedTo(t *testing.T) {
 	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
 	a.peerAt(3, b.Addr().String())
-	until(func() bool { return b.Counters().Refused(ErrWrongNode) > 0 })
+	testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().Refused(ErrWrongNode) > 0 })
 	if a.Connected(3) {
 		t.Error("connected to another node")
 	}
@@ -401,7 +394,7 @@ func TestCloseEndsEverythingAndMayBeRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.SetPeers(map[uint64]string{2: "127.0.0.1:1"})
+	a.SetPeers(map[uint64]string{2: testkit.Addr(t)})
 	a.Send(2, message(typeVote, 1, 1, 0))
 	a.SendControl(2, &raftv1.Control{})
 	if err := a.Start(identity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrClosed) {

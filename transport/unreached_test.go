@@ -4,9 +4,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestPeersThatWereNeverReachedShareARateOfAttempts(t *testing.T) {
+	t.Parallel()
 	var longest atomic.Uint64
 	shortest := func(n uint64) uint64 { // of a back-off, which is at most twice n
 		for before := longest.Load(); n > before && !longest.CompareAndSwap(before, n); before = longest.Load() {
@@ -16,10 +19,10 @@ func TestPeersThatWereNeverReachedShareARateOfAttempts(t *testing.T) {
 	n, other := started(t, identity(1, 1, "a"), Config{Rand: shortest}), started(t, identity(2, 1, "b"), Config{})
 	peers := map[uint64]string{2: other.Addr().String()}
 	for node := range uint64(100) {
-		peers[node+3] = "127.0.0.1:1"
+		peers[node+3] = testkit.Addr(t)
 	}
 	n.SetPeers(peers)
-	until(func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > backoffMax })
+	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > backoffMax })
 	if most := (*n.peers.Load())[3].backoffMost(); most != 100*unreachedInterval {
 		t.Errorf("the back-off of one of 100 peers that were never reached is up to %v", most)
 	}

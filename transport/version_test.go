@@ -1,6 +1,10 @@
 package transport
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
 
 // of is an identity whose build knows a version.
 func of(id Identity, version uint32) Identity {
@@ -14,12 +18,12 @@ func TestWhoDoesNotKnowTheVersionInUseGetsNothingMoreUntilItDoes(t *testing.T) {
 	a.peerAt(2, addr)
 	b.peerAt(1, a.Addr().String())
 	a.Send(2, message(typeAppend, 5, 1, 0))
-	until(func() bool { return len(b.envelopes()) == 1 && b.Connected(1) })
+	testkit.Eventually(t, "the nodes communicate", func() bool { return len(b.envelopes()) == 1 && b.Connected(1) })
 
 	a.RequireVersion(3)
 	a.RequireVersion(2) // it never falls
 	a.Send(2, message(typeAppend, 5, 2, 0))
-	until(func() bool { return a.Counters().Refused(ErrOldBuild) >= 2 && !a.Connected(2) && !b.Connected(1) })
+	testkit.Eventually(t, "the old build is refused and disconnected", func() bool { return a.Counters().Refused(ErrOldBuild) >= 2 && !a.Connected(2) && !b.Connected(1) })
 	if got := len(b.envelopes()); got != 1 {
 		t.Errorf("%d messages have arrived there", got)
 	}
@@ -28,5 +32,5 @@ func TestWhoDoesNotKnowTheVersionInUseGetsNothingMoreUntilItDoes(t *testing.T) {
 	}
 	again := started(t, of(identity(2, 2, "c"), 3), Config{Listener: listen(t, addr)})
 	again.peerAt(1, a.Addr().String())
-	until(func() bool { return a.Connected(2) && again.Connected(1) })
+	testkit.Eventually(t, "both nodes are connected", func() bool { return a.Connected(2) && again.Connected(1) })
 }

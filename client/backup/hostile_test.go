@@ -207,6 +207,7 @@ func replace(old, with string) func(b []byte) []byte {
 }
 
 func TestADamagedBackupIsFoundAndNotRestored(t *testing.T) {
+	t.Parallel()
 	from, to := filled(t), newRig(t)
 	damages := fileDamages(t)
 	maps.Copy(damages, manifestDamages())
@@ -243,6 +244,7 @@ func TestEveryDamagedFileIsListed(t *testing.T) {
 
 // Any bit of a segment that is not as it was is noticed; the manifest is sealed by its own checksum.
 func TestEveryFlippedBitIsNoticed(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.cluster.CreateTopic("a", 1)
 	r.append("a", 0, 3, 2)

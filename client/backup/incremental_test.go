@@ -52,6 +52,7 @@ func TestAnIncrementAddsWhatIsNewAndNothingElse(t *testing.T) {
 }
 
 func TestAnIncrementThatFailsLeavesTheOldBackup(t *testing.T) {
+	t.Parallel()
 	r := filled(t)
 	dir := fresh(t)
 	r.backup(dir)
@@ -77,6 +78,7 @@ func TestAnIncrementThatFailsLeavesTheOldBackup(t *testing.T) {
 }
 
 func TestTopicsThatAreDeletedMeanwhileDoNotEndABackupOfAll(t *testing.T) {
+	t.Parallel()
 	r := filled(t)
 	dir := fresh(t)
 	r.backup(dir)
@@ -113,6 +115,7 @@ func TestTopicsThatAreDeletedMeanwhileDoNotEndABackupOfAll(t *testing.T) {
 }
 
 func TestATopicThatExistsIsNotLeftOutForANodeThatDoesNotKnowIt(t *testing.T) {
+	t.Parallel()
 	r := filled(t)
 	dir := fresh(t)
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {

@@ -40,6 +40,7 @@ func TestEverythingComesBackToTheOffset(t *testing.T) {
 }
 
 func TestARestoreStoresNothingTwiceWhateverFails(t *testing.T) {
+	t.Parallel()
 	from, to := newRig(t), newRig(t)
 	from.cluster.CreateTopic("a", 2)
 	for p := range 2 { // 20 batches, none of which is joined with the next: as many calls at least, every other of which fails
@@ -65,6 +66,7 @@ func TestARestoreStoresNothingTwiceWhateverFails(t *testing.T) {
 }
 
 func TestARestoreThatWasCutShortGoesOnWithTheSameCall(t *testing.T) {
+	t.Parallel()
 	from, to := newRig(t), newRig(t)
 	from.cluster.CreateTopic("a", 2)
 	from.append("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)

@@ -241,6 +241,7 @@ func TestWhatCannotBeDoneIsSaidBeforeTheLoad(t *testing.T) {
 }
 
 func TestExit4SaysThatNobodyIsThere(t *testing.T) {
+	t.Parallel()
 	cluster := startCluster(t)
 	addr := cluster.Addrs()[0]
 	cluster.Close()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 // guarded is a node that asks who may do what, and whoever runs mrctl against it.
@@ -20,23 +21,9 @@ type guarded struct {
 
 func startGuarded(t *testing.T) *guarded {
 	t.Helper()
-	alone, err := node.ParseBootstrap("1=127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := node.Start(t.Context(), node.Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0",
-		Bootstrap: alone, Authorization: true, Admins: []string{"User:root"}, User: "root", Password: "first"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := n.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	n := nodes.Start(t, 1, func(cfg *node.Config) {
+		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "first"
+	}).Nodes[1]
 	g := &guarded{T: t, addr: n.ClientAddr()}
 	g.root = g.file("root.password", "first\n")
 	return g
@@ -72,6 +59,7 @@ func (g *guarded) asRoot(args ...string) string {
 }
 
 func TestAUserMayWhatItWasMadeFor(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.asRoot("topic", "create", "orders.eu", "--partitions", "1", "--replicas", "1")
 	billing := g.file("billing", g.asRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
@@ -113,6 +101,7 @@ func TestAUserMayWhatItWasMadeFor(t *testing.T) {
 
 // TestRulesAreListedAsWhatMakesThem: a list that is typed again changes nothing.
 func TestRulesAreListedAsWhatMakesThem(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	for _, rule := range [][]string{
 		{"allow", "User:billing", "read", "topic:orders.*"}, {"allow", "eve o'hara", "describe", "cluster"}, {"deny", "User:*", "all", "topic:*"},
@@ -166,6 +155,7 @@ func shellWords(line string) (words []string) {
 }
 
 func TestExplainNamesTheRuleThatDecides(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.asRoot("acl", "allow", "billing", "read", "topic:orders.*")
 	g.asRoot("acl", "deny", "User:*", "read", "topic:orders.secret")
@@ -190,6 +180,7 @@ func TestExplainNamesTheRuleThatDecides(t *testing.T) {
 }
 
 func TestAuthorizationSaysWhatWasChecked(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	if said := g.asRoot("cluster", "authorization", "off"); !strings.Contains(said, "go on asking") {
 		t.Errorf("off, on a node that insists: %s", said)

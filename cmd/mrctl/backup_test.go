@@ -86,6 +86,7 @@ func TestBackupsAsJSON(t *testing.T) {
 }
 
 func TestBackupsSayWhatIsWrongWithTheirExitCodes(t *testing.T) {
+	t.Parallel()
 	c, dir := backedUp(t)
 	for _, tt := range []struct {
 		want int

@@ -8,6 +8,7 @@ import (
 )
 
 func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
+	t.Parallel()
 	from, dir := startGuarded(t), filepath.Join(t.TempDir(), "backup")
 	from.asRoot("cluster", "finalize") // it says a moment after its start what it has
 	from.asRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
@@ -54,6 +55,7 @@ func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
 }
 
 func TestWhoIsNoAdminGetsNoKeys(t *testing.T) {
+	t.Parallel()
 	g, dir := startGuarded(t), filepath.Join(t.TempDir(), "backup")
 	g.asRoot("cluster", "finalize")
 	keeper := g.file("keeper", "third")

@@ -21,6 +21,7 @@ func (e *endless) Read(p []byte) (int, error) {
 }
 
 func TestAnAppendToATopicThatIsDeletedMeanwhileSaysSo(t *testing.T) {
+	t.Parallel()
 	c := start(t, 3)
 	c.cluster.CreateTopic("t", 2)
 	c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {

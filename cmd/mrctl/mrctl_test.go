@@ -10,11 +10,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -225,6 +225,7 @@ func TestAFollowingReadFromAnOffsetWaitsForPartitionsThatEndBeforeIt(t *testing.
 }
 
 func TestExitCodesSayWhatHappened(t *testing.T) {
+	t.Parallel()
 	c := start(t, 2)
 	c.cluster.CreateTopic("t", 1)
 	for _, tt := range []struct {
@@ -269,6 +270,7 @@ func TestExitCodesSayWhatHappened(t *testing.T) {
 }
 
 func TestAnAppendWhoseFateIsOpenExitsWith3(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
@@ -328,15 +330,12 @@ func TestAVerdictDoesNotDependOnItsReader(t *testing.T) {
 }
 
 func TestAnAppendWhoseReceiptsNobodyReadsIsDoneOnlyWithAllOfStdin(t *testing.T) {
+	t.Parallel()
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	all := readWhole(strings.NewReader(numbers(3000)))
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		look := time.NewTicker(time.Millisecond)
-		defer look.Stop()
-		for !all.ended.Load() { // before the first receipt
-			<-look.C
-		}
+		testkit.Eventually(t, "stdin is read to its end", all.ended.Load) // before the first receipt
 		return clienttest.None
 	})
 	if r := c.unread(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != exitDone || !strings.Contains(r.stderr, "appended 3000 records") {

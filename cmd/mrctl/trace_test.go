@@ -44,6 +44,7 @@ circle          node 1     1ns |              ▏     |
 }
 
 func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
+	t.Parallel()
 	alone, err := node.ParseBootstrap("1=127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

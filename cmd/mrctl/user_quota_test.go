@@ -24,6 +24,7 @@ func TestAPaceIsReadAsItIsWritten(t *testing.T) {
 }
 
 func TestQuotasAreChangedOneByOne(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	g.asRoot("user", "create", "billing", "--generate")
 	for _, c := range []struct{ args, want string }{

@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // mrctl runs the command line against a cluster.
@@ -139,6 +140,7 @@ func during(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic st
 }
 
 func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	const partitions = 3
 	from, ctx := startCluster(t)
@@ -150,13 +152,13 @@ func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t
 	everyKind(ctx, t, cl, "kinds", partitions, 600)
 	bulk(ctx, t, from, "bulk", 100_000)
 	l := startLoad(ctx, t, cl, "load")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	if during(ctx, t, from, "load", "backup", dir) == 0 {
 		t.Error("no leader was killed before the backup had come to its end")
 	}
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	during(ctx, t, from, "load", "backup", dir, "--incremental")
 	mrctl(ctx, t, from, "backup", "verify", dir)
 	l.end(t)
@@ -183,6 +185,7 @@ func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t
 }
 
 func TestARestoreThatIsKilledGoesOnWithTheSameCommand(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
@@ -196,7 +199,7 @@ func TestARestoreThatIsKilledGoesOnWithTheSameCommand(t *testing.T) {
 		cmd := c.Ctl(ctx, args...)
 		must(t, cmd.Start())
 		before := heldBy(ctx, cl, "again")
-		until(ctx, t, "more of the restored topic is there", func() bool { return heldBy(ctx, cl, "again") > before })
+		testkit.Eventually(t, "more of the restored topic is there", func() bool { return heldBy(ctx, cl, "again") > before })
 		must(t, cmd.Process.Signal(signal))
 		err := cmd.Wait()
 		t.Logf("%v after %d of 83000 records: %v", signal, heldBy(ctx, cl, "again"), err)
@@ -227,6 +230,7 @@ func heldBy(ctx context.Context, cl *client.Client, topic string) (n int64) {
 }
 
 func TestABackupToAFullDiskLeavesNothingThatLooksWhole(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	disk := smallDisk(t, 20)
 	c, ctx := startCluster(t)

@@ -14,6 +14,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // rpcs are the services of one node, called as a stranger's client would: with the generated stubs alone.
@@ -97,6 +98,8 @@ func (in input) read(req *multiraftv1.ReadRequest) func() error {
 }
 
 func TestBadInputIsRefusedWithItsCodeAndChangesNothing(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)

@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
 
 // Section 5.1: "If a server receives a request with a stale term number, it rejects the request."
 func TestPaperARequestWithAStaleTermIsRejected(t *testing.T) {
@@ -78,6 +82,7 @@ func TestPaperARejectionNamesTheConflictingTermAndItsFirstIndex(t *testing.T) {
 //
 // The logs are those of figure 7: the leader of term 8 at the top, and six followers. The real node is each.
 func TestPaperOneRejectionPerConflictingTermRepairsTheLogsOfFigure7(t *testing.T) {
+	t.Parallel()
 	top := []uint64{1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 8} // with the first entry of its own term
 	for _, row := range []struct {
 		name       string
@@ -206,7 +211,7 @@ func TestPaperACommittedEntryIsApplied(t *testing.T) {
 		t.Fatalf("applied before it was committed: %v", before)
 	}
 	n.two.wantAppend(appendEntries{term: 2, prev: at{3, 2}, commit: 2}, accepted(2))
-	n.until("the committed entry is applied", func() bool { return n.status().GetApplied() == 2 })
+	testkit.Eventually(n.t, "the committed entry is applied", func() bool { return n.status().GetApplied() == 2 })
 	if n.status().GetHash() == before.GetHash() {
 		t.Fatal("applied, but the hash over all applied entries is what it was")
 	}

@@ -8,6 +8,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // Figure 2, Followers: "If election timeout elapses without receiving AppendEntries RPC from current leader or
@@ -15,6 +16,7 @@ import (
 //
 // Section 9.6 of the dissertation puts the pre-vote before it: nothing changes until a majority is willing.
 func TestPaperAFollowerThatHearsOfNoLeaderConvertsToCandidate(t *testing.T) {
+	t.Parallel()
 	n := startReal(t)
 	n.given(2, 3)
 	n.setElectionTimeout(eager)
@@ -171,7 +173,7 @@ func TestPaperAClientIsAnsweredWhenAMajorityHasItsEntry(t *testing.T) {
 func (n *realNode) leadsInPeace() (term uint64, s state) {
 	n.t.Helper()
 	term = n.leads()
-	n.until("the leader is registered, and everything committed and acknowledged", func() bool {
+	testkit.Eventually(n.t, "the leader is registered, and everything committed and acknowledged", func() bool {
 		two, three := n.two.keepsUp(), n.three.keepsUp()
 		st, err := n.client.admin.ClusterStatus(n.ctx, &multiraftv1.ClusterStatusRequest{})
 		must(n.t, err)

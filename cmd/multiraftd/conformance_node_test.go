@@ -15,6 +15,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // Election timeouts of the real node. Patient, it never campaigns unless it is told to, and a leader's lease
@@ -98,7 +99,7 @@ func (n *realNode) start() {
 	must(n.t, n.cluster.Start(1))
 	conn := n.dial(n.cluster.ClientAddr(1))
 	n.client = rpcs{multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
-	n.until("the replica runs", func() bool {
+	testkit.Eventually(n.t, "the replica runs", func() bool {
 		must(n.t, n.cluster.Err())
 		ctx, cancel := context.WithTimeout(n.ctx, time.Second) // a process that has ended answers never
 		defer cancel()
@@ -128,20 +129,6 @@ func (n *realNode) killsAndRestarts() {
 func (n *realNode) setElectionTimeout(d string) {
 	n.t.Helper()
 	must(n.t, os.WriteFile(n.config, []byte("election-timeout: "+d+"\n"), 0o644))
-}
-
-// until polls. It is for what the real node does by itself; what it was told to do has been done when settle returns.
-func (n *realNode) until(what string, done func() bool) {
-	n.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-n.ctx.Done():
-			n.t.Fatalf("it was never so that %s; the end of node 1's log:\n%s", what, n.cluster.Tail(1))
-		}
-	}
 }
 
 // settle waits until the replica has stepped everything that was sent to it before. A pre-vote changes nothing
@@ -217,7 +204,7 @@ func (n *realNode) leads() uint64 {
 	n.t.Helper()
 	term := n.campaigns()
 	n.two.grants(n.two.awaitsVote(term))
-	n.until("the real node leads", func() bool { return n.status().GetRole() == leader })
+	testkit.Eventually(n.t, "the real node leads", func() bool { return n.status().GetRole() == leader })
 	return term
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // snapshot is what figure 13 sends, encoded as raft.proto says: the applied state, and the entries that are kept
@@ -125,6 +126,7 @@ func (p *fakePeer) wantInstalled(s snapshot, chunkBytes uint64) {
 
 // Figure 13, InstallSnapshot 7: "Discard the entire log."
 func TestPaperASnapshotReplacesTheEntireLogAndSurvivesKillNine(t *testing.T) {
+	t.Parallel()
 	n := startReal(t)
 	n.given(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
@@ -219,7 +221,7 @@ func TestPaperTheConfigurationIsTheSnapshots(t *testing.T) {
 	n.two.wantInstalled(s, 1000)
 	term := n.campaigns()
 	n.two.grants(n.two.awaitsVote(term))
-	n.until("the real node leads by one other's vote", func() bool { return n.status().GetRole() == leader })
+	testkit.Eventually(n.t, "the real node leads by one other's vote", func() bool { return n.status().GetRole() == leader })
 	n.two.awaitsAppend(term, 20)
 	for _, e := range n.three.all() {
 		if e.GetTerm() >= 6 {
@@ -232,6 +234,7 @@ func TestPaperTheConfigurationIsTheSnapshots(t *testing.T) {
 //
 // The log of the metadata group keeps 4096 entries.
 func TestPaperALeaderSendsASnapshotWhenTheNextEntryIsDiscarded(t *testing.T) {
+	t.Parallel()
 	n := startReal(t)
 	const last = 6001
 	received := n.three.receives()
@@ -239,7 +242,7 @@ func TestPaperALeaderSendsASnapshotWhenTheNextEntryIsDiscarded(t *testing.T) {
 	for prev := born; prev.index < last; prev = (at{prev.index + 1000, 2}) {
 		n.two.wantAppend(appendEntries{term: 2, prev: prev, entries: terms, commit: prev.index + 1000}, accepted(2))
 	}
-	n.until("it has applied all", func() bool { return n.status().GetApplied() == last })
+	testkit.Eventually(n.t, "it has applied all", func() bool { return n.status().GetApplied() == last })
 	term := n.leads()
 	n.three.lacks(n.three.awaitsAppend(term, last), born.index)
 	got := <-received

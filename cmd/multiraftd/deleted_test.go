@@ -6,12 +6,13 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestADeletedTopicMakesRoomWhenTheDiskIsNearlyFull(t *testing.T) {
+	testkit.Long(t, "fills a file system")
 	t.Parallel()
 	const disk = 1024 // MiB: of it, 256 are the low mark
 	must(t, buildBinaries())
@@ -49,8 +50,7 @@ func TestADeletedTopicMakesRoomWhenTheDiskIsNearlyFull(t *testing.T) {
 	if !full {
 		t.Fatalf("%d more MiB stored, and the disk was never full", n)
 	}
-	took := until(ctx, t, "the deleted topic makes room", func() bool { n, _ := fill(ctx, t, cl, "b", 1); return n == 1 })
-	t.Logf("full after %d more MiB; appends go on %v later, %d MiB are free", n, took.Round(100*time.Millisecond), freeOn(t, dir)>>20)
+	awaitSpace(ctx, t, cl, dir, "b")
 	if said := ctl("topic", "list", "--deleted"); strings.Contains(said, "\na ") {
 		t.Fatalf("it is to have made room:\n%s", said)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // smallDisk mounts a disk of some MiB. It needs root.
@@ -65,19 +66,12 @@ func fill(ctx context.Context, t *testing.T, cl *client.Client, topic string, n 
 	return acked, false
 }
 
-// until waits for something that happens by itself.
-func until(ctx context.Context, t *testing.T, what string, cond func() bool) time.Duration {
+// awaitSpace waits until a node whose disk was full accepts an append to a topic again.
+func awaitSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, topic string) {
 	t.Helper()
-	began, tick := time.Now(), time.NewTicker(100*time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("it never came true: %s", what)
-		case <-tick.C:
-		}
-	}
-	return time.Since(began)
+	began := time.Now()
+	testkit.Eventually(t, "disk space is reclaimed", func() bool { n, _ := fill(ctx, t, cl, topic, 1); return n == 1 }, testkit.Within(e2eTimeout))
+	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeOn(t, dir)>>20)
 }
 
 // stock appends n records of a MiB, faster than fill, where none may be refused.
@@ -108,6 +102,7 @@ func readable(ctx context.Context, t *testing.T, cl *client.Client, topic string
 }
 
 func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
+	testkit.Long(t, "fills a file system")
 	t.Parallel()
 	const disk = 1024 // MiB: of it, 256 are the low mark
 	must(t, buildBinaries())
@@ -144,8 +139,7 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 	if out, err = c.Ctl(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	took := until(ctx, t, "retention makes room", func() bool { n, _ := fill(ctx, t, cl, "b", 1); return n == 1 })
-	t.Logf("appends go on %v after topic alter, %d MiB are free", took.Round(100*time.Millisecond), freeOn(t, dir)>>20)
+	awaitSpace(ctx, t, cl, dir, "b")
 	readable(ctx, t, cl, "a", 64)
 
 	stock(ctx, t, c, "b", disk/8)
@@ -159,7 +153,7 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 	_, err = c.Kill(1)
 	must(t, err)
 	must(t, c.StartAll())
-	until(ctx, t, "the node serves after a restart on a full disk", func() bool {
+	testkit.Eventually(t, "the node serves after a restart on a full disk", func() bool {
 		_, err := cl.Describe(ctx, "a", true)
 		return err == nil
 	})
@@ -171,7 +165,6 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 	if out, err = c.Ctl(ctx, "topic", "delete", "b").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	took = until(ctx, t, "a deleted topic makes room", func() bool { n, _ := fill(ctx, t, cl, "a", 1); return n == 1 })
-	t.Logf("appends go on %v after topic delete, %d MiB are free", took.Round(100*time.Millisecond), freeOn(t, dir)>>20)
+	awaitSpace(ctx, t, cl, dir, "a")
 	must(t, c.Healthy(ctx))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // bin is where the binaries are that the end-to-end tests run. Built once, by the first of them: a fuzz target
@@ -139,18 +140,10 @@ func (l *load) count() int {
 }
 
 // waitFor waits until n more records than now are acknowledged.
-func (l *load) waitFor(ctx context.Context, t *testing.T, n int) {
+func (l *load) waitFor(t *testing.T, n int) {
 	t.Helper()
 	want := l.count() + n
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for l.count() < want {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%d of %d records acknowledged when the time was over", l.count(), want)
-		case <-tick.C:
-		}
-	}
+	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool { return l.count() >= want })
 }
 
 func (l *load) end(t *testing.T) int {
@@ -183,54 +176,56 @@ func wantRecords(ctx context.Context, t *testing.T, cl *client.Client, topic str
 }
 
 func TestEverythingAcknowledgedIsThereAfterAllNodesAreKilledAtOnce(t *testing.T) {
+	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	const rounds = 10
 	for range rounds {
-		l.waitFor(ctx, t, 500)
+		l.waitFor(t, 500)
 		for id := 1; id <= 3; id++ {
 			_, err := c.Kill(id)
 			must(t, err)
 		}
 		must(t, c.StartAll())
 	}
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
 func TestKillingTheLeaderLosesAndDoublesNothing(t *testing.T) {
+	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	for range 4 {
-		l.waitFor(ctx, t, 500)
+		l.waitFor(t, 500)
 		leader := leaderOf(ctx, t, c, "t")
 		_, err := c.Kill(leader)
 		must(t, err)
-		l.waitFor(ctx, t, 500)
+		l.waitFor(t, 500)
 		must(t, c.Start(leader))
 	}
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
 // leaderOf waits until the partition has a leader.
-func leaderOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) int {
+func leaderOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (leader int) {
 	t.Helper()
-	for {
-		leader, _, err := c.Leader(ctx, topic, 0)
-		if err == nil && leader != 0 {
-			return leader
+	testkit.Eventually(t, "topic "+topic+" has a leader", func() (err error) {
+		if leader, _, err = c.Leader(ctx, topic, 0); err == nil && leader == 0 {
+			return errors.New("no leader is known")
 		}
-		if ctx.Err() != nil {
-			t.Fatalf("no leader: %v", err)
-		}
-	}
+		return err
+	})
+	return leader
 }
 
 func TestTopicsCreatedWhileTheMetadataLeaderIsKilledExistOnceOrNotAtAll(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	var mu sync.Mutex
@@ -271,11 +266,13 @@ func TestTopicsCreatedWhileTheMetadataLeaderIsKilledExistOnceOrNotAtAll(t *testi
 }
 
 func TestWipedNodesFindNoSecondClusterAndNothingIsLost(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	n := l.end(t)
 	before, err := cl.ClusterStatus(ctx)
 	must(t, err)
@@ -314,6 +311,8 @@ func endOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) s
 }
 
 func TestARefusedStartSaysWhyAndChangesNothing(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
 	dir := func(name string) string { return filepath.Join(t.TempDir(), name) }
 	foreign := dir("foreign")

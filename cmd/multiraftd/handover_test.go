@@ -11,6 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // stops notes the longest time in which no append to a partition was acknowledged.
@@ -127,6 +128,8 @@ func wantNumbered(ctx context.Context, t *testing.T, cl *client.Client, partitio
 }
 
 func TestARollingRestartWithSIGTERMHandsLeadershipOverAndLosesNothing(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	stop, said := rollingRestart(t, func(c *localcluster.Cluster, id int) {
 		code, err := c.Stop(id)
 		must(t, err)
@@ -144,6 +147,8 @@ func TestARollingRestartWithSIGTERMHandsLeadershipOverAndLosesNothing(t *testing
 // TestNodesThatStopTogetherDoNotHandLeadershipToEachOther: three that did handed 13 groups over 1778 times, until they
 // had no more time for it.
 func TestNodesThatStopTogetherDoNotHandLeadershipToEachOther(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	const groups = 12 + 1 // and the metadata group
 	c, ctx := startCluster(t)
 	mustCreate(t, ctx, connect(t, c), "t", groups-1)
@@ -176,6 +181,8 @@ func TestNodesThatStopTogetherDoNotHandLeadershipToEachOther(t *testing.T) {
 }
 
 func TestARollingRestartWithSIGKILLLosesNothing(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	stop, _ := rollingRestart(t, func(c *localcluster.Cluster, id int) {
 		_, err := c.Kill(id)
 		must(t, err)

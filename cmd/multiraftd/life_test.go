@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // lifeCluster is three nodes and room for more that join.
@@ -33,28 +34,19 @@ func lifeCluster(t *testing.T, joiners int, flags ...string) (*localcluster.Clus
 	must(t, c.Healthy(ctx))
 	for id := 4; id < 4+joiners; id++ {
 		must(t, c.Start(id))
-		waitLog(ctx, t, c, id, fmt.Sprintf("as node %d", id))
+		waitLog(t, c, id, fmt.Sprintf("as node %d", id))
 	}
 	return c, ctx
 }
 
-// poll asks until the answer is yes.
-func poll(ctx context.Context, t *testing.T, what string, yes func() bool) {
+func waitLog(t *testing.T, c *localcluster.Cluster, id int, what string) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !yes() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("not in time: %s", what)
-		case <-tick.C:
+	testkit.Eventually(t, fmt.Sprintf("node %d logs %q", id, what), func() error {
+		if log := c.Tail(id); !strings.Contains(log, what) {
+			return fmt.Errorf("its log ends with:\n%s", log)
 		}
-	}
-}
-
-func waitLog(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int, what string) {
-	t.Helper()
-	poll(ctx, t, fmt.Sprintf("%q in the log of node %d:\n%s", what, id, c.Tail(id)), func() bool { return strings.Contains(c.Tail(id), what) })
+		return nil
+	})
 }
 
 // ctl runs mrctl, which must succeed, and returns what it says on stdout and stderr.
@@ -94,7 +86,7 @@ func replicas(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic 
 func metadataLeader(ctx context.Context, t *testing.T, cl *client.Client) int {
 	t.Helper()
 	var leader int
-	poll(ctx, t, "a metadata leader", func() bool {
+	testkit.Eventually(t, "a metadata leader", func() bool {
 		st, err := cl.ClusterStatus(ctx)
 		leader = int(st.GetMetadataLeader())
 		return err == nil && leader != 0
@@ -103,12 +95,13 @@ func metadataLeader(ctx context.Context, t *testing.T, cl *client.Client) int {
 }
 
 func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 4)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	if !strings.Contains(said, "MOVED") || !strings.Contains(said, "t/0: on nodes [2 3 4]") {
 		t.Fatalf("mrctl says\n%s", said)
@@ -118,7 +111,7 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 		t.Fatalf("node %d leads, and mrctl says\n%s", leader, said)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
-		waitLog(ctx, t, c, 4, stage)
+		waitLog(t, c, 4, stage)
 	}
 	refusedCtl(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
 	refusedCtl(ctx, t, c, 1, "node", "remove", "1")
@@ -137,7 +130,7 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 	}
 	ctl(ctx, t, c, "node", "can-stop", "1")
 	must(t, killed(c, 1))
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	wantRecords(ctx, t, cl, "t", l.end(t))
 	ctl(ctx, t, c, "node", "remove", "1")
 	must(t, c.Healthy(ctx))
@@ -149,16 +142,17 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 }
 
 func TestTheControllerGoesOnAfterItsNodeIsKilledInTheMiddleOfAMoveAndOfADrain(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 2)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 12)
-	poll(ctx, t, "five voters of the metadata group", func() bool {
+	testkit.Eventually(t, "five voters of the metadata group", func() bool {
 		out, err := c.Ctl(ctx, "group", "describe", "1", "-o", "json").Output()
 		return err == nil && bytes.Contains(out, []byte(`"voters":[1,2,3,4,5]`))
 	})
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 2000)
+	l.waitFor(t, 2000)
 	for round, what := range []string{"move", "move", "drain"} {
 		controller := metadataLeader(ctx, t, cl)
 		args := []string{"node", "drain", strconv.Itoa(1 + controller%5)}
@@ -169,12 +163,12 @@ func TestTheControllerGoesOnAfterItsNodeIsKilledInTheMiddleOfAMoveAndOfADrain(t 
 		var said bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &said, &said
 		must(t, cmd.Start())
-		l.waitFor(ctx, t, 20) // it is under way
+		l.waitFor(t, 20) // it is under way
 		must(t, killed(c, controller))
 		if err := cmd.Wait(); err != nil {
 			t.Fatalf("round %d, controller %d killed: mrctl %v: %v\n%s", round, controller, args, err, said.String())
 		}
-		l.waitFor(ctx, t, 200)
+		l.waitFor(t, 200)
 		must(t, c.Start(controller))
 		must(t, c.Healthy(ctx))
 	}
@@ -196,6 +190,7 @@ func elsewhere(now []int, without int) string {
 }
 
 func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1)
 	cl := connect(t, c)
@@ -223,6 +218,7 @@ func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
 }
 
 func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1)
 	mustCreate(t, ctx, connect(t, c), "t", 1)
@@ -244,27 +240,28 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 }
 
 func TestADeadNodeIsReplacedWithoutAnOperatorAndMayComeBack(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1, "--replace-after", "2s")
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 6)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	begin := time.Now()
 	must(t, killed(c, 3))
-	poll(ctx, t, "node 3 is shown as dead", func() bool {
+	testkit.Eventually(t, "node 3 is shown as dead", func() bool {
 		st, err := cl.ClusterStatus(ctx)
 		return err == nil && !st.GetNodes()[2].GetAlive()
 	})
 	t.Logf("shown as dead after %v", time.Since(begin))
-	poll(ctx, t, "all replicas are elsewhere", func() bool {
+	testkit.Eventually(t, "all replicas are elsewhere", func() bool {
 		return !slices.ContainsFunc(replicas(ctx, t, c, "t"), func(nodes []int) bool { return slices.Contains(nodes, 3) || len(nodes) != 3 })
 	})
 	t.Logf("replaced after %v", time.Since(begin))
 	must(t, c.Start(3)) // it deletes what was given to others, and is of use again
 	must(t, c.Healthy(ctx))
 	// The members are the new ones a moment before the controller has recorded that: until then the group is on its way.
-	poll(ctx, t, "the replacement is settled, and the partition goes back", func() bool {
+	testkit.Eventually(t, "the replacement is settled, and the partition goes back", func() bool {
 		said, err := c.Ctl(ctx, "partition", "move", "t", "0", "--to", "1,2,3").CombinedOutput()
 		if err != nil && !strings.Contains(string(said), "MOVE_UNDER_WAY") {
 			t.Fatalf("%v: %s", err, said)
@@ -275,19 +272,20 @@ func TestADeadNodeIsReplacedWithoutAnOperatorAndMayComeBack(t *testing.T) {
 }
 
 func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 2)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	wipe(t, c, 3)
 	says := endOf(ctx, t, c, 3)
 	if !strings.Contains(says, "mrctl node remove 3 --force") || !strings.Contains(says, "--join "+c.PeerAddr(1)) {
 		t.Fatalf("node 3 says\n%s", says)
 	}
 	var health string
-	poll(ctx, t, "health says no more that node 3 was just heard of", func() bool { // the others heard its refused start
+	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool { // the others heard its refused start
 		health = refusedCtl(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "has just heard of it")
 	})
@@ -298,7 +296,7 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 	ctl(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
-	waitLog(ctx, t, c, 3, "as node 4")
+	waitLog(t, c, 3, "as node 4")
 	must(t, c.Healthy(ctx))
 	for p, nodes := range replicas(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
@@ -311,12 +309,13 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 // TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted: a supervisor starts again what has ended. The copy has no
 // other start number than the original after one start, and a higher one after two.
 func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 2)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 200)
+	l.waitFor(t, 200)
 	code, err := c.Stop(3)
 	if must(t, err); code != 0 {
 		t.Fatalf("node 3 ended with %d", code)
@@ -325,7 +324,7 @@ func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T)
 	must(t, os.CopyFS(copied, os.DirFS(c.DataDir(3))))
 	must(t, c.Start(3))
 	must(t, c.Healthy(ctx))
-	l.waitFor(ctx, t, 200)
+	l.waitFor(t, 200)
 	must(t, killed(c, 3))
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, os.Rename(copied, c.DataDir(3)))
@@ -344,12 +343,13 @@ func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T)
 	ctl(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
-	waitLog(ctx, t, c, 3, "as node 4")
+	waitLog(t, c, 3, "as node 4")
 	must(t, c.Healthy(ctx))
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
 func TestANodeComesBackWithAnotherAddressWithAndWithoutJoin(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1)
 	cl := connect(t, c)
@@ -361,7 +361,7 @@ func TestANodeComesBackWithAnotherAddressWithAndWithoutJoin(t *testing.T) {
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "multiraftd"), args...)
 		must(t, cmd.Start())
 		must(t, c.Healthy(ctx))
-		poll(ctx, t, "whichever node is asked knows that node 4 is elsewhere, and alive", func() bool {
+		testkit.Eventually(t, "whichever node is asked knows that node 4 is elsewhere, and alive", func() bool {
 			st, err := cl.ClusterStatus(ctx)
 			must(t, err)
 			n := st.GetNodes()[3]

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // notices is the socket on which systemd would listen. Each element is what one datagram said.
@@ -53,6 +55,7 @@ func heard(ctx context.Context, t *testing.T, said <-chan string, prefix string)
 }
 
 func TestSystemdHearsReadyOnlyWhenThereIsALeaderThenLifeThenTheStop(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	c, ctx := startCluster(t)
 	for id := 1; id <= 3; id++ {
 		_, err := c.Stop(id)

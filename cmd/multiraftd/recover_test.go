@@ -9,11 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // recovered runs multiraftd recover, which must end with a code, and returns what it says.
@@ -60,6 +63,23 @@ func filesIn(t *testing.T, dir string) map[string][sha256.Size]byte {
 	return all
 }
 
+// awaitCoordinators waits until all three nodes have stored the first entry of each of the 16
+// coordinator groups. A new cluster is healthy before its controller has created them.
+func awaitCoordinators(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+	t.Helper()
+	cl := connect(t, c)
+	for g := uint64(2); g <= 17; g++ {
+		testkit.Eventually(t, fmt.Sprintf("group %d is on all nodes", g), func() error {
+			d, err := cl.DescribeGroup(ctx, g)
+			behind := func(r *multiraftv1.ReplicaStatus) bool { return r.GetApplied() < 2 }
+			if err == nil && (len(d.GetReplicas()) != 3 || slices.ContainsFunc(d.GetReplicas(), behind)) {
+				return fmt.Errorf("it is %v", d)
+			}
+			return err
+		})
+	}
+}
+
 // lose takes away the disks of nodes that do not run, so that they can come back.
 func lose(t *testing.T, c *localcluster.Cluster, ids ...int) {
 	t.Helper()
@@ -69,6 +89,8 @@ func lose(t *testing.T, c *localcluster.Cluster, ids ...int) {
 }
 
 func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
@@ -119,7 +141,7 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 	for _, id := range []int{4, 5} {
 		must(t, c.Start(id))
 	}
-	poll(ctx, t, "both partitions have three copies again", func() bool {
+	testkit.Eventually(t, "both partitions have three copies again", func() bool {
 		for _, nodes := range replicas(ctx, t, c, "orders") {
 			if len(nodes) != 3 {
 				return false
@@ -144,7 +166,10 @@ func appendAll(ctx context.Context, t *testing.T, cl *client.Client, topic, valu
 }
 
 func TestARecoveryIsRefusedWhileThereIsAnotherWay(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
+	awaitCoordinators(ctx, t, c)
 	refused := func(code int, words string, args ...string) {
 		t.Helper()
 		if said := recovered(ctx, t, c, code, args...); !strings.Contains(said, words) {

@@ -9,9 +9,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestARehearsalComparesABackupAndLeavesNothing(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
@@ -44,6 +47,7 @@ func TestARehearsalComparesABackupAndLeavesNothing(t *testing.T) {
 }
 
 func TestWhatWasStoredBeforeAMomentComesBackByTheLeadersClocks(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
@@ -51,7 +55,7 @@ func TestWhatWasStoredBeforeAMomentComesBackByTheLeadersClocks(t *testing.T) {
 	everyKind(ctx, t, cl, "kinds", 2, 300) // their own times say nothing
 	next := func() time.Time {
 		second := time.Now().Truncate(time.Second).Add(2 * time.Second)
-		until(ctx, t, "another second has begun", func() bool { return time.Now().After(second) })
+		testkit.Eventually(t, "another second has begun", func() bool { return time.Now().After(second) })
 		return second
 	}
 	moment := next()

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // running is an mrctl whose stdout is read line by line.
@@ -79,11 +80,13 @@ func replace(ctx context.Context, t *testing.T, c *localcluster.Cluster, previou
 }
 
 func TestWhatRunsEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
 	c, ctx := startCluster(t)
 	standIn := connect(t, c)
 	mustCreate(t, ctx, standIn, "users", 1)
 	l := startLoad(ctx, t, standIn, "users")
-	l.waitFor(ctx, t, 100)
+	l.waitFor(t, 100)
 	users := l.end(t)
 
 	first := replace(ctx, t, c, ".standin", ".first")

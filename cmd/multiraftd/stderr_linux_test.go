@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // fullPipe is a pipe without room, as one is that nobody reads.
@@ -57,6 +58,7 @@ var lostOnStderr = regexp.MustCompile(`(?m)^multiraft_stderr_lines_lost_total [1
 
 // TestANodeRunsAndStopsWhoeverReadsItsStderr has a node found a cluster, create a topic, and stop.
 func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	for name, gone := range map[string]bool{"nobody reads": false, "who read has gone": true} {
 		t.Run(name, func(t *testing.T) {
@@ -64,13 +66,13 @@ func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
 			defer cancel()
 			r, w := fullPipe(t)
 			cmd, cl, http := alone(ctx, t, w)
-			poll(ctx, t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "before", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "before", 1, 1); return err == nil && ready })
 			if gone {
 				must(t, r.Close())
 			}
-			poll(ctx, t, "another topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "after", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "another topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "after", 1, 1); return err == nil && ready })
 			if gone {
-				poll(ctx, t, "lost lines are counted", func() bool { return lostOnStderr.MatchString(scrape(ctx, t, http)) })
+				testkit.Eventually(t, "lost lines are counted", func() bool { return lostOnStderr.MatchString(scrape(ctx, t, http)) })
 			}
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {
@@ -83,6 +85,7 @@ func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
 // TestADyingNodeDoesNotWaitForWhoReadsItsStacks ends nodes as the watchdog does, and by a signal that Go takes for a crash of
 // its own. Both end by SIGABRT: Go's exit code 2 would say that the configuration is wrong.
 func TestADyingNodeDoesNotWaitForWhoReadsItsStacks(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
 		t.Run(signal.String(), func(t *testing.T) {
@@ -90,7 +93,7 @@ func TestADyingNodeDoesNotWaitForWhoReadsItsStacks(t *testing.T) {
 			defer cancel()
 			_, w := fullPipe(t)
 			cmd, cl, _ := alone(ctx, t, w)
-			poll(ctx, t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
 			must(t, cmd.Process.Signal(signal))
 			var exit *exec.ExitError
 			if err := cmd.Wait(); !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGABRT {
@@ -111,7 +114,7 @@ func TestWhatANodeSaysBeforeItsEndGetsOut(t *testing.T) {
 	must(t, err)
 	defer log.Close()
 	cmd, cl, _ := alone(ctx, t, log)
-	poll(ctx, t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
+	testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
 	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	must(t, cmd.Wait())
 	text, err := os.ReadFile(log.Name())

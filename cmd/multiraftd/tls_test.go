@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -126,16 +127,17 @@ func says(ctx context.Context, t *testing.T, code int, words string, args ...str
 }
 
 func TestAClusterWithTLSIsFoundedJoinedAndForwards(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
 	mustCreate(t, ctx, cl, "t", 1)
 	leader := leaderOf(ctx, t, c, "t")
 	follower := leader%3 + 1
 	l := startLoad(ctx, t, o.connect(c, c.ClientAddr(follower)), "t")
-	l.waitFor(ctx, t, 500)
+	l.waitFor(t, 500)
 	must(t, c.Start(4))
-	waitLog(ctx, t, c, 4, "as node 4")
-	waitLog(ctx, t, c, 4, "msg=ready")
+	waitLog(t, c, 4, "as node 4")
+	waitLog(t, c, 4, "msg=ready")
 	n := l.end(t)
 	for id := 1; id <= 4; id++ {
 		// Describe goes to the leader, wherever it is asked; node 4 has no replica and forwards all.
@@ -150,6 +152,7 @@ func TestAClusterWithTLSIsFoundedJoinedAndForwards(t *testing.T) {
 }
 
 func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
 	mustCreate(t, ctx, cl, "t", 1)
@@ -197,9 +200,9 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 					t.Errorf("it ended with %d, want %d and %q:\n%s", code, tc.code, tc.words, c.Tail(3))
 				}
 			} else {
-				waitLog(ctx, t, c, 3, tc.words)
+				waitLog(t, c, 3, tc.words)
 			}
-			l.waitFor(ctx, t, 200) // the others go on
+			l.waitFor(t, 200) // the others go on
 			c.SetNodeFlags(3, o.flags("node-3"))
 			if tc.code == 0 {
 				must(t, killed(c, 3))
@@ -212,11 +215,12 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 }
 
 func TestCertificatesAndTheCAAreReplacedWithoutARestart(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(ctx, t, 200)
+	l.waitFor(t, 200)
 	next := newOffice(ctx, t)
 	next.cert("client", next.dir, "test")
 	before := o.content("ca.crt")
@@ -240,7 +244,7 @@ func TestCertificatesAndTheCAAreReplacedWithoutARestart(t *testing.T) {
 	must(t, killed(c, 2)) // it comes back with connections in both directions that are new
 	must(t, c.Start(2))
 	must(t, c.Healthy(ctx))
-	l.waitFor(ctx, t, 200) // connections from before go on
+	l.waitFor(t, 200) // connections from before go on
 	for _, id := range []int{1, 3} {
 		if out := scrape(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
 			t.Errorf("node %d has noticed nothing:\n%s", id, c.Tail(id))

@@ -48,9 +48,7 @@ func TestWhatIsCompressedIsSmallerAndInflatesToTheSameBytes(t *testing.T) {
 
 func TestABatchThatNobodyWouldInflateOrThatWouldGrowStaysAsItIs(t *testing.T) {
 	noise := make([]byte, 10_000)
-	for i := range noise {
-		noise[i] = byte(rand.Uint32())
-	}
+	rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
 	for name, b := range map[string][]byte{
 		"noise":     encode(t, None, Record{Value: noise}),
 		"too large": encode(t, None, Record{Value: make([]byte, InflatedBytesMax)}),

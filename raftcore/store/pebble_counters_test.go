@@ -9,6 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // counted returns what a counter shows.
@@ -54,15 +56,7 @@ func TestADeletedRangeThatIsCompactedIsCounted(t *testing.T) {
 	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
 	must(t, kv.Commit(b, true))
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	for counted(c, "store_reclaims_total") == 0 {
-		select {
-		case <-look.C:
-		case <-t.Context().Done():
-			t.Fatal("never")
-		}
-	}
+	testkit.Eventually(t, "a reclaim is counted", func() bool { return counted(c, "store_reclaims_total") > 0 })
 	must(t, kv.Close())
 }
 

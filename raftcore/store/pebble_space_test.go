@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
@@ -74,14 +76,13 @@ func spaceGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 // awaitBytes waits until no more than so many bytes are in use.
 func awaitBytes(t *testing.T, dir string, before, want int64) {
 	t.Helper()
-	began, look := time.Now(), time.NewTicker(100*time.Millisecond)
-	defer look.Stop()
-	for tableBytes(t, dir) > want {
-		if time.Since(began) > spaceReturnLimit {
-			t.Fatalf("%d MiB of %d are in use, want at most %d", tableBytes(t, dir)>>20, before>>20, want>>20)
+	began := time.Now()
+	testkit.Eventually(t, "the space is reclaimed", func() error {
+		if used := tableBytes(t, dir); used > want {
+			return fmt.Errorf("%d MiB of %d are in use, want at most %d", used>>20, before>>20, want>>20)
 		}
-		<-look.C
-	}
+		return nil
+	}, testkit.Within(spaceReturnLimit))
 	t.Logf("%d MiB before, %d MiB %v after the deletion", before>>20, tableBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
 }
 
@@ -157,6 +158,7 @@ func TestDeletedRangesThatTouchAreCompactedAsOneAndNotManyAtOnce(t *testing.T) {
 }
 
 func TestTheSpaceOfWhatIsTruncatedOrDeletedComesBackOnAnIdleStore(t *testing.T) {
+	testkit.Long(t, "writes and compacts hundreds of MiB")
 	dir := filepath.Join(t.TempDir(), "store")
 	kv, err := OpenPebble(PebbleOptions{Dir: dir})
 	if err != nil {

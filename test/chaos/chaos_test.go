@@ -10,11 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestScenariosInLittleLoseNothing is `make chaos ARGS="snapshot strangers"` in little: real processes, a stream that is
 // cut and spoilt, a moment of some floods.
 func TestScenariosInLittleLoseNothing(t *testing.T) {
+	testkit.Long(t, "builds five programs and floods real processes")
 	bin := t.TempDir()
 	for cgo, what := range [][]string{{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"}, append(buildFlags, "../../cmd/multiraftd")} {
 		build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", bin + "/"}, what...)...)

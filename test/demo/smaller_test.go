@@ -6,10 +6,13 @@ import (
 	"os/exec"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestTheDemoOnASmallerInputLosesNothing is `make demo` in little: real processes, real kills.
 func TestTheDemoOnASmallerInputLosesNothing(t *testing.T) {
+	testkit.Long(t, "60,000 records and two kills on real processes")
 	bin := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as they are shipped

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // rig is a Jaeger and a cluster of three processes that export to it.
@@ -153,15 +154,12 @@ func (r *rig) whole(id string, want map[string]int) []Span {
 // until looks again until nothing is missing any more.
 func (r *rig) until(missing func() string, say func() string) {
 	r.t.Helper()
-	look := time.NewTicker(pollInterval)
-	defer look.Stop()
-	for what := missing(); what != ""; what = missing() {
-		select {
-		case <-look.C:
-		case <-r.ctx.Done():
-			r.t.Fatalf("%s: %s", what, say())
+	testkit.Eventually(r.t, "nothing is missing", func() error {
+		if what := missing(); what != "" {
+			return fmt.Errorf("%s: %s", what, say())
 		}
-	}
+		return nil
+	}, testkit.Within(2*time.Minute))
 }
 
 // check holds the trace of one append against what is promised.

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func must(t *testing.T, err error) {
@@ -200,30 +200,23 @@ func (p *pods) mustCtl(ctx context.Context, args ...string) string {
 	return out
 }
 
-// until asks until it is so.
-func (p *pods) until(ctx context.Context, what string, is func() error) {
+// until waits until check succeeds. A failure shows the logs of all pods.
+func (p *pods) until(what string, check func() error) {
 	p.t.Helper()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := is()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	testkit.Eventually(p.t, what, func() error {
+		err := check()
+		if err != nil {
 			for name := range p.running {
-				p.t.Logf("%s:\n%s", name, p.said(name))
+				err = fmt.Errorf("%w\n%s:\n%s", err, name, p.said(name))
 			}
-			p.t.Fatalf("not so: %s: %v", what, err)
 		}
-	}
+		return err
+	}, testkit.Within(runTimeout))
 }
 
 func (p *pods) healthy(ctx context.Context) {
 	p.t.Helper()
-	p.until(ctx, "the cluster is healthy", func() error {
+	p.until("the cluster is healthy", func() error {
 		_, err := p.ctl(ctx, "cluster", "health", "--timeout", "3s")
 		return err
 	})

@@ -133,7 +133,7 @@ func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t
 
 	// One more node, and one less: as docs/operate.md says.
 	p.start(joiners.pod(t, config, 0))
-	p.until(ctx, "the node has joined", func() error {
+	p.until("the node has joined", func() error {
 		if p.node(ctx, "multiraftd-more-0") == 0 {
 			return errors.New("it is not in the list")
 		}
@@ -160,7 +160,7 @@ func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t
 		asJoiner.args[i] = strings.ReplaceAll(asJoiner.args[i], "multiraftd-more-0", name)
 	}
 	p.start(name, asJoiner)
-	p.until(ctx, "the founder is back under another id", func() error {
+	p.until("the founder is back under another id", func() error {
 		if id := p.node(ctx, name); id <= 3 {
 			return fmt.Errorf("it is node %d", id)
 		}

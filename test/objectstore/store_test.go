@@ -1,7 +1,6 @@
 package objectstore
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
@@ -92,22 +92,13 @@ func (s *store) stop() {
 	}
 }
 
-// until tries again and again.
+// until waits until f succeeds. A failure shows the object store's log.
 func (s *store) until(what string, f func() error) {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
+	testkit.Eventually(s, what, func() error {
+		if err := f(); err != nil {
+			return fmt.Errorf("%w\n%s", err, localcluster.Tail(filepath.Join(s.dir, "log")))
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			s.Fatalf("%s: %v\n%s", what, err, localcluster.Tail(filepath.Join(s.dir, "log")))
-		}
-	}
+		return nil
+	}, testkit.Within(2*time.Minute))
 }

@@ -82,7 +82,7 @@ func TestAnAlertFiresWhenANodeIsKilledAndResolvesWhenItIsBackAndTheDashboardsHav
 	c, prom := watched(ctx, t)
 	begin := time.Now()
 	underLoad(ctx, t, c)
-	prom.wait(ctx, t, "all nodes are scraped and appends are counted", func() bool {
+	prom.wait(t, "all nodes are scraped and appends are counted", func() bool {
 		n, err := prom.samples(t, "(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)", time.Now().Add(-time.Second))
 		must(t, err)
 		return n > 0
@@ -92,20 +92,20 @@ func TestAnAlertFiresWhenANodeIsKilledAndResolvesWhenItIsBackAndTheDashboardsHav
 	// Of another node that a busy machine keeps from answering in time, nothing is asked.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
 	for _, a := range watch {
-		prom.wait(ctx, t, a.name+" is quiet before anything happens", func() bool { return prom.state(t, a.name, a.instance) == "" })
+		prom.wait(t, a.name+" is quiet before anything happens", func() bool { return prom.state(t, a.name, a.instance) == "" })
 	}
 	_, err := c.Kill(3)
 	must(t, err)
 	for _, a := range watch {
-		took := prom.wait(ctx, t, a.name+" fires", func() bool { return prom.state(t, a.name, a.instance) == "firing" })
-		t.Logf("%s fired after another %v", a.name, took.Round(poll))
+		took := prom.wait(t, a.name+" fires", func() bool { return prom.state(t, a.name, a.instance) == "firing" })
+		t.Logf("%s fired after another %v", a.name, took.Round(time.Millisecond))
 	}
 	must(t, c.Start(3))
 	for _, a := range watch {
-		took := prom.wait(ctx, t, a.name+" has resolved", func() bool { return prom.state(t, a.name, a.instance) == "" })
-		t.Logf("%s had resolved after another %v", a.name, took.Round(poll))
+		took := prom.wait(t, a.name+" has resolved", func() bool { return prom.state(t, a.name, a.instance) == "" })
+		t.Logf("%s had resolved after another %v", a.name, took.Round(time.Millisecond))
 	}
-	prom.wait(ctx, t, "a consumer group is behind", func() bool {
+	prom.wait(t, "a consumer group is behind", func() bool {
 		n, err := prom.samples(t, "multiraft_consumer_lag_records > 0", begin)
 		must(t, err)
 		return n > 0

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // server is a real Prometheus of the test's own.
@@ -23,9 +24,6 @@ type server struct {
 	base string
 	log  string
 }
-
-// poll is how often the test looks whether what it waits for is there.
-const poll = 100 * time.Millisecond
 
 func startServer(ctx context.Context, t *testing.T, config string) *server {
 	t.Helper()
@@ -45,7 +43,7 @@ func startServer(ctx context.Context, t *testing.T, config string) *server {
 		}
 		must(t, out.Close())
 	})
-	s.wait(ctx, t, "Prometheus is ready", func() bool {
+	s.wait(t, "Prometheus is ready", func() bool {
 		resp, err := http.Get(s.base + "/-/ready")
 		if err != nil {
 			return false
@@ -64,18 +62,16 @@ func (s *server) said() string {
 	return string(text[max(0, len(text)-4096):])
 }
 
-// wait waits until something is so.
-func (s *server) wait(ctx context.Context, t *testing.T, what string, is func() bool) (took time.Duration) {
+// wait waits until a condition holds, and returns how long that took. A failure shows Prometheus's log.
+func (s *server) wait(t *testing.T, what string, holds func() bool) (took time.Duration) {
 	t.Helper()
-	tick, begin := time.NewTicker(poll), time.Now()
-	defer tick.Stop()
-	for !is() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("after %v, it is not so that %s; Prometheus says:\n%s", time.Since(begin), what, s.said())
+	begin := time.Now()
+	testkit.Eventually(t, what, func() error {
+		if !holds() {
+			return fmt.Errorf("the log of Prometheus:\n%s", s.said())
 		}
-	}
+		return nil
+	}, testkit.Within(liveTimeout))
 	return time.Since(begin)
 }
 

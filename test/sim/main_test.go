@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"runtime"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestMain lets the test binary be a worker of its own sweeps.
@@ -31,10 +31,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// freshSeeds is how many new seeds each run of the tests takes, and sameSeeds how many run three times: fewer under the
-// race detector, which makes them five times slower, and has little to find in what runs in one goroutine. Beside the
-// tests, make test runs 200 new seeds without it.
-var freshSeeds, sameSeeds = uint64(200), uint64(5)
+// sweepSeeds is how many seeds the sweep runs, and sameSeeds how many run three times. Both are lower
+// under the race detector, which makes a seed five times slower and has little to find in one goroutine.
+var sweepSeeds, sameSeeds = testkit.Size[uint64](20, 200), testkit.Size[uint64](2, 5)
 
 // dir is where withBugs is built; empty before.
 var dir string
@@ -51,8 +50,8 @@ var withBugs = sync.OnceValues(func() (binary string, err error) {
 	return buildPlanted(dir, bugs)
 })
 
-func TestFreshSeedsShowNothingThatMayNotBe(t *testing.T) {
-	o := options{from: 1 + rand.Uint64N(1<<40), seeds: freshSeeds, jobs: runtime.NumCPU()}
+func TestSweepFindsNoViolation(t *testing.T) {
+	o := options{from: testkit.Seed(), seeds: sweepSeeds, jobs: runtime.NumCPU()}
 	t.Logf("seeds %d to %d", o.from, o.from+o.seeds-1)
 	var out bytes.Buffer
 	if err := sweep(t.Context(), o, &out, io.Discard); err != nil {
@@ -134,6 +133,7 @@ var past = map[uint64]string{
 }
 
 func TestSeedsThatOnceFailedPass(t *testing.T) {
+	testkit.Long(t, "builds the simulator again and runs about 50 seeds")
 	binary, err := withBugs()
 	if err != nil {
 		t.Fatal(err)
@@ -185,6 +185,7 @@ func TestSayingWhatHappensChangesNothing(t *testing.T) {
 
 // TestPlantedBugsAreFound takes a few that need few seeds; make sim-selftest takes all.
 func TestPlantedBugsAreFound(t *testing.T) {
+	testkit.Long(t, "builds the simulator with all mutations")
 	binary, err := withBugs()
 	if err != nil {
 		t.Fatal(err)

@@ -2,4 +2,4 @@
 
 package main
 
-func init() { freshSeeds, sameSeeds = 10, 1 }
+func init() { sweepSeeds, sameSeeds = 10, 1 }

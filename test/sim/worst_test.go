@@ -1,15 +1,16 @@
 package main
 
 import (
-	"math/rand/v2"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // worstDays is how many worst days each run of the tests sees; the sweeps have more.
-const worstDays = 40
+var worstDays = testkit.Size[uint64](12, 40)
 
 func TestAClusterThatHasLostMostDisksGoesOnWithoutThemForEver(t *testing.T) {
-	from := 1 + rand.Uint64N(1<<40)
+	from := testkit.Seed()
 	t.Logf("seeds %d to %d", from, from+worstDays-1)
 	struck, back := uint64(0), uint64(0)
 	for seed := from; seed < from+worstDays; seed++ {

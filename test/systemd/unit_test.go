@@ -14,6 +14,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
@@ -187,22 +190,17 @@ func callsMade(t *testing.T, trace string) []string {
 // waitReady asks until the node is ready.
 func waitReady(ctx context.Context, t *testing.T, url, log string) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	testkit.Eventually(t, "the node is ready", func() error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		must(t, err)
-		if resp, err := http.DefaultClient.Do(req); err == nil {
-			must(t, resp.Body.Close())
-			if resp.StatusCode == http.StatusOK {
-				return
-			}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return fmt.Errorf("%w\n%s", err, localcluster.Tail(log))
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			said, _ := os.ReadFile(log)
-			t.Fatalf("not ready: %v\n%s", ctx.Err(), said)
+		must(t, resp.Body.Close())
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s\n%s", resp.Status, localcluster.Tail(log))
 		}
-	}
+		return nil
+	})
 }

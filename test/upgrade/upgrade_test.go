@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // rig is a cluster of five processes, founded by the earlier build, and what was appended to it.
@@ -47,10 +48,7 @@ func newRig(t *testing.T) *rig {
 	})
 	r := &rig{Cluster: c, t: t, ctx: ctx, earlier: filepath.Join(bin, "v2", "multiraftd"), kafka: map[int]string{}}
 	for id := 1; id <= 5; id++ {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		r.must(err)
-		r.kafka[id] = l.Addr().String()
-		r.must(l.Close())
+		r.kafka[id] = testkit.Addr(t)
 		r.SetBuild(id, r.earlier)
 		r.must(r.Start(id))
 	}
@@ -195,9 +193,7 @@ func TestAnUpgradeIsTakenBackAndThenFinalizedWhileTheClusterIsUsed(t *testing.T)
 		t.Errorf("version %d", v)
 	}
 	for id := range r.kafka { // in any order
-		for !r.servesKafka(id) {
-			r.must(r.ctx.Err())
-		}
+		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}
 	for _, id := range []int{2, 4} { // one at a time: two are a majority of some groups
 		_, err := r.Stop(id)
@@ -224,10 +220,10 @@ func TestANodeThatWasDownWhenTheVersionRoseIsRefusedWithTheEarlierBuild(t *testi
 	r.use()
 	r.SetBuild(2, r.earlier)
 	r.must(r.Start(2))
-	for !strings.Contains(r.Tail(2), "a later build is needed") {
-		r.must(r.ctx.Err())
+	testkit.Eventually(t, "node 2 asks for a later build", func() bool {
 		r.must(r.Err())
-	}
+		return strings.Contains(r.Tail(2), "a later build is needed")
+	})
 	r.use()
 	r.restartAlone(2)
 	r.readAll()

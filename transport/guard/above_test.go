@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -85,7 +86,7 @@ func TestAboveTheLimitOperatorsAndNodesGetThrough(t *testing.T) {
 		}
 	}
 	s.must(full[0].Close())
-	s.until(func() bool { return s.ends(operator, method) == "0 " }) // there is a place for it by now
+	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.ends(operator, method) == "0 " }) // there is a place for it by now
 	if n := s.counters.Connections.Load(); n != 2 {
 		t.Errorf("%d connections counted, want 2", n)
 	}
@@ -123,7 +124,7 @@ func TestARefusedConnectionIsALineOfTheLogAndAHundredAreNoMore(t *testing.T) {
 		c := s.mustDial("127.0.0.3")
 		s.must(c.Close())
 	}
-	s.until(func() bool { return s.counters.Connections.Load() == 100 })
+	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
 	s.Listener.mu.Lock() // complain writes without it, but nothing after the last connection
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "connections refused") || !strings.Contains(got, "host=127.0.0.3") {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -148,22 +149,8 @@ func (s *server) begin(c *guardtest.Client, announced, come int) (id uint32) {
 		s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Window[id] >= int64(announced) }))
 	}
 	s.must(c.Send(id, make([]byte, come), false))
-	s.until(func() bool { return s.partial.Load() >= before+int64(come) || s.counters.Uploads.Load() > 0 })
+	testkit.Eventually(s.t, "the server has read the bytes", func() bool { return s.partial.Load() >= before+int64(come) || s.counters.Uploads.Load() > 0 })
 	return id
-}
-
-// until waits for something that happens by itself.
-func (s *server) until(cond func() bool) {
-	s.t.Helper()
-	pause := time.NewTicker(time.Millisecond)
-	defer pause.Stop()
-	for !cond() {
-		select {
-		case <-pause.C:
-		case <-s.ctx.Done():
-			s.t.Fatal("it never came true")
-		}
-	}
 }
 
 func closed(seen *guardtest.Seen) bool { return seen.Closed }
@@ -212,7 +199,7 @@ func TestWhatAStreamHeldIsGivenBackHoweverItEnds(t *testing.T) {
 	s.must(c.Reset(reset))
 	s.must(c.Send(half, nil, true)) // the message will never be complete
 	s.must(c.Send(whole, make([]byte, 400), false))
-	s.until(func() bool { return s.partial.Load() == 0 })
+	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partial.Load() == 0 })
 	// A message above gRPC's limit ends the call from the server's side, while the client goes on.
 	small := s.begin(c, 1000, 600)
 	over, err := c.Open(method)
@@ -220,9 +207,9 @@ func TestWhatAStreamHeldIsGivenBackHoweverItEnds(t *testing.T) {
 	s.must(c.Send(over, append(guardtest.Prefix(false, 1<<30+1), make([]byte, 5000)...), false))
 	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[over], "8 ") }))
 	s.must(c.Send(over, make([]byte, 5000), false))
-	s.until(func() bool { return s.partial.Load() < 1000 })
+	testkit.Eventually(s.t, "the partial message is released", func() bool { return s.partial.Load() < 1000 })
 	s.must(c.Send(small, make([]byte, 400), true))
-	s.until(func() bool { return s.partial.Load() == 0 })
+	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partial.Load() == 0 })
 }
 
 func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
@@ -237,13 +224,13 @@ func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
 	}
 	for i := range limits.Streams {
 		open()
-		s.until(func() bool { return len(s.calls()) == i+1 })
+		testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == i+1 })
 	}
 	for range 10 {
 		id := open()
 		s.must(greedy.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[id], "8 too many calls") }))
 	}
-	s.until(func() bool { return s.streams.Load() == int64(limits.Streams) })
+	testkit.Eventually(s.t, "all streams are in use", func() bool { return s.streams.Load() == int64(limits.Streams) })
 	for range 10 { // as many as it likes, one after the other
 		s.must(s.good(10))
 	}
@@ -251,10 +238,10 @@ func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
 		t.Errorf("%d calls refused, want 10", n)
 	}
 	s.must(greedy.Reset(1))
-	s.until(func() bool { return s.streams.Load() < int64(limits.Streams) })
+	testkit.Eventually(s.t, "a stream is free", func() bool { return s.streams.Load() < int64(limits.Streams) })
 	before := len(s.calls())
 	open()
-	s.until(func() bool { return len(s.calls()) == before+1 })
+	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
 }
 
 func TestConnectionsAboveTheLimitsAreClosed(t *testing.T) {
@@ -290,7 +277,7 @@ func TestConnectionsAboveTheLimitsAreClosed(t *testing.T) {
 				t.Errorf("%d refused, want 1", n)
 			}
 			s.must(taken[len(taken)-1].Close())
-			s.until(func() bool {
+			testkit.Eventually(s.t, "the closed connection is released", func() bool {
 				s.Listener.mu.Lock()
 				defer s.Listener.mu.Unlock()
 				return len(s.conns) == len(tc.hosts)-1
@@ -430,7 +417,7 @@ func TestAConnectionThatTakesNothingEnds(t *testing.T) {
 	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc" // POST, http, :path, :authority, content-type
 	s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
 	s.must(fr.WriteData(1, false, guardtest.Prefix(false, 0)))
-	s.until(func() bool { return len(s.calls()) == 1 })
+	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	select {
 	case <-s.calls()[0].Done():
 	case <-s.ctx.Done():
@@ -448,7 +435,7 @@ func TestSeverEndsTheConnectionThatACallCameOn(t *testing.T) {
 	s := serve(t, loose())
 	c := s.dial()
 	s.begin(c, 1000, 500)
-	s.until(func() bool { return len(s.calls()) == 1 })
+	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	if host := Host(s.calls()[0]); host != "127.0.0.1" {
 		t.Errorf("it comes from %q", host)
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -79,7 +80,7 @@ func TestWhatMessagesInflateToIsBounded(t *testing.T) {
 	}
 	held := func(want int) {
 		t.Helper()
-		s.until(func() bool {
+		testkit.Eventually(s.t, "the inflated bytes are accounted for", func() bool {
 			s.Listener.mu.Lock()
 			defer s.Listener.mu.Unlock()
 			return s.inflatedBytes >= want && (want > 0 || s.inflatedBytes == 0)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -59,6 +60,7 @@ func (s *server) garble(c *guardtest.Client, path string, good bool) {
 }
 
 func TestAHostThatOffendsTooOftenIsKeptOut(t *testing.T) {
+	t.Parallel()
 	endless := make([]hpack.HeaderField, 700)
 	for i := range endless {
 		endless[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true} // never indexed
@@ -81,7 +83,7 @@ func TestAHostThatOffendsTooOftenIsKeptOut(t *testing.T) {
 		"what is not taken": func(s *server, c *guardtest.Client) {
 			before := len(s.calls())
 			s.begin(c, 1000, 500)
-			s.until(func() bool { return len(s.calls()) == before+1 })
+			testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
 			Sever(s.calls()[before])
 			s.must(c.Await(s.ctx, closed))
 		},

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -126,6 +127,7 @@ func (s *server) failure() error {
 }
 
 func TestWhatTheGuardDoesItDoesWithinTLS(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
 		"oldest upload":  TestTheConnectionThatHasSentItsMessageForLongestMakesRoom,
 		"tiny pieces":    TestAMessageInTinyPiecesCountsForWhatItTakes,
@@ -170,12 +172,12 @@ func TestAHandshakeThatFailsEndsTheConnectionAndIsCounted(t *testing.T) {
 			defer conn.Close()
 			_, _ = conn.Write(tc.send) // the rest of what is too long it does not take
 			if tc.send != nil && !strings.HasSuffix(name, stalls) {
-				s.until(func() bool { return s.counters.Handshakes.Load() > 0 })
+				testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
 				s.must(conn.Close())
 			} else {
 				_, _ = io.Copy(io.Discard, conn) // until the server closes
 			}
-			s.until(func() bool { return s.failure() != nil })
+			testkit.Eventually(s.t, "the failure is reported", func() bool { return s.failure() != nil })
 			if err := s.failure(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
 				t.Errorf("it failed for %v, counted %d times", err, s.counters.Handshakes.Load())
 			}
@@ -216,7 +218,7 @@ func TestAClientThatOnlyConnectsHasFailedNoHandshake(t *testing.T) {
 	conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
 	s.must(err)
 	s.must(conn.Close())
-	s.until(func() bool {
+	testkit.Eventually(s.t, "the connection is closed and its host is remembered", func() bool {
 		s.Listener.mu.Lock()
 		defer s.Listener.mu.Unlock()
 		return s.hosts["127.0.0.1"] != nil && len(s.conns) == 0
@@ -233,7 +235,7 @@ func TestAHandshakeInPlaintextIsToldWhatIsWanted(t *testing.T) {
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), wantsTLS) {
 		t.Errorf("the client hears %v", err)
 	}
-	s.until(func() bool { return errors.Is(s.failure(), errPlaintext) })
+	testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.failure(), errPlaintext) })
 }
 
 func TestAHandshakeWithoutCertificateIsRefusedWithAnAlertThatArrives(t *testing.T) {
@@ -257,7 +259,7 @@ func TestAHandshakeForSomethingElseThanHTTP2IsRefused(t *testing.T) {
 	c := tls.Client(conn, other)
 	defer conn.Close()
 	s.must(c.HandshakeContext(s.ctx))
-	s.until(func() bool { return errors.Is(s.failure(), errNoHTTP2) || s.counters.Handshakes.Load() > 0 })
+	testkit.Eventually(s.t, "the handshake has failed", func() bool { return errors.Is(s.failure(), errNoHTTP2) || s.counters.Handshakes.Load() > 0 })
 	s.must(conn.Close())
-	s.until(func() bool { return errors.Is(s.failure(), errNoHTTP2) })
+	testkit.Eventually(s.t, "missing HTTP/2 is reported", func() bool { return errors.Is(s.failure(), errNoHTTP2) })
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// A Kafka client produces to three real processes while the partition's leader is killed with
+// SIGKILL. A consumer must then read every record once and in order.
+func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
+	t.Parallel()
+	const records = 3000
+	must(t, buildBinaries())
+	ctx := testkit.Context(t)
+	brokers, flags := []string{testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)}, map[int][]string{}
+	for i, addr := range brokers {
+		flags[i+1] = []string{"--kafka-addr", addr}
+	}
+	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), NodeFlags: flags})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	must(t, c.StartAll())
+	must(t, c.Healthy(ctx))
+	mustCreate(t, ctx, connect(t, c), "t", 1)
+
+	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("t"), kgo.MaxBufferedRecords(100),
+		kgo.MetadataMinAge(100*time.Millisecond))
+	must(t, err)
+	defer producer.Close()
+	leader, acks := leaderOf(ctx, t, c, "t"), kgo.AbortingFirstErrPromise(producer)
+	for i := range records {
+		producer.Produce(ctx, kgo.StringRecord(fmt.Sprint("record ", i)), acks.Promise())
+		if i == records/2 { // all but the last 100 records are acknowledged
+			_, err := c.Kill(leader)
+			must(t, err)
+		}
+	}
+	must(t, acks.Err())
+
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("t"), kgo.MetadataMinAge(100*time.Millisecond))
+	must(t, err)
+	defer consumer.Close()
+	for next := int64(0); next < records; {
+		fetches := consumer.PollFetches(ctx)
+		must(t, fetches.Err())
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			if p.HighWatermark > records {
+				t.Fatalf("the partition has %d records, want %d", p.HighWatermark, records)
+			}
+		})
+		for r := range fetches.RecordsAll() {
+			if want := fmt.Sprint("record ", next); r.Offset != next || string(r.Value) != want {
+				t.Fatalf("got %q at offset %d, want %q at offset %d", r.Value, r.Offset, want, next)
+			}
+			next++
+		}
+	}
+}

@@ -1,0 +1,5 @@
+package lineage
+
+import "github.com/multiraftd/multiraftd/test/testkit"
+
+func init() { testkit.SeedRapid() }

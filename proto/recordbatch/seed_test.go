@@ -1,0 +1,5 @@
+package recordbatch
+
+import "github.com/multiraftd/multiraftd/test/testkit"
+
+func init() { testkit.SeedRapid() }

@@ -1,0 +1,5 @@
+package guard
+
+import "github.com/multiraftd/multiraftd/test/testkit"
+
+func init() { testkit.SeedRapid() }
