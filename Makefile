@@ -54,7 +54,7 @@ lint-format:
 lint-code: deps
 	go vet ./...
 	$(STATICCHECK) ./...
-	go test ./test/layers
+	TEST_LONG=1 go test ./test/layers
 
 # What programs may import keeps its names and types, for good.
 lint-api: deps

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // exports finds the compiled interface of each package that those in dirs import, as the go command keeps it.
@@ -102,6 +104,7 @@ func pureFiles(t *tree, dir string) (pure, all []file) {
 }
 
 func TestWhatTheSimulatorRunsDoesNotDependOnTheOrderOfMaps(t *testing.T) {
+	testkit.Long(t, "type-checks the product; make lint runs it too")
 	tree, err := load(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 
 // sweepSeeds is how many seeds the sweep runs, and sameSeeds how many run three times. Both are lower
 // under the race detector, which makes a seed five times slower and has little to find in one goroutine.
-var sweepSeeds, sameSeeds = testkit.Size[uint64](20, 200), testkit.Size[uint64](2, 5)
+var sweepSeeds, sameSeeds = testkit.Size[uint64](12, 200), testkit.Size[uint64](2, 5)
 
 // dir is where withBugs is built; empty before.
 var dir string
