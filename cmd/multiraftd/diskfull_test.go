@@ -102,9 +102,8 @@ func readable(ctx context.Context, t *testing.T, cl *client.Client, topic string
 }
 
 func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
-	testkit.Long(t, "fills a file system")
-	t.Parallel()
-	const disk = 1024 // MiB: of it, 256 are the low mark
+	testkit.Long(t, "fills a file system") // not parallel: fill allows each append 2 s
+	const disk = 1024                      // MiB: of it, 256 are the low mark
 	must(t, buildBinaries())
 	dir := smallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
