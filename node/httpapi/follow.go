@@ -37,7 +37,7 @@ func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want reading) {
 		bad(w, "topic %s has %d partitions: at most %d are followed at once, so name one (partition=0)", want.topic.GetName(), len(want.partitions), followedMax)
 		return
 	}
-	from, err := placesAfter(r.Header.Get("Last-Event-ID"), want)
+	from, next, err := placesAfter(r.Header.Get("Last-Event-ID"), want)
 	if err != nil {
 		bad(w, "%v", err)
 		return
@@ -54,7 +54,7 @@ func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want reading) {
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	send(ctx, w, want, events)
+	send(ctx, w, want, next, events)
 }
 
 // tail passes on the records of one partition.
@@ -74,14 +74,11 @@ func (h *Handler) tail(ctx context.Context, want reading, i, partition int, even
 	}
 }
 
-// send writes events until the client has gone, has as many as it wanted, or a partition can't be read on.
-func send(ctx context.Context, w http.ResponseWriter, want reading, events <-chan event) {
+// send writes events until the client has gone, has as many as it wanted, or a partition can't be read on. next holds
+// each partition's offset, or -1 while that is not known.
+func send(ctx context.Context, w http.ResponseWriter, want reading, next []int64, events <-chan event) {
 	alive := time.NewTicker(aliveInterval)
 	defer alive.Stop()
-	next := make([]int64, len(want.partitions)) // -1 = it is not known yet where reading begins
-	for i := range next {
-		next[i] = -1
-	}
 	text := []byte(":\n\n") // headers go out at once, so that clients know they are connected
 	for sent := 0; ; {
 		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || want.limit > 0 && sent == want.limit {
@@ -122,18 +119,19 @@ func appendEvent(text []byte, next []int64, partition uint32, r *recordbatch.Rec
 	return append(b.Bytes(), '\n')
 }
 
-// placesAfter are where to go on after an event, by its id; an empty place in it = where the request says.
-func placesAfter(id string, want reading) ([]place, error) {
-	places := make([]place, len(want.partitions))
+// placesAfter returns where each partition resumes after the event with the given ID, and the offsets
+// that the ID names. A partition that it leaves empty starts where the request asks, with offset -1.
+func placesAfter(id string, want reading) (places []place, next []int64, err error) {
+	places, next = make([]place, len(want.partitions)), make([]int64, len(want.partitions))
 	for i := range places {
-		places[i] = want.from
+		places[i], next[i] = want.from, -1
 	}
 	if id == "" {
-		return places, nil
+		return places, next, nil
 	}
 	parts := strings.Split(id, ",")
 	if len(parts) != len(places) {
-		return nil, fmt.Errorf("the Last-Event-ID is one of %d partitions, and %d are read", len(parts), len(places))
+		return nil, nil, fmt.Errorf("the Last-Event-ID is one of %d partitions, and %d are read", len(parts), len(places))
 	}
 	for i, text := range parts {
 		if text == "" {
@@ -141,11 +139,12 @@ func placesAfter(id string, want reading) ([]place, error) {
 		}
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 {
-			return nil, fmt.Errorf("the Last-Event-ID has %q in place of an offset", text)
+			return nil, nil, fmt.Errorf("the Last-Event-ID has %q in place of an offset", text)
 		}
+		next[i] = n
 		places[i] = func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 			r.From = &multiraftv1.ReadRequest_Offset{Offset: n}
 		}
 	}
-	return places, nil
+	return places, next, nil
 }
