@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/refusal"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -247,6 +248,19 @@ func stuffed(t *testing.T, views *atomic.Int64) (n *testNode, topic uint64) {
 	n.register(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
 	n.stuff(ctx, topic)
+	// Records become readable shortly after they are acknowledged. A read that starts earlier gets
+	// responses of other sizes than the tests expect.
+	g := firstHosted(n).Board.Load().Group
+	testkit.Eventually(t, "all records are readable", func() bool {
+		v, err := n.kv.View()
+		must(t, err)
+		defer func() { must(t, v.Close()) }()
+		generation, err := store.CurrentGeneration(v, g)
+		must(t, err)
+		_, high, err := partition.ReadBounds(v, store.MachinePrefix(g, generation))
+		must(t, err)
+		return high == stuffedRecords
+	})
 	return n, topic
 }
 

@@ -1,6 +1,8 @@
 package kafka_test
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,6 +33,9 @@ func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
 	name := "orders"
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
 	must(t, kerr.ErrorForCode(ask[*kmsg.DeleteTopicsResponse](c, c.kafka(), req).Topics[0].ErrorCode))
+	for _, p := range before.GetPartitions() {
+		c.awaitStopped(p.GetGroupId()) // else a replica may see both changes at once and keep running
+	}
 	back, err := c.ours.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
 	must(t, err)
 	after, err := c.ours.Describe(c.ctx, "orders", true)
@@ -44,6 +49,19 @@ func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
 		}
 	}
 	j.finish(c, values, committed)
+}
+
+// awaitStopped waits until no node runs a replica of a Raft group.
+func (c *cluster) awaitStopped(group uint64) {
+	c.t.Helper()
+	for id, n := range c.Nodes {
+		testkit.Eventually(c.t, fmt.Sprintf("node %d has stopped its replica of group %d", id, group), func() bool {
+			resp, err := http.Get(fmt.Sprintf("http://%s/debug/groups/%d", n.HTTPAddr(), group))
+			must(c.t, err)
+			must(c.t, resp.Body.Close())
+			return resp.StatusCode == http.StatusNotFound
+		})
+	}
 }
 
 // TestARunningConsumerGoesOnWhenItsTopicIsBack: it has read half when the topic is deleted, and commits that afterwards.
