@@ -42,7 +42,7 @@ run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; AR
 TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
 
-test: ## run the quick tests of all packages with fixed seeds; needs only Go (2 minutes; ARGS='-run X -v')
+test: ## run the quick tests of all packages with fixed seeds; needs only Go (under 3 minutes; ARGS='-run X -v')
 	$(TEST) -p 3 -parallel 8 $(ARGS) $(SLOWEST) ./...
 
 lint: lint-format lint-code lint-api lint-proto lint-cross ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation

@@ -269,8 +269,8 @@ func TestExitCodesSayWhatHappened(t *testing.T) {
 	}
 }
 
+// The test is not parallel: a retry that is still in flight at the timeout makes the outcome unknown.
 func TestAnAppendWhoseFateIsOpenExitsWith3(t *testing.T) {
-	t.Parallel()
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })

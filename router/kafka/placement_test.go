@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -25,7 +27,8 @@ func (c *cluster) partition(cl *kgo.Client, node int, topic string) kmsg.Metadat
 }
 
 // awaitLeader waits until every node reports the leader of partition 0 of topic "t", and every
-// replica has applied the leader's whole log. Leadership can then move to any of them.
+// replica has applied the leader's whole log and is quiesced. Leadership can then move to any of them:
+// a leader that still ticks marks its followers inactive once per election timeout.
 func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 	c.t.Helper()
 	topic, err := c.ours.Describe(c.ctx, "t", false)
@@ -40,14 +43,15 @@ func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 		must(c.t, err)
 		first := group.GetReplicas()[0]
 		return !slices.ContainsFunc(group.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool {
-			return r.GetApplied() != r.GetLastIndex() || r.GetLastIndex() != first.GetLastIndex()
+			return !r.GetQuiet() || r.GetApplied() != r.GetLastIndex() || r.GetLastIndex() != first.GetLastIndex()
 		})
 	})
 }
 
 func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
+	// A node that misses three ticks is refused leadership, so the ticks are long.
+	c := start(t, 3, func(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second })
 	c.topic("t", 1)
 	cl := c.kafka()
 	elect := func(kind int8, topics ...kmsg.ElectLeadersRequestTopic) map[string]int16 {
