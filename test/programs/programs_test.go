@@ -1,21 +1,21 @@
 package programs
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
+
+const module = "github.com/multiraftd/multiraftd"
 
 func TestProgramsOfTheFirstReleaseRunUnchanged(t *testing.T) {
 	dir := outside(t)
 	for _, name := range []string{"client", "node", "router"} {
 		write(t, filepath.Join(dir, name, "example_test.go"), read(t, filepath.Join("testdata", name+".go.txt")))
 	}
-	if out := run(t, dir, "test", "-vet=off", "-count=1", "-v", "./..."); strings.Count(out, "--- PASS: Example") < 3 {
+	if out := run(t, dir, "test", "-count=1", "-v", "./..."); strings.Count(out, "--- PASS: Example") < 3 {
 		t.Errorf("fewer than 3 examples have run:\n%s", out)
 	}
 }
@@ -35,22 +35,22 @@ func TestTheProgramOfThePageOnClientsAppendsAndReads(t *testing.T) {
 	}
 }
 
-// outside makes a module outside the checkout that imports ours.
+// outside makes a module outside the checkout that requires ours.
 func outside(t *testing.T) (dir string) {
 	t.Helper()
 	dir, top := t.TempDir(), "../.."
 	abs, err := filepath.Abs(top)
 	must(t, err)
-	// In a workspace the programs use our dependencies and the packages that are compiled already.
-	version := regexp.MustCompile(`(?m)^go .*`).FindString(read(t, filepath.Join(top, "go.mod")))
-	write(t, filepath.Join(dir, "go.mod"), "module example.com/programs\n\n"+version+"\n")
-	write(t, filepath.Join(dir, "go.work"), fmt.Sprintf("%s\n\nuse .\nuse %q\n", version, abs))
+	// Our requirements are theirs: they take what we take, and nothing is looked up.
+	mod := strings.Replace(read(t, filepath.Join(top, "go.mod")), "module "+module, "module example.com/programs", 1)
+	write(t, filepath.Join(dir, "go.mod"), mod+"\nrequire "+module+" v0.0.0\n\nreplace "+module+" => "+abs+"\n")
+	write(t, filepath.Join(dir, "go.sum"), read(t, filepath.Join(top, "go.sum")))
 	return dir
 }
 
-func run(t *testing.T, dir string, args ...string) string {
+func run(t *testing.T, dir, command string, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-mod=mod"}, args...)...)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
