@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -41,11 +42,14 @@ func TestAnAnswerThatNeverComesHoldsUpNoOther(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
-			defer cancel()
-			if got, err := newNames(r).find(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
-				t.Errorf("got %v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
+				defer cancel()
+				if got, err := newNames(r).find(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
+					t.Errorf("got %v, %v", got, err)
+				}
+				<-time.After(lookupTimeout) // the unanswered queries end
+			})
 		})
 	}
 }
@@ -107,7 +111,10 @@ func TestAnAttemptThatIsShorterThanAnAnswerLeavesTheQuestionToTheNext(t *testing
 	}
 }
 
-func TestANameIsWhereItWasWhileNobodyAnswersAndNowhereWhenSomebodySaysSo(t *testing.T) {
+// A name keeps its last address while the resolver fails or is silent, and loses it on NXDOMAIN.
+func TestFindKeepsLastAddress(t *testing.T) { synctest.Test(t, testFindKeepsLastAddress) }
+
+func testFindKeepsLastAddress(t *testing.T) {
 	var say atomic.Pointer[func(ctx context.Context) ([]netip.Addr, error)]
 	answers := func(f func(ctx context.Context) ([]netip.Addr, error)) { say.Store(&f) }
 	n := newNames(func(ctx context.Context, _, _ string) ([]netip.Addr, error) { return (*say.Load())(ctx) })
