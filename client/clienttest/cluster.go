@@ -63,6 +63,7 @@ type Cluster struct {
 	deleted    []*topic          // that can be taken back, oldest first
 	keepMs     int64             // for how long they can be, as somebody has set it
 	recordsMax uint32
+	retryMs    uint32 // see SetRetryAfter; 0 = retryMillis
 	describes  int
 	id         string
 	clock      int64                                                 // see SetTime
@@ -217,6 +218,14 @@ func (c *Cluster) SetRecordBytesMax(n uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.recordsMax = n
+}
+
+// SetRetryAfter sets how long a rejected append tells the client to wait before it retries. The
+// default is 2 ms.
+func (c *Cluster) SetRetryAfter(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.retryMs = uint32(d.Milliseconds())
 }
 
 // SetPlainOnly makes the nodes like those of earlier builds: they take no compressed batches, send none, ignore Kafka's settings of topics

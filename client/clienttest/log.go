@@ -113,6 +113,9 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 		receipt, refused = nil, refusal(codes.Aborted, "OUTCOME_UNKNOWN", "leadership was lost", retryMillis)
 	}
 	if refused != nil {
+		if refused.GetRetryAfterMs() > 0 && s.c.retryMs > 0 {
+			refused.RetryAfterMs = s.c.retryMs
+		}
 		return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Error{Error: refused}}, nil
 	}
 	return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Receipt{Receipt: receipt}}, nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -278,6 +279,7 @@ func TestAnAppendWhoseFateIsOpenExitsWith3(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
+	c.cluster.SetRetryAfter(5 * time.Second) // a retry in flight at the timeout would have an unknown outcome
 	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != exitFailed {
 		t.Errorf("%+v", r)
 	}
