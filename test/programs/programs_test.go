@@ -1,60 +1,112 @@
 package programs
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const module = "github.com/multiraftd/multiraftd"
 
-func TestProgramsOfTheFirstReleaseRunUnchanged(t *testing.T) {
-	dir := outside(t)
-	for _, name := range []string{"client", "node", "router"} {
-		write(t, filepath.Join(dir, name, "example_test.go"), read(t, filepath.Join("testdata", name+".go.txt")))
+// The examples of the first release compile and pass without changes.
+func TestFirstReleaseExamples(t *testing.T) {
+	w := newWorkspace(t)
+	names := []string{"client", "node", "router"}
+	args := []string{"-c", "-vet=off", "-o", w.bin + string(filepath.Separator)}
+	for _, name := range names {
+		w.add(name+"/example_test.go", read(t, filepath.Join("testdata", name+".go.txt")))
+		args = append(args, "./"+name)
 	}
-	if out := run(t, dir, "test", "-count=1", "-v", "./..."); strings.Count(out, "--- PASS: Example") < 3 {
-		t.Errorf("fewer than 3 examples have run:\n%s", out)
+	w.build("test", args...)
+	for _, name := range names {
+		if out := w.run(name+".test", "-test.v"); !strings.Contains(out, "--- PASS: Example") {
+			t.Errorf("no example of package %s ran:\n%s", name, out)
+		}
 	}
 }
 
-func TestTheProgramOfThePageOnClientsAppendsAndReads(t *testing.T) {
+// The program in docs/client.md appends a record and reads it back.
+func TestClientPageProgram(t *testing.T) {
 	_, text, _ := strings.Cut(read(t, "../../docs/client.md"), "```go\n")
 	text, _, _ = strings.Cut(text, "```\n")
 	const addrs = `[]string{"127.0.0.1:7071", "127.0.0.1:7072", "127.0.0.1:7073"}`
 	if !strings.Contains(text, addrs) {
-		t.Fatal("the program does not say where the cluster is")
+		t.Fatal("the program does not contain the cluster's addresses")
 	}
-	dir := outside(t)
-	write(t, filepath.Join(dir, "page", "main.go"), strings.Replace(text, addrs, "started()", 1))
-	write(t, filepath.Join(dir, "page", "cluster.go"), read(t, "testdata/cluster.go.txt"))
-	if out := run(t, dir, "run", "./page"); out != "stored at offset 0\n0 anna a chair\n" {
-		t.Errorf("it prints %q", out)
+	w := newWorkspace(t)
+	w.add("page/main.go", strings.Replace(text, addrs, "started()", 1))
+	w.add("page/cluster.go", read(t, "testdata/cluster.go.txt"))
+	w.build("build", "-o", w.bin+string(filepath.Separator), "./page")
+	if out := w.run("page"); out != "stored at offset 0\n0 anna a chair\n" {
+		t.Errorf("the program printed %q", out)
 	}
 }
 
-// outside makes a module outside the checkout that requires ours.
-func outside(t *testing.T) (dir string) {
+// workspace builds programs against this checkout. In the long tests they are a separate module,
+// as a user's would be. That compiles all our packages a second time, so the quick tests overlay
+// the same sources onto this directory instead.
+type workspace struct {
+	t        *testing.T
+	src, bin string
+	overlay  map[string]string // nil for a separate module
+}
+
+func newWorkspace(t *testing.T) *workspace {
 	t.Helper()
-	dir, top := t.TempDir(), "../.."
-	abs, err := filepath.Abs(top)
+	w := &workspace{t: t, src: t.TempDir(), bin: t.TempDir()}
+	if useOverlay := testkit.Size(true, false); useOverlay {
+		w.overlay = map[string]string{}
+		return w
+	}
+	top, err := filepath.Abs("../..")
 	must(t, err)
-	// Our requirements are theirs: they take what we take, and nothing is looked up.
+	// The module has our requirements, so the go command looks nothing up.
 	mod := strings.Replace(read(t, filepath.Join(top, "go.mod")), "module "+module, "module example.com/programs", 1)
-	write(t, filepath.Join(dir, "go.mod"), mod+"\nrequire "+module+" v0.0.0\n\nreplace "+module+" => "+abs+"\n")
-	write(t, filepath.Join(dir, "go.sum"), read(t, filepath.Join(top, "go.sum")))
-	return dir
+	write(t, filepath.Join(w.src, "go.mod"), mod+"\nrequire "+module+" v0.0.0\n\nreplace "+module+" => "+top+"\n")
+	write(t, filepath.Join(w.src, "go.sum"), read(t, filepath.Join(top, "go.sum")))
+	return w
 }
 
-func run(t *testing.T, dir, command string, args ...string) string {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-mod=mod"}, args...)...)
+func (w *workspace) add(name, text string) {
+	w.t.Helper()
+	write(w.t, filepath.Join(w.src, name), text)
+	if w.overlay != nil {
+		w.overlay[name] = filepath.Join(w.src, name)
+	}
+}
+
+// build runs a go command on the added sources.
+func (w *workspace) build(command string, args ...string) {
+	w.t.Helper()
+	mode, dir := "-mod=mod", w.src
+	if w.overlay != nil {
+		file := filepath.Join(w.src, "overlay.json")
+		text, err := json.Marshal(map[string]any{"Replace": w.overlay})
+		must(w.t, err)
+		write(w.t, file, string(text))
+		mode, dir = "-overlay="+file, "."
+	}
+	w.output(dir, "go", append([]string{command, mode, "-ldflags=-s"}, args...)...)
+}
+
+// run runs a built program and returns its output.
+func (w *workspace) run(name string, args ...string) string {
+	w.t.Helper()
+	return w.output(w.bin, filepath.Join(w.bin, name), args...)
+}
+
+func (w *workspace) output(dir, program string, args ...string) string {
+	w.t.Helper()
+	cmd := exec.CommandContext(w.t.Context(), program, args...)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		w.t.Fatalf("%s %v: %v\n%s", program, args, err, out)
 	}
 	return string(out)
 }
