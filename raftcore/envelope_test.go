@@ -33,7 +33,7 @@ func sampleMessages() []*raftpb.Message {
 
 func TestAMessageSurvivesItsEnvelope(t *testing.T) {
 	ms := sampleMessages()
-	if len(ms) != len(raftv1.MessageType_name)-1 {
+	if len(ms) != len(raftv1.MessageType_name)-3 { // all but "unspecified" and the two that repair entries
 		t.Errorf("%d types of message have an envelope", len(ms))
 	}
 	for _, m := range ms {

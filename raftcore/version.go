@@ -27,9 +27,12 @@ const (
 	Version6 Version = 6
 	// Version7 has frames in the journal whose values are not in the order of their keys: those of followers lie at the end.
 	Version7 Version = 7
+	// Version8 starts producer ids at a number that depends on the cluster. A node that knows it also serves log entries for
+	// the repair of its peers, even before the upgrade is finalized: that stores nothing new.
+	Version8 Version = 8
 
 	// VersionKnown is the latest one that this build knows.
-	VersionKnown = Version7
+	VersionKnown = Version8
 )
 
 // NewerError says that something was made by the rules of a version that this build does not know. Nothing may be guessed

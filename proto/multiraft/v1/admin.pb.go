@@ -9,11 +9,12 @@
 package multiraftv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2457,7 +2458,7 @@ type ReplicaStatus struct {
 	MachineHash uint64 `protobuf:"fixed64,83,opt,name=machine_hash,json=machineHash,proto3" json:"machine_hash,omitempty"`
 	// The version by whose rules it applies entries.
 	Version uint32 `protobuf:"varint,84,opt,name=version,proto3" json:"version,omitempty"`
-	// What of it is damaged: it never runs again, and another one takes its place. Empty = nothing is.
+	// The file in which it has corrupt data; empty = none. The replica is repaired in place or replaced.
 	Damage        string `protobuf:"bytes,90,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

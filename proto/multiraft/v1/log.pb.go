@@ -9,11 +9,12 @@
 package multiraftv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -482,7 +483,8 @@ type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Where they are.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Offset of the first record; -1 when a duplicate is older than what the partition remembers.
+	// Offset of the first record. Earlier builds send -1 for a duplicate that is older than the last five batches of
+	// its producer; this one rejects such a batch with SEQUENCE_GAP.
 	FirstOffset int64 `protobuf:"varint,2,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
 	// How many records.
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
@@ -968,7 +970,12 @@ type ReadRequest struct {
 	LogTimes bool `protobuf:"varint,10,opt,name=log_times,json=logTimes,proto3" json:"log_times,omitempty"`
 	// The member of a consumer group that reads; empty = none. It tells who looks at a group that is behind whether its members read.
 	// Builds that do not know this field ignore it.
-	MemberId      string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberId string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// For a resumed read: the recovery number of the stream that offset comes from (see
+	// ReadResponse). If a later recovery has truncated the log below offset, reading begins where
+	// it was truncated, and next_offset of the first response is lower than offset. Builds that do
+	// not know this field ignore it.
+	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1100,13 @@ func (x *ReadRequest) GetMemberId() string {
 	return ""
 }
 
+func (x *ReadRequest) GetRecovery() uint64 {
+	if x != nil && x.Recovery != nil {
+		return *x.Recovery
+	}
+	return 0
+}
+
 type isReadRequest_From interface {
 	isReadRequest_From()
 }
@@ -1132,7 +1146,10 @@ type ReadResponse struct {
 	// First offset still stored.
 	LogStart int64 `protobuf:"varint,4,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
 	// Where this stream will stop; -1 when it follows.
-	EndOffset     int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// In the first response: the number of the cluster's latest recovery from a minority of its
+	// disks; 0 = there was none. Absent in responses of earlier builds.
+	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1198,6 +1215,13 @@ func (x *ReadResponse) GetLogStart() int64 {
 func (x *ReadResponse) GetEndOffset() int64 {
 	if x != nil {
 		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetRecovery() uint64 {
+	if x != nil && x.Recovery != nil {
+		return *x.Recovery
 	}
 	return 0
 }
@@ -1666,7 +1690,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x11AppendOnceRequest\x12,\n" +
 	"\x04item\x18\x01 \x01(\v2\x18.multiraft.v1.AppendItemR\x04item\"E\n" +
 	"\x12AppendOnceResponse\x12/\n" +
-	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\x8d\x03\n" +
+	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xbb\x03\n" +
 	"\vReadRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
@@ -1679,10 +1703,12 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x10takes_compressed\x18\t \x01(\bR\x0ftakesCompressed\x12\x1b\n" +
 	"\tlog_times\x18\n" +
 	" \x01(\bR\blogTimes\x12\x1b\n" +
-	"\tmember_id\x18\x14 \x01(\tR\bmemberIdB\x06\n" +
+	"\tmember_id\x18\x14 \x01(\tR\bmemberId\x12\x1f\n" +
+	"\brecovery\x18\x15 \x01(\x04H\x02R\brecovery\x88\x01\x01B\x06\n" +
 	"\x04fromB\f\n" +
 	"\n" +
-	"_to_offset\"\xac\x01\n" +
+	"_to_offsetB\v\n" +
+	"\t_recovery\"\xda\x01\n" +
 	"\fReadResponse\x12\x18\n" +
 	"\abatches\x18\x01 \x03(\fR\abatches\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
@@ -1690,7 +1716,9 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x12\x1b\n" +
 	"\tlog_start\x18\x04 \x01(\x03R\blogStart\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x05 \x01(\x03R\tendOffset\"\xb8\x01\n" +
+	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x1f\n" +
+	"\brecovery\x18\x15 \x01(\x04H\x00R\brecovery\x88\x01\x01B\v\n" +
+	"\t_recovery\"\xb8\x01\n" +
 	"\x0fDescribeRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12\"\n" +
@@ -1828,6 +1856,7 @@ func file_multiraft_v1_log_proto_init() {
 		(*ReadRequest_Position)(nil),
 		(*ReadRequest_TimestampMs)(nil),
 	}
+	file_multiraft_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
 	file_multiraft_v1_log_proto_msgTypes[15].OneofWrappers = []any{
 		(*DescribeRequest_Name)(nil),
 		(*DescribeRequest_TopicId)(nil),

@@ -9,11 +9,12 @@
 package metav1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2640,7 +2641,11 @@ func (x *ReplicaGone) GetReplicaId() uint64 {
 type AllocateProducers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many; 1 to 1,000,000.
-	Count         uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The range starts at this id or a later one; at most 2^52. The value is derived from the
+	// cluster's random id, so a producer that outlives its cluster does not share an id with a
+	// producer of the next cluster. Version 8.
+	FirstId       int64 `protobuf:"varint,2,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2678,6 +2683,13 @@ func (*AllocateProducers) Descriptor() ([]byte, []int) {
 func (x *AllocateProducers) GetCount() uint32 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *AllocateProducers) GetFirstId() int64 {
+	if x != nil {
+		return x.FirstId
 	}
 	return 0
 }
@@ -3682,9 +3694,10 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x03 \x01(\x04R\treplicaId\")\n" +
+	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"\xb3\x02\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xb3\x02\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +

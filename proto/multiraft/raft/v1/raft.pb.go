@@ -13,11 +13,12 @@
 package raftv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -106,6 +107,12 @@ const (
 	MessageType_MESSAGE_TYPE_SNAPSHOT MessageType = 9
 	// The leader asks the replica to campaign at once.
 	MessageType_MESSAGE_TYPE_TIMEOUT_NOW MessageType = 10
+	// Requests the node's stored copies of the entry at index, to repair a corrupt one. Only
+	// group_id and index are set. It is sent only to nodes that know version 8, and never reaches
+	// Raft.
+	MessageType_MESSAGE_TYPE_ENTRY_REQUEST MessageType = 11
+	// A response: entries holds one intact copy. A response without entries ends the series.
+	MessageType_MESSAGE_TYPE_ENTRY_RESPONSE MessageType = 12
 )
 
 // Enum value maps for MessageType.
@@ -122,6 +129,8 @@ var (
 		8:  "MESSAGE_TYPE_HEARTBEAT_RESPONSE",
 		9:  "MESSAGE_TYPE_SNAPSHOT",
 		10: "MESSAGE_TYPE_TIMEOUT_NOW",
+		11: "MESSAGE_TYPE_ENTRY_REQUEST",
+		12: "MESSAGE_TYPE_ENTRY_RESPONSE",
 	}
 	MessageType_value = map[string]int32{
 		"MESSAGE_TYPE_UNSPECIFIED":        0,
@@ -135,6 +144,8 @@ var (
 		"MESSAGE_TYPE_HEARTBEAT_RESPONSE": 8,
 		"MESSAGE_TYPE_SNAPSHOT":           9,
 		"MESSAGE_TYPE_TIMEOUT_NOW":        10,
+		"MESSAGE_TYPE_ENTRY_REQUEST":      11,
+		"MESSAGE_TYPE_ENTRY_RESPONSE":     12,
 	}
 )
 
@@ -311,7 +322,7 @@ func (x Control_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Control_Kind.Descriptor instead.
 func (Control_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20, 0}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21, 0}
 }
 
 // Header says who speaks to whom. Without TLS it is a claim, only as good as the network; with it, as good as the certificate (docs/security.md).
@@ -1568,10 +1579,15 @@ type NodeReport struct {
 	DiskFull bool `protobuf:"varint,7,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	// Replicas that it has deleted, as ordered, and whose order it still finds in the metadata; at most 1000.
 	Deleted []*DeletedReplica `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"`
-	// For how long the node has been running builds that know the latest version that it knows now, in seconds.
+	// For how long the node has been running, since its last start, a build that knows its latest version; in seconds.
 	KnownSeconds uint64 `protobuf:"varint,9,opt,name=known_seconds,json=knownSeconds,proto3" json:"known_seconds,omitempty"`
 	// How many replicas on it have failed; 0 = those that this report names.
-	FailedCount   uint32 `protobuf:"varint,10,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	FailedCount uint32 `protobuf:"varint,10,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	// Replicas on the node that have corrupt data and are not retired: all of them, or some in
+	// turn if there are more than 1000. Earlier builds ignore this field.
+	Corrupt []*CorruptReplica `protobuf:"bytes,11,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
+	// The number of such replicas; 0 = those that this report lists.
+	CorruptCount  uint32 `protobuf:"varint,12,opt,name=corrupt_count,json=corruptCount,proto3" json:"corrupt_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1676,6 +1692,93 @@ func (x *NodeReport) GetFailedCount() uint32 {
 	return 0
 }
 
+func (x *NodeReport) GetCorrupt() []*CorruptReplica {
+	if x != nil {
+		return x.Corrupt
+	}
+	return nil
+}
+
+func (x *NodeReport) GetCorruptCount() uint32 {
+	if x != nil {
+		return x.CorruptCount
+	}
+	return 0
+}
+
+// CorruptReplica is a replica that has corrupt data and may still vote.
+type CorruptReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group.
+	GroupId uint64 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The replica.
+	ReplicaId uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// The corrupt file; at most 64 bytes.
+	Damage string `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
+	// The node is repairing the replica in place. Otherwise the replica should be replaced.
+	Repairing     bool `protobuf:"varint,4,opt,name=repairing,proto3" json:"repairing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CorruptReplica) Reset() {
+	*x = CorruptReplica{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CorruptReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CorruptReplica) ProtoMessage() {}
+
+func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CorruptReplica.ProtoReflect.Descriptor instead.
+func (*CorruptReplica) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *CorruptReplica) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *CorruptReplica) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *CorruptReplica) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *CorruptReplica) GetRepairing() bool {
+	if x != nil {
+		return x.Repairing
+	}
+	return false
+}
+
 // DeletedReplica is a replica of which nothing is left but its tombstone.
 type DeletedReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1689,7 +1792,7 @@ type DeletedReplica struct {
 
 func (x *DeletedReplica) Reset() {
 	*x = DeletedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1804,7 @@ func (x *DeletedReplica) String() string {
 func (*DeletedReplica) ProtoMessage() {}
 
 func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1817,7 @@ func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedReplica.ProtoReflect.Descriptor instead.
 func (*DeletedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeletedReplica) GetGroupId() uint64 {
@@ -1755,7 +1858,7 @@ type LedGroup struct {
 
 func (x *LedGroup) Reset() {
 	*x = LedGroup{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1870,7 @@ func (x *LedGroup) String() string {
 func (*LedGroup) ProtoMessage() {}
 
 func (x *LedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1883,7 @@ func (x *LedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedGroup.ProtoReflect.Descriptor instead.
 func (*LedGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LedGroup) GetGroupId() uint64 {
@@ -1849,7 +1952,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1964,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1977,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FailedReplica) GetGroupId() uint64 {
@@ -1928,7 +2031,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2043,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2056,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupHeartbeat) GetGroupId() uint64 {
@@ -2043,7 +2146,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2158,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2171,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Envelope) GetGroupId() uint64 {
@@ -2184,7 +2287,7 @@ type SnapshotMetadata struct {
 
 func (x *SnapshotMetadata) Reset() {
 	*x = SnapshotMetadata{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2299,7 @@ func (x *SnapshotMetadata) String() string {
 func (*SnapshotMetadata) ProtoMessage() {}
 
 func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2312,7 @@ func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotMetadata.ProtoReflect.Descriptor instead.
 func (*SnapshotMetadata) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SnapshotMetadata) GetIndex() uint64 {
@@ -2258,7 +2361,7 @@ type Control struct {
 
 func (x *Control) Reset() {
 	*x = Control{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2270,7 +2373,7 @@ func (x *Control) String() string {
 func (*Control) ProtoMessage() {}
 
 func (x *Control) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2283,7 +2386,7 @@ func (x *Control) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Control.ProtoReflect.Descriptor instead.
 func (*Control) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Control) GetKind() Control_Kind {
@@ -2357,7 +2460,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2472,7 @@ func (x *TraceContext) String() string {
 func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2485,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TraceContext) GetGroupId() uint64 {
@@ -2415,7 +2518,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2530,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2543,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
 // ProbeResponse is what the store says; no field needs a quorum.
@@ -2469,7 +2572,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2584,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2597,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ProbeResponse) GetState() StoreState {
@@ -2658,7 +2761,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\tenvelopes\x18\x03 \x03(\v2\x1b.multiraft.raft.v1.EnvelopeR\tenvelopes\x126\n" +
 	"\bcontrols\x18\x04 \x03(\v2\x1a.multiraft.raft.v1.ControlR\bcontrols\x127\n" +
 	"\x06traces\x18\x05 \x03(\v2\x1f.multiraft.raft.v1.TraceContextR\x06traces\x125\n" +
-	"\x06report\x18\x06 \x01(\v2\x1d.multiraft.raft.v1.NodeReportR\x06report\"\x9e\x03\n" +
+	"\x06report\x18\x06 \x01(\v2\x1d.multiraft.raft.v1.NodeReportR\x06report\"\x80\x04\n" +
 	"\n" +
 	"NodeReport\x12-\n" +
 	"\x03led\x18\x01 \x03(\v2\x1b.multiraft.raft.v1.LedGroupR\x03led\x128\n" +
@@ -2672,7 +2775,15 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\adeleted\x18\b \x03(\v2!.multiraft.raft.v1.DeletedReplicaR\adeleted\x12#\n" +
 	"\rknown_seconds\x18\t \x01(\x04R\fknownSeconds\x12!\n" +
 	"\ffailed_count\x18\n" +
-	" \x01(\rR\vfailedCount\"J\n" +
+	" \x01(\rR\vfailedCount\x12;\n" +
+	"\acorrupt\x18\v \x03(\v2!.multiraft.raft.v1.CorruptReplicaR\acorrupt\x12#\n" +
+	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\"\x80\x01\n" +
+	"\x0eCorruptReplica\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x16\n" +
+	"\x06damage\x18\x03 \x01(\tR\x06damage\x12\x1c\n" +
+	"\trepairing\x18\x04 \x01(\bR\trepairing\"J\n" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
@@ -2769,7 +2880,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\tEntryType\x12\x1a\n" +
 	"\x16ENTRY_TYPE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ENTRY_TYPE_CONF_CHANGE\x10\x01\x12\x1d\n" +
-	"\x19ENTRY_TYPE_CONF_CHANGE_V2\x10\x02*\xd6\x02\n" +
+	"\x19ENTRY_TYPE_CONF_CHANGE_V2\x10\x02*\x97\x03\n" +
 	"\vMessageType\x12\x1c\n" +
 	"\x18MESSAGE_TYPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13MESSAGE_TYPE_APPEND\x10\x01\x12 \n" +
@@ -2782,7 +2893,9 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x1fMESSAGE_TYPE_HEARTBEAT_RESPONSE\x10\b\x12\x19\n" +
 	"\x15MESSAGE_TYPE_SNAPSHOT\x10\t\x12\x1c\n" +
 	"\x18MESSAGE_TYPE_TIMEOUT_NOW\x10\n" +
-	"*r\n" +
+	"\x12\x1e\n" +
+	"\x1aMESSAGE_TYPE_ENTRY_REQUEST\x10\v\x12\x1f\n" +
+	"\x1bMESSAGE_TYPE_ENTRY_RESPONSE\x10\f*r\n" +
 	"\n" +
 	"StoreState\x12\x1b\n" +
 	"\x17STORE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -2809,7 +2922,7 @@ func file_multiraft_raft_v1_raft_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_raft_v1_raft_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(EntryType)(0),                  // 0: multiraft.raft.v1.EntryType
 	(MessageType)(0),                // 1: multiraft.raft.v1.MessageType
@@ -2829,16 +2942,17 @@ var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(*ExchangeResponse)(nil),        // 15: multiraft.raft.v1.ExchangeResponse
 	(*Frame)(nil),                   // 16: multiraft.raft.v1.Frame
 	(*NodeReport)(nil),              // 17: multiraft.raft.v1.NodeReport
-	(*DeletedReplica)(nil),          // 18: multiraft.raft.v1.DeletedReplica
-	(*LedGroup)(nil),                // 19: multiraft.raft.v1.LedGroup
-	(*FailedReplica)(nil),           // 20: multiraft.raft.v1.FailedReplica
-	(*GroupHeartbeat)(nil),          // 21: multiraft.raft.v1.GroupHeartbeat
-	(*Envelope)(nil),                // 22: multiraft.raft.v1.Envelope
-	(*SnapshotMetadata)(nil),        // 23: multiraft.raft.v1.SnapshotMetadata
-	(*Control)(nil),                 // 24: multiraft.raft.v1.Control
-	(*TraceContext)(nil),            // 25: multiraft.raft.v1.TraceContext
-	(*ProbeRequest)(nil),            // 26: multiraft.raft.v1.ProbeRequest
-	(*ProbeResponse)(nil),           // 27: multiraft.raft.v1.ProbeResponse
+	(*CorruptReplica)(nil),          // 18: multiraft.raft.v1.CorruptReplica
+	(*DeletedReplica)(nil),          // 19: multiraft.raft.v1.DeletedReplica
+	(*LedGroup)(nil),                // 20: multiraft.raft.v1.LedGroup
+	(*FailedReplica)(nil),           // 21: multiraft.raft.v1.FailedReplica
+	(*GroupHeartbeat)(nil),          // 22: multiraft.raft.v1.GroupHeartbeat
+	(*Envelope)(nil),                // 23: multiraft.raft.v1.Envelope
+	(*SnapshotMetadata)(nil),        // 24: multiraft.raft.v1.SnapshotMetadata
+	(*Control)(nil),                 // 25: multiraft.raft.v1.Control
+	(*TraceContext)(nil),            // 26: multiraft.raft.v1.TraceContext
+	(*ProbeRequest)(nil),            // 27: multiraft.raft.v1.ProbeRequest
+	(*ProbeResponse)(nil),           // 28: multiraft.raft.v1.ProbeResponse
 }
 var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	0,  // 0: multiraft.raft.v1.LogEntry.type:type_name -> multiraft.raft.v1.EntryType
@@ -2856,36 +2970,37 @@ var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	13, // 12: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
 	16, // 13: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
 	4,  // 14: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
-	21, // 15: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
-	22, // 16: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
-	24, // 17: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
-	25, // 18: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
+	22, // 15: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
+	23, // 16: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
+	25, // 17: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
+	26, // 18: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
 	17, // 19: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
-	19, // 20: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
-	20, // 21: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
-	18, // 22: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
-	10, // 23: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
-	1,  // 24: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
-	5,  // 25: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
-	23, // 26: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
-	10, // 27: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
-	3,  // 28: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
-	2,  // 29: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
-	6,  // 30: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
-	8,  // 31: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
-	11, // 32: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
-	14, // 33: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
-	26, // 34: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
-	7,  // 35: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
-	9,  // 36: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
-	12, // 37: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
-	15, // 38: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
-	27, // 39: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
-	35, // [35:40] is the sub-list for method output_type
-	30, // [30:35] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	20, // 20: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
+	21, // 21: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
+	19, // 22: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
+	18, // 23: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
+	10, // 24: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
+	1,  // 25: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
+	5,  // 26: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
+	24, // 27: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
+	10, // 28: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
+	3,  // 29: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
+	2,  // 30: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
+	6,  // 31: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
+	8,  // 32: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
+	11, // 33: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
+	14, // 34: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
+	27, // 35: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
+	7,  // 36: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
+	9,  // 37: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
+	12, // 38: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
+	15, // 39: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
+	28, // 40: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
+	36, // [36:41] is the sub-list for method output_type
+	31, // [31:36] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_raft_v1_raft_proto_init() }
@@ -2907,7 +3022,7 @@ func file_multiraft_raft_v1_raft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_raft_v1_raft_proto_rawDesc), len(file_multiraft_raft_v1_raft_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
