@@ -58,6 +58,8 @@ type JournalOptions struct {
 	// OnFatal and Counters are those of PebbleOptions.
 	OnFatal  func(error)
 	Counters *Counters
+	// OnCut is that of journal.Options.
+	OnCut func(end journal.Position)
 }
 
 // OpenJournaled brings index up to date from the journal. It closes neither when it fails.
@@ -70,7 +72,7 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	k.pointed.bytesMin = k.frame.bytesMin
 	from, err := IndexedPosition(index)
 	if err == nil {
-		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes}, from, k.replay)
+		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes, OnCut: o.OnCut}, from, k.replay)
 	}
 	if err == nil {
 		err = k.index.catchUp()

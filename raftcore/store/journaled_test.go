@@ -274,3 +274,25 @@ func TestAValueThatWasReplacedIsNotCopied(t *testing.T) {
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))
 	must(t, r.kv.Close())
 }
+
+// The journal can move to a new segment without a commit, as it does at each start. Collect must not
+// drop the segment at which a replay would begin.
+func TestCollectKeepsReplayStart(t *testing.T) {
+	r := newJournaledRig(t, 1)
+	b := new(Batch)
+	b.Set([]byte("small"), []byte("value"))
+	must(t, r.kv.Commit(b, true))
+	crash := func() {
+		r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(_ uint64, bytes int) int { return bytes })
+		r.open()
+	}
+	crash()
+	must(t, r.kv.Collect(func(int) bool { return true }))
+	must(t, r.fs.SyncDir())
+	crash()
+	v := viewOf(t, r.kv)
+	if got, err := v.Get([]byte("small")); err != nil || string(got) != "value" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	must(t, v.Close())
+}

@@ -46,7 +46,7 @@ func (k *JournaledKV) Flush() error {
 	return nil
 }
 
-// Vouch lets a later start tell damage to the last synced commit from its end. Call it when nothing has been committed for a while.
+// Vouch syncs the journal, and lets a later start tell the loss of its last commits from its end. Call it when nothing has been committed for a while.
 func (k *JournaledKV) Vouch() error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
@@ -82,7 +82,12 @@ func (k *JournaledKV) Collect(pause func(bytes int) bool) error {
 
 // survey reads the index, drops the dead segments, and returns those to copy from.
 func (k *JournaledKV) survey() (dying []uint32, err error) {
-	seen := collected{deletions: k.deletions.Load(), segment: k.journal.End().Segment()}
+	seen := collected{deletions: k.deletions.Load()}
+	end, err := k.indexEnd()
+	if err != nil {
+		return nil, err
+	}
+	seen.segment = end.Segment()
 	if err := k.Flush(); err != nil { // a replay begins behind all that is dropped
 		return nil, err
 	}
@@ -96,6 +101,19 @@ func (k *JournaledKV) survey() (dying []uint32, err error) {
 	k.collected = seen
 	k.journal.Drop(dead...)
 	return dying, nil
+}
+
+// indexEnd moves the index's replay position to the end of the journal, and returns it. Otherwise
+// only a commit moves it, and after a Vouch or a start it can lie in an earlier segment.
+func (k *JournaledKV) indexEnd() (journal.Position, error) {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	end := k.journal.End()
+	k.pointed.fill(new(Batch), nil, end)
+	if err := k.index.add(&k.pointed.batch); err != nil {
+		return 0, k.fail("index: %w", err)
+	}
+	return end, nil
 }
 
 // makeRoom deletes before it copies, which needs room.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 const (
@@ -57,7 +59,12 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	err = segments.makeDurable()
 	if err == nil {
 		var k *JournaledKV
-		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters}); err == nil {
+		onCut := func(end journal.Position) {
+			if o.Logf != nil {
+				o.Logf("the journal was not closed cleanly: %s is valid up to byte %d, and anything after that is discarded", journal.Name(end.Segment()), end.Offset())
+			}
+		}
+		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnCut: onCut}); err == nil {
 			opened.Store(k)
 			return k, index, nil
 		}

@@ -32,3 +32,11 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	}
 	return nil
 }
+
+// DropCache is part of journal.CacheDropper.
+func (f *segmentFile) DropCache() error {
+	if f.Fd() == vfs.InvalidFd { // in memory
+		return nil
+	}
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+}

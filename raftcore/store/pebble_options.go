@@ -23,7 +23,7 @@ type PebbleOptions struct {
 	// MemtableBytes is how much is written before it is flushed; up to four of them are in memory. 0 means 64 MiB. More
 	// writes larger files less often. It must be four times what is written at once, or flushes come early.
 	MemtableBytes int
-	// Logf receives what Pebble reports as errors. nil means nobody.
+	// Logf receives the errors that Pebble reports, and a notice when the journal was not closed cleanly. It may be nil.
 	Logf func(format string, args ...any)
 	// Counters counts; nil means a set that nobody reads.
 	Counters *Counters

@@ -19,7 +19,7 @@
 //
 // Invariant: what a frame calls synced was so before the frame was written. What is not valid below such a position is damage, and
 // the journal stays shut; what is not valid above it is a torn tail, of which nobody was told that it is stored, and is cut off.
-// Vouch writes an empty frame behind the last synced one when nothing else follows, so that it is vouched for, too.
+// When nothing follows the last frame, Vouch writes an empty frame into the next block, so that the last one is covered too.
 //
 // One goroutine at a time appends; any may sync and read. Nothing is written after the first failure: the kernel may have dropped the
 // pages that an fsync failed for, and report success the next time. The package starts no goroutine and reads no clock. It does not

@@ -22,3 +22,10 @@ type File interface {
 	Sync() error
 	Close() error
 }
+
+// CacheDropper is a File whose reads go through the system's page cache.
+type CacheDropper interface {
+	// DropCache makes later reads come from the disk. After a failed fsync, Linux keeps the unwritten
+	// pages and marks them clean, so a later Sync succeeds although the disk does not have them.
+	DropCache() error
+}

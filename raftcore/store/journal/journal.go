@@ -27,20 +27,23 @@ type Options struct {
 	FS FS
 	// SegmentBytes is how long a segment gets before the next one begins; 0 = 64 MiB. Space comes back in such pieces.
 	SegmentBytes int64
+	// OnCut is called by Open if the last segment was not closed, with the position at which it ends now; may be nil.
+	OnCut func(end Position)
 }
 
 // Journal is an open journal.
 type Journal struct {
 	segments
 	segmentBytes int64
+	onCut        func(Position)
 	bypass       bypass
 
 	// Of the goroutine that appends.
 	current *segment
-	offset  int64 // where the next frame goes
-	zeroed  int64 // the file is written up to here
-	usual   int64 // bytes of a frame
-	vouched Position
+	offset  int64    // where the next frame goes
+	zeroed  int64    // the file is written up to here
+	usual   int64    // bytes of a frame
+	vouched Position // the end at the latest Vouch
 	head    []byte
 	parts   [][]byte
 	spans   []Span
@@ -79,7 +82,7 @@ func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 		j.head = nil
 	}
 	j.zeroAhead(end.Offset())
-	return j.spans, j.write(end.Offset(), synced, j.coldParts(values, end))
+	return j.spans, j.write(end.Offset(), j.coldParts(values, end))
 }
 
 // zeroAhead adds zeros behind a small frame among small ones that ends at an offset, if the file does not reach beyond it.
@@ -93,14 +96,14 @@ func (j *Journal) zeroAhead(end int64) {
 	j.parts = append(j.parts, zeros[:j.zeroed-end])
 }
 
-// write writes j.parts, a frame that ends at an offset and says what was synced.
-func (j *Journal) write(end int64, synced Position, coldParts int) error {
+// write writes j.parts, a frame that ends at an offset.
+func (j *Journal) write(end int64, coldParts int) error {
 	err := j.writeParts(coldParts)
 	clear(j.parts)
 	if err != nil {
 		return j.fail(fmt.Errorf("write %s: %w", Name(j.current.id), err))
 	}
-	j.offset, j.vouched = end, synced
+	j.offset = end
 	j.current.bytes.Store(end)
 	j.end.Store(uint64(At(j.current.id, end)))
 	return nil
@@ -108,17 +111,29 @@ func (j *Journal) write(end int64, synced Position, coldParts int) error {
 
 var zeros = make([]byte, zeroAheadFrames*smallFrameBytes+blockBytes)
 
-// Vouch writes an empty frame, durably, unless the last synced frame has one behind it. Like Append, and after Sync.
+// Vouch records durably how far the journal is synced, so that a later Open can tell the loss of its
+// last frames from a torn tail. Like Append, it is called by one goroutine at a time.
+//
+// The record is an empty frame at the start of the next block, ahead of the frames: a disk loses or
+// tears whole blocks, so a record in the last block would be lost with them. Later frames overwrite it.
 func (j *Journal) Vouch() error {
-	if j.vouched >= j.Synced() {
+	if j.vouched >= j.End() {
 		return j.failed()
 	}
-	if _, err := j.Append(nil, nil); err != nil {
+	if err := j.Sync(); err != nil {
 		return err
 	}
-	err := j.Sync()
-	j.vouched = j.Synced() // nobody needs to vouch for an empty frame
-	return err
+	end := j.End()
+	at := (j.offset/blockBytes + 1) * blockBytes
+	err := j.written.WriteParts([][]byte{appendHead(nil, nil, nil, At(j.current.id, at), end)}, at)
+	if err == nil {
+		err = j.written.Sync()
+	}
+	if err != nil {
+		return j.fail(fmt.Errorf("write %s: %w", Name(j.current.id), err))
+	}
+	j.vouched, j.zeroed = end, max(j.zeroed, at+headBytes)
+	return nil
 }
 
 // Sync makes all that was appended before durable.
@@ -160,7 +175,7 @@ func (j *Journal) fail(err error) error {
 func (j *Journal) seal() error {
 	synced := j.Synced()
 	j.parts = append(j.parts[:0], appendSeal(nil, j.End(), synced))
-	if err := j.write(j.offset+headBytes, synced, 0); err != nil {
+	if err := j.write(j.offset+headBytes, 0); err != nil {
 		return err
 	}
 	return j.Sync()

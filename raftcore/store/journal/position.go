@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 )
 
 // ErrDamaged: what was synced is not there any more, or has changed. The wrapping error names the file.
@@ -43,3 +44,8 @@ func (v Value) bytes() int { return len(v.Head) + len(v.Data) }
 
 // Name returns the name of a segment's file.
 func Name(segment uint32) string { return fmt.Sprintf("%08d.seg", segment) }
+
+// Matches reports whether value has the length and the checksum of the value that was written to s.
+func (s Span) Matches(value []byte) bool {
+	return len(value) == int(s.Bytes) && crc32.Checksum(value, castagnoli) == s.Sum
+}

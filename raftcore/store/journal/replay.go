@@ -14,7 +14,7 @@ const WindowBytes = 64 << 10
 // Open opens the journal in o.FS, or creates it. It calls replay for the frames from a position on, in order, and begins a segment
 // behind them. from is a position that End has returned, or 0. ErrDamaged and ErrForeign say that it must not be used.
 func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error) {
-	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes}
+	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes, onCut: o.OnCut}
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault
 	}
@@ -83,6 +83,9 @@ func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) er
 		return fmt.Errorf("%w: %s has no valid frame at byte %d, and is followed by another segment", ErrDamaged, Name(s.id), end.Offset())
 	case known > end:
 		return fmt.Errorf("%w: %s was synced to byte %d, but is valid only to byte %d", ErrDamaged, Name(s.id), known.Offset(), end.Offset())
+	}
+	if j.onCut != nil {
+		j.onCut(end)
 	}
 	return cut(s.file, end)
 }
@@ -176,6 +179,11 @@ func (r *reader) walk(from Position, f func(*Frame) (bool, error)) (end Position
 func (r *reader) known(from Position) (known Position, err error) {
 	if err := r.file.Sync(); err != nil {
 		return 0, err
+	}
+	if f, ok := r.file.(CacheDropper); ok {
+		if err := f.DropCache(); err != nil {
+			return 0, err
+		}
 	}
 	known = from
 	end, isSealed, err := r.walk(At(r.segment, 0), func(f *Frame) (bool, error) { known = max(known, f.synced); return true, nil })

@@ -1,0 +1,58 @@
+package journal
+
+import (
+	"errors"
+	"testing"
+)
+
+// A disk loses whole blocks. After Vouch, the loss of the last one is corruption, not a torn tail.
+func TestOpenDetectsLostLastBlock(t *testing.T) {
+	m := NewMemory()
+	j, _, err := reopen(Options{FS: m}, 0)
+	must(t, err)
+	for range 40 {
+		appendTo(t, j, "ops", "a value that makes the frames fill more than one block of the disk")
+		must(t, j.Sync())
+	}
+	appendTo(t, j, "an unsynced frame, like that of an apply")
+	end := j.End().Offset()
+	must(t, j.Vouch())
+	m = m.Crash(func(uint64, int) int { return 0 })
+	block := end / blockBytes * blockBytes
+	clear(m.files[Name(1)].data[block:][:blockBytes])
+	if _, replayed, err := reopen(Options{FS: m}, 0); !errors.Is(err, ErrDamaged) {
+		t.Errorf("%d of 41 commits were replayed: %v", len(replayed), err)
+	}
+}
+
+// cleanPages is a Memory after a failed fsync: unsynced writes stay readable, and Sync skips them.
+type cleanPages struct{ *Memory }
+
+type cleanPagesFile struct{ *memoryFile }
+
+func (d cleanPages) Open(name string) (File, error) {
+	f, err := d.Memory.Open(name)
+	file := f.(*memoryFile)
+	file.unsynced = nil
+	return cleanPagesFile{file}, err
+}
+
+func (f cleanPagesFile) DropCache() error {
+	f.data = append([]byte(nil), f.synced...)
+	return nil
+}
+
+// Open must not replay a frame that only the page cache has, and reports where it cut the journal.
+func TestOpenReadsPastPageCache(t *testing.T) {
+	m := NewMemory()
+	j, _, err := reopen(Options{FS: m}, 0)
+	must(t, err)
+	stored := appendTo(t, j, "on the disk")
+	must(t, j.Sync())
+	appendTo(t, j, "in the page cache")
+	var cuts []Position
+	_, replayed, err := reopen(Options{FS: cleanPages{m}, OnCut: func(end Position) { cuts = append(cuts, end) }}, 0)
+	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {
+		t.Errorf("replayed %v, cut at %v: %v", replayed, cuts, err)
+	}
+}
