@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -119,7 +120,7 @@ func (w *spaceWatch) reserve() string { return filepath.Join(w.dir, reserveFile)
 
 // makeReserve makes the file, unless it is there. A part of one, after a crash, is completed.
 func (w *spaceWatch) makeReserve(bytes int64) error {
-	if info, err := os.Stat(w.reserve()); err == nil && info.Size() >= bytes {
+	if info, err := os.Stat(w.reserve()); err == nil && info.Size() >= bytes && (w.written || !isSparse(info)) {
 		return nil
 	}
 	f, err := os.OpenFile(w.reserve(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
@@ -127,13 +128,25 @@ func (w *spaceWatch) makeReserve(bytes int64) error {
 		return err
 	}
 	if !w.written {
-		err = w.alloc(f, bytes)
+		if err = w.alloc(f, bytes); err == nil {
+			err = checkAllocated(f)
+		}
 		w.written = errors.Is(err, errors.ErrUnsupported)
 	}
 	if w.written {
 		err = extend(f, bytes)
 	}
 	return errors.Join(err, f.Close())
+}
+
+// checkAllocated empties a file and returns errors.ErrUnsupported if its allocation reserved
+// nothing. ZFS reports success for fallocate, and makes a sparse file.
+func checkAllocated(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil || !isSparse(info) {
+		return err
+	}
+	return cmp.Or(f.Truncate(0), errors.ErrUnsupported)
 }
 
 // extend writes the next piece of a file that should have so many bytes: ext2, ZFS and NFS before 4.2 can't allocate one. What

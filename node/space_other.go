@@ -14,3 +14,5 @@ func freeSpace(string) (free, total uint64, err error) {
 }
 
 func allocate(*os.File, int64) error { return errors.ErrUnsupported }
+
+func isSparse(os.FileInfo) bool { return false }

@@ -128,3 +128,20 @@ func TestTheSystemSaysHowMuchIsFree(t *testing.T) {
 		t.Fatal("it knows the free space of nothing")
 	}
 }
+
+// ZFS reports success for fallocate and makes a sparse file, which reserves nothing.
+func TestReserveIsNotSparse(t *testing.T) {
+	t.Parallel()
+	const total = 256 * mib
+	w := &spaceWatch{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
+		free:  func(string) (uint64, uint64, error) { return total, total, nil },
+		alloc: func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
+	want := int64(marksOf(total).reserve)
+	for range want / reservePieceBytes {
+		w.look()
+	}
+	var st syscall.Stat_t
+	if err := syscall.Stat(w.reserve(), &st); err != nil || st.Size != want || st.Blocks*512 < want {
+		t.Errorf("a reserve of %d bytes in %d blocks, %v; want %d bytes", st.Size, st.Blocks, err, want)
+	}
+}

@@ -1,0 +1,13 @@
+package node
+
+import (
+	"syscall"
+	"testing"
+)
+
+func TestSpaceCountsFragments(t *testing.T) {
+	virtiofs := &syscall.Statfs_t{Bsize: 1 << 20, Frsize: 4096, Blocks: 1000, Bavail: 10}
+	if free, total := spaceOf(virtiofs); free != 40960 || total != 4096000 {
+		t.Errorf("%d of %d bytes are free", free, total)
+	}
+}
