@@ -23,7 +23,8 @@
 // what did not change.
 //
 // Each id is given out once: topics from 1, or from where RaiseVersion says, which is another number in every cluster;
-// groups from 2 (1 is this group), producers from 1, nodes above all that ever were. A topic's groups have consecutive ids,
+// groups from 2 (1 is this group), producers from 1 or, in Version8, from a number of the cluster's own,
+// nodes above all that ever were. A topic's groups have consecutive ids,
 // which is how a group's topic is found without an index.
 //
 // # Membership is intent

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -106,7 +105,7 @@ func (m *Machine) execute(payload []byte, by raftcore.Version, b *store.Batch) r
 	case *metav1.Command_CreateTopic:
 		return m.createTopic(c.CreateTopic, by, b)
 	case *metav1.Command_AllocateProducers:
-		return m.allocateProducers(c.AllocateProducers.GetCount())
+		return m.allocateProducers(c.AllocateProducers, by)
 	case *metav1.Command_JoinNode:
 		return m.joinNode(c.JoinNode.GetNode(), b)
 	case *metav1.Command_SetNodeState:
@@ -161,20 +160,6 @@ func (m *Machine) executeLater(command any, by raftcore.Version, b *store.Batch)
 
 func refused(err error) raftcore.Outcome {
 	return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
-}
-
-func (m *Machine) allocateProducers(count uint32) raftcore.Outcome {
-	if count < 1 || count > ProducersMax {
-		return refused(invalid("count", "%d, must be 1 to %d", count, ProducersMax))
-	}
-	a := m.state.allocators
-	if a.Producer > math.MaxInt64-int64(count) {
-		return refused(&LimitError{"producer ids", math.MaxInt64})
-	}
-	granted := &ProducerRange{a.Producer, int64(count)}
-	a.Producer += int64(count)
-	m.state = m.state.withAllocators(a)
-	return raftcore.Outcome{Value: granted}
 }
 
 func (t *table) key(space byte, id []byte) []byte {

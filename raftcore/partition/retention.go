@@ -11,6 +11,20 @@ import (
 type Retention struct {
 	Millis int64 // an entry older than this goes, by its time; 0 = none does
 	Bytes  int64 // the oldest go while at least so many bytes of batches stay; 0 = none does
+	// UndeletedMillis is when the topic was last undeleted; 0 = never. See At.
+	UndeletedMillis int64
+}
+
+// undeleteGraceMillisMax bounds how long an undelete suspends retention by age.
+const undeleteGraceMillisMax = 24 * 3600 * 1000
+
+// At returns the retention that applies at a time. After an undelete no record expires by age for
+// one retention period, at most a day: records kept ageing while no consumer could read them.
+func (r Retention) At(nowMillis int64) Retention {
+	if since := nowMillis - r.UndeletedMillis; r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
+		r.Millis = 0
+	}
+	return r
 }
 
 // Oldest is where the first record that is still stored stands. It stays valid until log start moves.

@@ -1,0 +1,45 @@
+package metadata
+
+import (
+	"math"
+
+	"github.com/cespare/xxhash/v2"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// firstProducerIDMax keeps producer ids below 2^53, up to which JSON numbers are exact.
+const firstProducerIDMax = 1 << 52
+
+// AllocatingProducers returns the command that reserves count producer ids, for a node that may use
+// version v. From Version8 on, ids start at a number derived from the cluster's random id. A
+// producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is not
+// mistaken for one of its producers.
+func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *metav1.Command {
+	c := &metav1.AllocateProducers{Count: count}
+	if v >= raftcore.Version8 {
+		c.FirstId = 1 + int64(xxhash.Sum64String("producers of "+cluster)%firstProducerIDMax)
+	}
+	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
+}
+
+func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Version) raftcore.Outcome {
+	count, a := int64(c.GetCount()), m.state.allocators
+	if count < 1 || count > ProducersMax {
+		return refused(invalid("count", "%d, must be 1 to %d", count, ProducersMax))
+	}
+	if by >= raftcore.Version8 { // earlier builds ignore the field
+		if c.GetFirstId() > firstProducerIDMax {
+			return refused(invalid("first_id", "%d, must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
+		}
+		a.Producer = max(a.Producer, c.GetFirstId())
+	}
+	if a.Producer > math.MaxInt64-count {
+		return refused(&LimitError{"producer ids", math.MaxInt64})
+	}
+	granted := &ProducerRange{a.Producer, count}
+	a.Producer += count
+	m.state = m.state.withAllocators(a)
+	return raftcore.Outcome{Value: granted}
+}
