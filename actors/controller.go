@@ -120,6 +120,7 @@ type controller struct {
 	reports map[raftcore.NodeID]*nodeNews
 	led     map[raftcore.GroupID]*groupNews
 	failed  map[replicaKey]failure
+	corrupt map[replicaKey]corruption
 	moved   map[raftcore.GroupID]int // when leadership was last moved, or asked to
 	asked   map[raftcore.GroupID]int // since when a draining node has been asked to give up its leadership
 	// roomMade is when deleted topics last made room on a disk; 0 = they have not.
@@ -139,10 +140,11 @@ type nodeNews struct {
 
 // groupNews is what a group's leader said last.
 type groupNews struct {
-	at           int
-	node         raftcore.NodeID
-	promised     raftcore.NodeID // to whom it was asked to hand leadership over, for balance
-	laggingSince map[uint64]int  // by replica
+	at             int
+	node           raftcore.NodeID
+	promised       raftcore.NodeID // to whom it was asked to hand leadership over, for balance
+	laggingSince   map[uint64]int  // by replica
+	transfersAsked int             // away from this leader, because it is corrupt
 	*raftv1.LedGroup
 }
 
@@ -219,6 +221,7 @@ func (c *controller) forget(term uint64) {
 	c.term, c.since, c.pending, c.roomMade = term, c.now, 0, 0
 	c.reports, c.led = map[raftcore.NodeID]*nodeNews{}, map[raftcore.GroupID]*groupNews{}
 	c.failed, c.moved, c.asked = map[replicaKey]failure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
+	c.corrupt = map[replicaKey]corruption{}
 	c.publish(nil)
 }
 
@@ -232,6 +235,7 @@ func (c *controller) forgetDeleted() {
 	maps.DeleteFunc(c.moved, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
 	maps.DeleteFunc(c.asked, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
 	maps.DeleteFunc(c.failed, func(k replicaKey, _ failure) bool { return k.group != raftcore.MetadataGroup && c.nodeOf(k) == 0 })
+	maps.DeleteFunc(c.corrupt, func(k replicaKey, _ corruption) bool { return deleted(k.group) })
 }
 
 func (c *controller) publish(f []Finding) {
@@ -254,13 +258,14 @@ func (c *controller) reported(from raftcore.NodeID, rep *raftv1.NodeReport) {
 		}
 		news := &groupNews{at: c.now, node: from, LedGroup: g, laggingSince: before.stillLagging(g, c.now)}
 		if before != nil && before.node == from {
-			news.promised = before.promised
+			news.promised, news.transfersAsked = before.promised, before.transfersAsked
 		} else if before != nil {
 			c.moved[id] = c.now
 		}
 		c.led[id] = news
 	}
 	c.noteFailed(from, rep)
+	c.noteCorrupt(from, rep)
 }
 
 // stillLagging returns since when each member that lags now has done so.

@@ -147,6 +147,9 @@ func (l *leadersPlan) movable(from, to raftcore.NodeID) (found *groupNews, repli
 		if i < 0 || !slices.Contains(news.GetConfState().GetVoters(), uint64(g.Current[i].ID)) || slices.Contains(news.GetLagging(), uint64(g.Current[i].ID)) {
 			continue
 		}
+		if _, corrupt := c.corrupt[replicaKey{id, g.Current[i].ID}]; corrupt {
+			continue
+		}
 		if found == nil || i == 0 {
 			found, replica = news, g.Current[i].ID
 		}

@@ -4,40 +4,121 @@ import (
 	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// healPlan has damaged replicas replaced on the nodes where they are. Waiting makes nothing better, so it does not wait: their
-// nodes are there, and no other one is needed.
+// corruption is what the Controller knows about a replica with corrupt data.
+type corruption struct {
+	node         raftcore.NodeID
+	since, heard int // ticks of the first and the latest report
+	file         string
+	repairing    bool // in place: the replica needs no replacement yet
+}
+
+// noteCorrupt records the corrupt replicas in a node's report that are not retired, as noteFailed does.
+func (c *controller) noteCorrupt(from raftcore.NodeID, rep *raftv1.NodeReport) {
+	named := map[replicaKey]bool{}
+	for _, r := range rep.GetCorrupt() {
+		k := replicaKey{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}
+		known, ok := c.corrupt[k]
+		if !ok {
+			known.since = c.now
+		}
+		c.corrupt[k], named[k] = corruption{from, known.since, c.now, r.GetDamage(), r.GetRepairing()}, true
+	}
+	round := c.reportRound(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
+	for k, r := range c.corrupt { // entries are independent: the order does not matter
+		if r.node == from && !named[k] && c.now-r.heard >= round {
+			delete(c.corrupt, k)
+		}
+	}
+}
+
+// corruptionOf returns the known corruption of a replica, whether it is retired or not.
+func (c *controller) corruptionOf(k replicaKey) (corruption, bool) {
+	if f := c.failed[k]; f.damage != "" {
+		return corruption{since: f.since, file: f.damage}, true
+	}
+	r, ok := c.corrupt[k]
+	return r, ok
+}
+
+// healPlan replaces corrupt replicas that cannot be repaired in place. The replacement is a new
+// replica on the same node, so no spare node is needed.
 type healPlan struct{ *survey }
 
-// heal replaces one damaged replica of members, if its group can do without it, and says whether it does. The node deletes what the old one
-// has before it fills the new one. So whole copies have to be on most voters: they are what is left.
+// heal replaces at most one corrupt replica among members, and reports whether it did. The old
+// replica stops voting immediately, so a majority of sound, caught-up voters must remain.
 func (h *healPlan) heal(g metadata.Group, members []metadata.Member) bool {
 	news := h.c.leader(g.ID)
-	if h.meta.Version() < raftcore.Version4 || news == nil || !mostAreWhole(news) {
+	if h.meta.Version() < raftcore.Version4 || news == nil {
+		return false
+	}
+	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(news.GetLeaderId()), news); needed {
+		h.moveLeader(news, h.soundVoters(g, members, news)) // a corrupt leader cannot fill a new replica
 		return false
 	}
 	for _, m := range members {
-		damage := h.c.failed[replicaKey{g.ID, m.ID}].damage
-		n, member := h.meta.Node(m.Node)
-		if damage == "" || !member || !h.c.alive(m.Node) || n.GetState() == metav1.NodeState_NODE_STATE_DRAINING || h.deletes(m.Node, g.ID) {
+		damage, needed := h.needsReplacement(g.ID, m.ID, news)
+		if !needed || !h.mayReplaceOn(m.Node, g.ID) {
+			continue
+		}
+		// Until a majority knows a new membership, it may still need the vote of the old replica.
+		if !hasMajority(news.GetConfState(), h.soundVoters(g, members, news)) || g.Moving && reached(news, g.Open) {
 			continue
 		}
 		h.commands = append(h.commands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
-			ReplaceReplica: &metav1.ReplaceReplica{GroupId: uint64(g.ID), ReplicaId: uint64(m.ID), Damage: damage}}})
+			ReplaceReplica: &metav1.ReplaceReplica{GroupId: uint64(g.ID), ReplicaId: uint64(m.ID), Damage: damage.file}}})
 		return true
 	}
 	return false
 }
 
-// mostAreWhole says that most voters of a group have all that is committed, as far as its leader knows.
-func mostAreWhole(news *groupNews) bool {
-	whole := func(voters []uint64) bool {
-		behind := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return !slices.Contains(news.GetLagging(), id) })
-		return 2*len(behind) < len(voters)
+// needsReplacement reports whether a replica has corruption that is not being repaired, and was
+// known before the leader's latest report.
+func (h *healPlan) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, news *groupNews) (corruption, bool) {
+	damage, corrupt := h.c.corruptionOf(replicaKey{g, r})
+	return damage, corrupt && !damage.repairing && news.at > damage.since
+}
+
+func (h *healPlan) mayReplaceOn(n raftcore.NodeID, g raftcore.GroupID) bool {
+	_, member := h.meta.Node(n)
+	return member && h.c.alive(n) && !h.draining(n) && !h.deletes(n, g)
+}
+
+// soundVoters returns the voters that are caught up, are not being replaced, and whose nodes have
+// recently reported neither corruption nor a failure.
+func (h *healPlan) soundVoters(g metadata.Group, members []metadata.Member, news *groupNews) (sound []uint64) {
+	for _, id := range slices.Concat(news.GetConfState().GetVoters(), news.GetConfState().GetVotersOutgoing()) {
+		k := replicaKey{g.ID, raftcore.ReplicaID(id)}
+		node, _ := g.Node(k.replica)
+		_, corrupt := h.c.corrupt[k]
+		_, failed := h.c.failed[k]
+		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool { return m.Node == node && m.ID != k.replica })
+		if !corrupt && !failed && !replaced && !slices.Contains(news.GetLagging(), id) && h.c.fresh(node) != nil {
+			sound = append(sound, id)
+		}
 	}
-	outgoing := news.GetConfState().GetVotersOutgoing()
-	return whole(news.GetConfState().GetVoters()) && (len(outgoing) == 0 || whole(outgoing))
+	return sound
+}
+
+// hasMajority reports whether ids are a majority of the voters, in both halves of a joint configuration.
+func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
+	majority := func(voters []uint64) bool {
+		others := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return slices.Contains(ids, id) })
+		return 2*len(others) < len(voters)
+	}
+	return majority(conf.GetVoters()) && (len(conf.GetVotersOutgoing()) == 0 || majority(conf.GetVotersOutgoing()))
+}
+
+// moveLeader asks a group's leader to transfer leadership to a sound voter, at most once per election
+// timeout. It tries them in turn, since one that is nearly caught up may need a corrupt entry.
+func (h *healPlan) moveLeader(news *groupNews, sound []uint64) {
+	last, moved := h.c.moved[raftcore.GroupID(news.GetGroupId())]
+	if len(sound) > 0 && (!moved || h.c.now-last >= h.c.cfg.ElectionTicks) {
+		h.ask(news, raftcore.ReplicaID(sound[news.transfersAsked%len(sound)]))
+		news.transfersAsked++
+	}
 }

@@ -93,3 +93,46 @@ func TestAFailedReplicaIsRememberedWhileItsNodeTellsOfOthers(t *testing.T) {
 		t.Errorf("%+v, and the report had all", c.failed)
 	}
 }
+
+// corruptOn makes a node report its replica of group 2 as corrupt and running.
+func (r *clusterRig) corruptOn(n raftcore.NodeID, repairing bool) {
+	r.reports[n] = func(rep *raftv1.NodeReport) {
+		rep.Corrupt = []*raftv1.CorruptReplica{{GroupId: 2, ReplicaId: uint64(n), Damage: "000007.seg", Repairing: repairing}}
+	}
+}
+
+// A replica is replaced only if a majority of sound, caught-up voters remains. Node 1 leads.
+func TestHealNeedsSoundMajority(t *testing.T) {
+	for name, c := range map[string]struct {
+		arrange  func(*clusterRig)
+		replaced bool
+	}{
+		"the others are sound":      {func(*clusterRig) {}, true},
+		"it is being repaired":      {func(r *clusterRig) { r.corruptOn(3, true) }, false},
+		"another is corrupt":        {func(r *clusterRig) { r.corruptOn(2, false) }, false},
+		"another is being repaired": {func(r *clusterRig) { r.corruptOn(2, true) }, false},
+		"another lags":              {func(r *clusterRig) { r.groups[2].lagging = []uint64{2} }, false},
+		"another node is silent":    {func(r *clusterRig) { r.silence[2] = 1 }, false},
+	} {
+		r := damagedOn3(t, raftcore.Version4)
+		r.frozen, r.groups[2].lagging = true, nil
+		r.corruptOn(3, false)
+		c.arrange(r)
+		r.tick(60)
+		if g := r.group(2); g.Moving != c.replaced {
+			t.Errorf("%s: %+v", name, g)
+		}
+	}
+}
+
+// A leader that is found corrupt while a replacement is being filled hands over to the sound voter.
+func TestHealMovesCorruptLeader(t *testing.T) {
+	r := damagedOn3(t, raftcore.Version4)
+	r.frozen = true
+	r.tick(30)
+	r.corruptOn(1, false)
+	r.tick(30)
+	if g := r.group(2); r.groups[2].leader != 2 || g.Open.ID != 1 {
+		t.Errorf("node %d leads, the target is %+v", r.groups[2].leader, g.Open)
+	}
+}

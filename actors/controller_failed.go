@@ -25,7 +25,7 @@ func (c *controller) noteFailed(from raftcore.NodeID, rep *raftv1.NodeReport) {
 		}
 		c.failed[k], named[k] = failure{known.since, c.now, cmp.Or(f.GetDamage(), known.damage)}, true
 	}
-	round := c.failedRound(rep)
+	round := c.reportRound(len(rep.GetFailed()), int(rep.GetFailedCount()))
 	for k, f := range c.failed { // each by itself: the order does not matter
 		if c.nodeOf(k) == from && !named[k] && c.now-f.heard >= round {
 			delete(c.failed, k)
@@ -33,9 +33,9 @@ func (c *controller) noteFailed(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	}
 }
 
-// failedRound is how long a node takes to name all its failed replicas; 0 = this report does.
-func (c *controller) failedRound(rep *raftv1.NodeReport) int {
-	named, all := len(rep.GetFailed()), int(rep.GetFailedCount())
+// reportRound returns how many ticks a node needs to list all replicas if each report names only
+// some of them; 0 if one report names all.
+func (c *controller) reportRound(named, all int) int {
 	if named == 0 || named >= all {
 		return 0
 	}

@@ -30,6 +30,7 @@ type Counters struct {
 	StallHandovers      atomic.Uint64
 	Truncations         atomic.Uint64
 	Discards            atomic.Uint64
+	EntriesRepaired     atomic.Uint64
 	AppendsShort        atomic.Uint64
 	ControllerCommands  atomic.Uint64
 	ControllerTransfers atomic.Uint64
@@ -140,6 +141,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_entries_discarded_total", "", "", "Applied entries that replicas here discarded to bound their logs.", c.Discarded.Load())
 	f("replica_stall_handovers_total", "", "", "Times that a leader here asked another replica to take over because the disk has not synced for an election timeout.", c.StallHandovers.Load())
 	f("replica_truncations_proposed_total", "", "", "Truncations proposed by leaders here because of retention.", c.Truncations.Load())
+	f("replica_entries_repaired_total", "", "", "Corrupt log entries on this node that were replaced with a copy from another node.", c.EntriesRepaired.Load())
 	f("replica_log_discards_total", "", "", "Times that a replica here discarded the start of its Raft log.", c.Discards.Load())
 	f("replica_appends_short_of_space_total", "", "", "Appends of leaders not taken because the disk is nearly full.", c.AppendsShort.Load())
 	f("controller_commands_total", "", "", "Commands that the controller here proposed to the metadata group.", c.ControllerCommands.Load())

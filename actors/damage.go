@@ -3,43 +3,51 @@ package actors
 import (
 	"errors"
 	"fmt"
-	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A replica of which something stored is damaged has acknowledged what is gone. It ends by a panic with what was found, like every
-// broken invariant, and its Router sees to it that it never runs again. Damage is found by reads of the replica itself, and by
-// others' (Damaged): clients read from images of the store, and the store looks after what nobody reads.
+// A replica with corrupt data keeps running for as long as it can. It has not forgotten its term,
+// its vote or the extent of its log, so it is still a valid voter, and each corrupt value reads as
+// an error. It never retires itself: it cannot know whether its peers are intact.
 //
-// It goes on where the group would have no majority without it: on one or two replicas, or while others are away or damaged as well.
-// What is sound can still be read then, and copied to another node. Nothing wrong is read either way, since each damaged value is an
-// error.
+//	a corrupt log entry   the Repairer fetches it from a peer (repairer.go)
+//	any other corruption  the Controller replaces the replica when that is safe (controller_damage.go)
+//
+// A replica that needs a corrupt value to continue panics with the *store.DamageError. The Router
+// starts it again after a repair, or marks it so that it never runs again.
 
-// Damaged says that somebody has found damage to the replica's values.
+// Damaged tells a replica that a read of its data has found corruption.
 type Damaged struct{ Err error }
 
-// needSound ends the replica if err says that something of it is damaged, or else as soon as its group can do without it.
-func (m *member) needSound(err error) {
+// noteDamage records corruption that only a replacement can remove, and ignores other errors. The
+// store reports corrupt entries to the Repairer by itself.
+func (m *member) noteDamage(err error) {
 	damage := store.Damage(m.cfg.Group, err)
-	if damage == nil {
+	if damage == nil || m.unsound != nil {
 		return
 	}
-	if m.dispensable() {
+	if damage.Group == 0 { // data that all groups share: the node stops
 		panic(damage)
 	}
-	if m.unsound == nil {
-		m.cfg.Logger.Error("replica is damaged, and goes on: its group has no majority without it", "group", m.cfg.Group, "file", damage.File, "err", damage)
+	if _, repairable := damage.Entry(); repairable {
+		return
 	}
+	if generation, known := damage.Generation(); known && generation != m.log.Generation() {
+		return // in the data of a replaced replica, or of a snapshot that is not installed
+	}
+	m.cfg.Logger.Error("replica is damaged, and runs until it can be replaced", "group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.unsound = damage
 }
 
-// endRolledBack ends a replica whose disk went back in time, as one that is damaged: it has acknowledged what is gone as well, and another
-// start would let it vote before its leader sees that. That of the metadata group only stops, since the node ends with a mark there. So
-// does one of two voters: the other has all that was committed, and could never replace it alone.
+// endRolledBack retires a replica whose disk went back in time. It has lost what it acknowledged,
+// and after a restart it could vote before its leader notices. A replica of the metadata group only
+// stops, since a mark there ends the node. So does one of two voters: the other has everything that
+// was committed, and could never replace it alone.
 func (r *Replica) endRolledBack() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.state.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
@@ -48,78 +56,58 @@ func (r *Replica) endRolledBack() {
 	panic(&store.DamageError{Group: r.cfg.Group, File: "log", Err: ErrQuarantined})
 }
 
-// dispensable says that the other voters that are there are a majority, and can go on by themselves.
-func (m *member) dispensable() bool {
-	conf := m.state.ConfState
-	return !m.mayKnowAlone() && m.majorityWithout(conf.GetVoters()) && (len(conf.GetVotersOutgoing()) == 0 || m.majorityWithout(conf.GetVotersOutgoing()))
-}
-
-// mayKnowAlone says that the group has come to the members of its target, and the others perhaps do not know: they would wait for the votes
-// of some that have left, and may be gone for good. A leader knows when it has told enough of them (raftcore.Core.Told), and metadata take
-// the target back then. That of the metadata group stays.
-func (m *member) mayKnowAlone() bool {
-	if m.cfg.Group == raftcore.MetadataGroup || !m.target.Reached(m.state.ConfState) {
-		return false
-	}
-	return m.leading == 0 || !m.core.Told()
-}
-
-func (m *member) majorityWithout(voters []uint64) bool {
-	there := 0
-	for _, id := range voters {
-		if r := raftcore.ReplicaID(id); r != m.log.Replica() && m.there(r) {
-			there++
-		}
-	}
-	return 2*there > len(voters)
-}
-
-// there says that another member runs, as far as is known here: a leader hears of it, and others know its node, and whether another replica
-// is to take its place there, since it is damaged itself.
-func (m *member) there(r raftcore.ReplicaID) bool {
-	node := m.nodeOf(r)
-	if m.cfg.Gone != nil && m.cfg.Gone(node) {
-		return false
-	}
-	if m.leading != 0 {
-		return slices.ContainsFunc(m.core.Progress(), func(p raftcore.Progress) bool { return p.Replica == r && p.Active })
-	}
-	for next, at := range m.target.Voters { // whether, not which: the order does not matter
-		if at == node && next != r {
-			return false
-		}
-	}
-	return true
-}
-
-// soundLog is the group's log for its Core. etcd/raft takes an entry that can't be read for one that was truncated, and sends a
-// snapshot in its place, or it panics without the reason.
-//
-// Votes tell of commits before the disk has what they tell of: an entry that is on its way there is no damage.
+// soundLog is the raft.Storage of a replica. etcd/raft panics on every storage error but
+// ErrCompacted. It reads applied entries only to send them to followers, so a corrupt one is
+// reported as compacted, and the snapshot that would follow is withheld. The follower then waits
+// for the repair while the group continues.
 type soundLog struct {
 	*store.Log
 	member *member
 	disk   *disk
+
+	readFailed bool // the latest read hit a corrupt entry
 }
 
-func (l soundLog) heed(err error) {
-	if err != nil && !(errors.Is(err, store.ErrNoEntry) && l.disk.underWay()) {
-		l.member.needSound(err)
+// translate returns the error for etcd/raft after a read of entry i has failed.
+func (l *soundLog) translate(i uint64, err error) error {
+	damage := store.Damage(l.member.cfg.Group, err)
+	// A vote may report a commit whose entry is still on its way to the disk.
+	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.underWay() {
+		return err
 	}
+	if l.member.core == nil || raftcore.Index(i) > l.member.core.Status().Applied {
+		panic(damage)
+	}
+	l.member.noteDamage(damage)
+	l.readFailed = true
+	return raft.ErrCompacted
 }
 
-// Entries is part of raft.Storage.
-func (l soundLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+// Entries is part of raft.Storage. It returns the entries before a corrupt one, if there are any.
+func (l *soundLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	entries, err := l.Log.Entries(lo, hi, maxSize)
-	l.heed(err)
-	return entries, err
+	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrNoEntry) {
+		return entries, nil
+	}
+	return nil, l.translate(lo+uint64(len(entries)), err)
 }
 
 // Term is part of raft.Storage.
-func (l soundLog) Term(i uint64) (uint64, error) {
+func (l *soundLog) Term(i uint64) (uint64, error) {
 	term, err := l.Log.Term(i)
-	l.heed(err)
-	return term, err
+	if err != nil {
+		return 0, l.translate(i, err)
+	}
+	return term, nil
+}
+
+// Snapshot is part of raft.Storage. A snapshot contains the whole log, so it would fail at a corrupt entry.
+func (l *soundLog) Snapshot() (*raftpb.Snapshot, error) {
+	if l.readFailed || l.member.repair.State != NoRepair {
+		l.readFailed = false
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
+	}
+	return l.Log.Snapshot()
 }
 
 // Mark publishes that the replica never runs again.
@@ -129,3 +117,13 @@ func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	s.Damage = m.File
 	b.show(&s)
 }
+
+// ShowRepair publishes the repair of a replica that has failed and is waiting for it.
+func (b *Board) ShowRepair(r RepairStatus) {
+	s := *b.p.Load()
+	s.Damage, s.Repair = r.File, r.State
+	b.show(&s)
+}
+
+// Retired reports whether the replica is marked as corrupt and never runs again.
+func (s *Status) Retired() bool { return s.Failure != "" && s.Damage != "" && s.Repair == NoRepair }

@@ -1,9 +1,12 @@
 package actors
 
 import (
+	"errors"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // Keep is how much of what is applied stays in a log that its replica truncates by itself, for followers that are
@@ -86,9 +89,9 @@ func (a *applier) discard() bool {
 	if to <= a.state.Truncated.Index {
 		return false
 	}
-	term, err := a.log.Term(uint64(to))
+	term, err := a.truncatedTerm(to)
 	if err != nil { // else the store has failed or is closed, which ends the node
-		a.needSound(err)
+		a.noteDamage(err)
 		return false
 	}
 	a.cfg.Logger.Debug("discards its log", "group", a.cfg.Group, "from", a.state.Truncated.Index+1, "to", to)
@@ -96,6 +99,19 @@ func (a *applier) discard() bool {
 	a.cfg.Counters.Discarded.Add(uint64(to - a.state.Truncated.Index))
 	a.state.Truncated = raftcore.Position{Index: to, Term: term}
 	return true
+}
+
+// truncatedTerm returns the term to record for the last discarded entry. If that entry is corrupt,
+// the peers have discarded it too and cannot repair it, so the next entry's term stands in. That is
+// safe: an entry at index i with that term came from the leader that wrote entry i+1, and is
+// therefore ours. If the term is too high, no follower matches it, and a snapshot is sent.
+func (a *applier) truncatedTerm(i raftcore.Index) (uint64, error) {
+	term, err := a.log.Term(uint64(i))
+	if errors.Is(err, store.ErrDamaged) && i < a.state.Applied {
+		a.noteDamage(err)
+		return a.log.Term(uint64(i) + 1)
+	}
+	return term, err
 }
 
 // discardLate discards what could not go when its truncation was applied.

@@ -27,7 +27,8 @@ type member struct {
 	// when it is 0.
 	leading uint64
 	failure error
-	unsound *store.DamageError // it is damaged, and goes on; see needSound
+	unsound *store.DamageError // corruption that cannot be repaired in place; see noteDamage
+	repair  RepairStatus       // of corrupt entries
 	// target is the membership that the group is on the way to, as metadata say; without voters it is on no way.
 	target raftcore.Target
 

@@ -88,7 +88,9 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *Inspect:
 		r.inspect(m)
 	case *Damaged:
-		r.needSound(m.Err)
+		r.noteDamage(m.Err)
+	case *RepairStatus:
+		r.repair = *m
 	case *Retain:
 		r.cfg.Retention = m.Retention
 	case *Settings:
@@ -197,7 +199,7 @@ func (r *Replica) open() (err error) {
 	r.origin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
 	r.appends.nextSeq = r.cfg.FirstProposal
 	r.core, err = raftcore.New(raftcore.Config{
-		Group: r.cfg.Group, Self: r.log.Replica(), Storage: soundLog{r.log, &r.member, &r.disk}, Applied: r.state.Applied,
+		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &soundLog{Log: r.log, member: &r.member, disk: &r.disk}, Applied: r.state.Applied,
 		ElectionTicks: r.cfg.ElectionTicks,
 		Members:       r.state.Members, FollowedTarget: r.state.FollowedTarget, Vouch: r.cfg.Vouch, Counters: r.cfg.Core, Staged: r.snapshotsIn.staged,
 		EntryBytesMax: r.cfg.EntryBytesMax + raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), Limits: r.cfg.Raft,

@@ -49,7 +49,7 @@ func (r *retention) age(ticks int) {
 	}
 	t, ok, err := r.truncation(records)
 	if err != nil {
-		r.needSound(err)
+		r.noteDamage(err)
 		r.cfg.Logger.Error("retention failed", "group", r.cfg.Group, "err", err)
 		return
 	}
@@ -102,7 +102,7 @@ func (r *retention) truncation(records Records) (t partition.Truncation, ok bool
 // keep is what records are to be kept for now. No record is old while the clocks of the voters do not agree.
 func (r *retention) keep() (keep partition.Retention, nowMillis int64) {
 	t := r.time()
-	if keep = r.cfg.Retention; !t.Agreed {
+	if keep = r.cfg.Retention.At(t.Millis); !t.Agreed {
 		keep.Millis = 0
 	}
 	return keep, t.Millis

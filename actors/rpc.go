@@ -149,7 +149,7 @@ func (r *Replica) snapshotEnded(m *snapshotEnded) {
 	r.cfg.Logger.Debug("snapshot: answered", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
 	s.answered(m)
-	r.needSound(m.err)
+	r.noteDamage(m.err)
 	if m.resp != nil {
 		r.stepOne(s.node, raftcore.FromInstalled(s.source.to, r.log.Replica(), m.resp))
 	}

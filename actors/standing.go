@@ -11,6 +11,7 @@ type Standing struct {
 	Leads   uint64 // the term in which the replica leads; 0 = it does not
 	Failed  bool
 	Stalled bool
+	Corrupt bool // the replica has corrupt data and is not retired
 }
 
 // Standing returns the replica's, which before it has opened is the zero value.
@@ -18,7 +19,7 @@ func (s *Status) Standing() Standing {
 	if s == nil {
 		return Standing{}
 	}
-	st := Standing{Failed: s.Failure != "", Stalled: s.Stalled}
+	st := Standing{Failed: s.Failure != "", Stalled: s.Stalled, Corrupt: s.Damage != "" && !s.Retired()}
 	if s.Role == raftcore.Leader && !st.Failed {
 		st.Leads = s.Term
 	}

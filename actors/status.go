@@ -31,8 +31,10 @@ type Status struct {
 	Voters        []raftcore.NodeID // ascending
 	Learners      []raftcore.NodeID // ascending
 	Failure       string
-	// Damage is what of it is damaged; empty = nothing is. With a Failure it never runs again.
+	// Damage is the file in which the replica has corrupt data; empty = none. See Retired.
 	Damage string
+	// Repair is the state of the repair in place. It is NoRepair if only a replacement can remove the corruption.
+	Repair RepairState
 
 	// The membership by replica ids, ascending. While Joint, VoterIDs are those to be, OutgoingIDs those until then.
 	Joint                             bool
@@ -83,7 +85,7 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	if last := b.p.Load(); last != nil {
 		s = *last
 	}
-	s.Leader, s.Failure, s.Damage = 0, reason, "" // damage is shown again by Mark, when that is durable
+	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair // damage is shown again by Mark, when that is durable
 	b.show(&s)
 }
 
@@ -98,8 +100,8 @@ func (r *Replica) publish() {
 	}
 	s.Version, s.MachineHash = r.state.Version, r.state.MachineHash
 	s.LogStart, s.HighWatermark = r.machine.Bounds()
-	if r.unsound != nil {
-		s.Damage = r.unsound.File
+	if s.Damage, s.Repair = r.repair.File, r.repair.State; r.unsound != nil {
+		s.Damage, s.Repair = r.unsound.File, NoRepair
 	}
 	s.FirstIndex, s.Stalled = r.state.Truncated.Index+1, r.disk.standstill >= r.cfg.ElectionTicks
 	if records, ok := r.machine.(Records); ok {
@@ -142,7 +144,7 @@ func (s *Status) same(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
-		s.Failure == o.Failure && s.Damage == o.Damage && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
+		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)

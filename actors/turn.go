@@ -21,9 +21,6 @@ func (r *Replica) turn() {
 		r.end()
 		return
 	}
-	if r.unsound != nil {
-		r.needSound(r.unsound)
-	}
 	r.tick()
 	r.handover.pursue()
 	r.coordination.begin()

@@ -151,6 +151,9 @@ func (r *rotten) metric(id raftcore.NodeID, name string) float64 {
 func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
 	t.Parallel()
 	r := newRotten(t)
+	for _, disk := range r.disks { // disks are independent: the order does not matter
+		disk.RejectRepairs()
+	}
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
 	g := r.group("t")
@@ -173,13 +176,64 @@ func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
 	t.Logf("%d records were appended meanwhile", r.appended)
 }
 
-func TestANodeWhoseMetadataAreDamagedStaysOutAndSaysWhatToType(t *testing.T) {
+// Two replicas each have a different corrupt entry, and the third is behind. Every entry has an intact
+// copy, so both are repaired in place and no replica is replaced.
+func TestRepairTwoCorruptReplicas(t *testing.T) {
 	t.Parallel()
 	r := newRotten(t)
-	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.Entry); n == 0 || err != nil {
+	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+	must(t, err)
+	g := r.group("t")
+	r.stop3AndAppend(g)
+	last := r.status(1, g).Applied
+	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
+		if n, err := r.disks[id].Rot(g, rot.EntryAt(index)); n != 1 || err != nil {
+			t.Fatalf("%d entries are lost: %v", n, err)
+		}
+	}
+	r.start(3)
+	testkit.Eventually(t, "both entries are repaired", func() bool { return r.disks[1].Scrub()+r.disks[2].Scrub() == 0 })
+	testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
+		return r.status(3, g).Applied >= last && r.status(1, g).Damage+r.status(2, g).Damage == ""
+	})
+	r.wantAll("t")
+	for id := raftcore.NodeID(1); id <= 2; id++ {
+		if repaired, replaced := r.metric(id, "replica_entries_repaired_total"), r.metric(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
+			t.Errorf("node %d repaired %v entries and replaced %v replicas", id, repaired, replaced)
+		}
+	}
+}
+
+// stop3AndAppend appends five entries that only nodes 1 and 2 have.
+func (r *rotten) stop3AndAppend(g raftcore.GroupID) {
+	r.away.stop(3)
+	for ; r.appended < 5; r.appended++ {
+		r.append("t", r.appended, r.appended+1, 100)
+	}
+	testkit.Eventually(r.t, "nodes 1 and 2 have applied the records", func() bool {
+		return r.status(1, g).HighWatermark == 5 && r.status(2, g).HighWatermark == 5
+	})
+}
+
+func TestRepairMetadataEntries(t *testing.T) {
+	t.Parallel()
+	r := newRotten(t)
+	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.EntryAt(2)); n == 0 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
-	r.disks[2].Scrub()
+	testkit.Eventually(t, "the entry is repaired", func() bool { return r.disks[2].Scrub() == 0 })
+	must(t, r.Nodes[2].Err())
+}
+
+// A node that cannot load its metadata stops, stays out, and prints how to replace it.
+func TestCorruptMetadataStopsNode(t *testing.T) {
+	t.Parallel()
+	r := newRotten(t)
+	r.Stop(2)
+	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.State); n == 0 || err != nil {
+		t.Fatalf("%d values are lost: %v", n, err)
+	}
+	r.Launch(2)
 	select {
 	case <-r.Nodes[2].Done():
 	case <-r.ctx.Done():

@@ -34,6 +34,7 @@ var movedElsewhere = map[string]string{
 	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestANodeRunsAndStopsWhoeverReadsItsStderr",
 	"audit_lines_lost_total":                "http_access_test.go TestLinesThatNoDiskTakesAreCounted",
 	"router_replicas_damaged_total":         "damage_test.go TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost",
+	"replica_entries_repaired_total":        "damage_test.go TestRepairTwoCorruptReplicas",
 	"replicas_damaged":                      "damage_test.go TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo",
 	"kafka_requests_total":                  "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",
 	"kafka_errors_total":                    "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",

@@ -183,6 +183,8 @@ func (o *Outbox) add(e *raftv1.Envelope, beside []trace.Carried) Fate {
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
 		return o.lose(e, EnvelopeTooBig)
+	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.bytes+size > o.limits.QueueBytesMax: // entries for a repair leave the reserve alone too
+		return o.lose(e, QueueFull)
 	case isAppend(e) && o.bytes+size > o.limits.QueueBytesMax:
 		return o.lose(e, AppendQueueFull)
 	case o.bytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:

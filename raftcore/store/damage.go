@@ -12,6 +12,7 @@ import (
 type DamageError struct {
 	Group raftcore.GroupID
 	File  string
+	Key   []byte // of the corrupt value; nil = not known
 	Err   error
 }
 
@@ -48,8 +49,8 @@ type Scrubbing interface {
 // still had that.
 //
 // The mark is one key in the node's space, with the group behind kindDamage, and a tombstone for an identity. So builds that do not
-// know marks do not run the replica either. Its values stay until another one takes its place, or it is ordered deleted: until
-// then they may be the best that is left.
+// know marks do not run the replica either. Its values stay until its replacement is a voter, or it is ordered deleted: until
+// then they may be the only intact copy of some entries.
 type Mark struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID

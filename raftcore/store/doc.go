@@ -33,8 +33,8 @@
 // force before one batch makes it the current one and deletes the old.
 //
 // The package acknowledges nothing and does not decide what is committed; but for Pebble's side it reads no clock.
-// It starts three goroutines for an open store on a disk (Pebble starts more), none for a MemKV. It does not repair: a store that
-// cannot be trusted is refused, and the node is replaced.
+// It starts three goroutines for an open store on a disk (Pebble starts more), none for a MemKV. It accepts an intact copy of a
+// corrupt value (repair.go), but does not look for one. A store that cannot be trusted as a whole is refused, and the node is replaced.
 //
 // Failure. Pebble's Commit returns nil when an fsync has failed, and panics when a write has failed. Here both
 // become an error of KV.Commit and one call of OnFatal; from then on no commit succeeds, and Pebble is not

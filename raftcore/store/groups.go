@@ -121,12 +121,22 @@ func PutBirthIn(b *Batch, birth Birth, term uint64) {
 // of any group, and no membership. Only a snapshot can fill it, since every group starts truncated, and until
 // then it neither votes for itself nor campaigns. Commit them synced, and only if the store has no record of
 // the group: a tombstone is one.
-func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
-	identity := StoredGroup{Group: g, Replica: r, Generation: firstGeneration}
+func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) { putJoin(b, g, r, firstGeneration) }
+
+// PutReplacement is PutJoin for a replica that replaces a corrupt one in this store, which must have
+// stopped. The old data stays in its generations, as a source for repairs, until the new replica
+// is a voter. Replica ids only grow, so a generation derived from the id is above all earlier ones.
+func PutReplacement(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+	DropMark(b, g)
+	putJoin(b, g, r, uint64(r)<<32)
+}
+
+func putJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint64) {
+	identity := StoredGroup{Group: g, Replica: r, Generation: generation}
 	state := State{ConfState: &raftpb.ConfState{}}
 	b.Set(groupKey(g, kindIdentity), identity.encode())
 	b.Set(groupKey(g, kindHard), encodeHardState(0, 0, 0))
-	b.Set(dataKey(g, firstGeneration, kindApplied), state.encode())
+	b.Set(dataKey(g, generation, kindApplied), state.encode())
 }
 
 // PutTombstone deletes everything of the replica but the record that it was here. Commit it synced, and only
@@ -155,6 +165,6 @@ func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	return Stored{
 		StoredGroup: StoredGroup{Group: g, Replica: l.replica, Generation: l.generation},
 		Term:        l.hard.GetTerm(), Vote: l.hard.GetVote(), Commit: raftcore.Index(l.hard.GetCommit()),
-		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.last, Strays: l.strays,
+		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.last, Strays: l.strays || l.replaced,
 	}, nil
 }

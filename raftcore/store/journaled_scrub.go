@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"syscall"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
@@ -20,17 +21,45 @@ var lastKey = bytes.Repeat([]byte{0xff}, dataKeyBytes)
 // OnDamage is part of Scrubbing.
 func (k *JournaledKV) OnDamage(f func(*DamageError)) { k.onDamage.Store(&f) }
 
-// damaged returns the error of a read. If the value is not what was written, it tells of that, and the error says whose it is.
+// damaged returns the error of a read. If the value is corrupt, or lies in a sector that the disk
+// cannot read, it reports that to OnDamage and returns a *DamageError.
 func (k *JournaledKV) damaged(key []byte, s journal.Span, err error) error {
-	if !errors.Is(err, journal.ErrDamaged) {
+	if !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, syscall.EIO) {
 		return err
 	}
 	g, _, _ := KeyGroup(key) // 0 for keys of the node: all groups share them
-	d := &DamageError{Group: g, File: journal.Name(s.At.Segment()), Err: err}
+	d := &DamageError{Group: g, File: journal.Name(s.At.Segment()), Key: bytes.Clone(key), Err: err}
 	if f := k.onDamage.Load(); f != nil && *f != nil {
 		(*f)(d)
 	}
 	return d
+}
+
+// Restore is part of Restorer. It writes the value to the end of the journal, as Collect does.
+func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	if err := k.usable(); err != nil {
+		return false, err
+	}
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	v, err := k.index.View()
+	if err != nil {
+		return false, k.fail("index: %w", err)
+	}
+	pointer, err := v.Get(key)
+	if errors.Is(err, ErrNotFound) {
+		return false, v.Close()
+	}
+	s, inJournal := pointed(pointer)
+	if err := closed(v, err); err != nil || !inJournal || !s.Matches(value) {
+		return false, err
+	}
+	b := new(Batch)
+	b.Set(key, value)
+	err = k.write(b, true)
+	return err == nil, err
 }
 
 // Scrub reads so many bytes of values that perhaps nobody has read for long, beginning where the latest call has ended, and tells

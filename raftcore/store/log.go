@@ -34,7 +34,8 @@ type Log struct {
 	cache      entryCache
 	memo       raftcore.Position // the last entry read from the store: its term is asked for next, and again and again
 	staging    *Staging          // the snapshot that is being received, or nil
-	strays     bool              // there were keys of other generations when it was opened
+	strays     bool              // there were keys of later generations when it was opened
+	replaced   bool              // earlier generations hold the data of a replica that this one replaces
 
 	hardKey, stateKey, entryPrefix []byte
 }
@@ -71,7 +72,7 @@ func (l *Log) load(v View) error {
 	if err := l.loadBounds(v); err != nil {
 		return err
 	}
-	if l.strays, err = hasStrays(v, l.group, l.generation); err != nil {
+	if l.replaced, l.strays, err = otherGenerations(v, l.group, l.generation); err != nil {
 		return err
 	}
 	if commit := raftcore.Index(l.hard.GetCommit()); commit > l.last {
@@ -198,6 +199,9 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		_, term, _, err = splitEntryValue(value)
 		return false, err
 	})
+	if at == l.state.Applied && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoEntry) {
+		term, err = l.state.AppliedTerm, nil // so that an idle replica opens even if its last entry is corrupt
+	}
 	if err == nil {
 		l.memo = raftcore.Position{Index: at, Term: term}
 	}

@@ -89,4 +89,5 @@ func (l *Log) PutState(b *Batch, s State) {
 	b.Require(s.Version)
 	b.Set(l.stateKey, s.encode())
 	l.state = s
+	l.dropReplaced(b)
 }

@@ -170,6 +170,14 @@ func (m *movingKV) OnDamage(f func(*DamageError)) {
 	}
 }
 
+// Restore is part of Restorer. Only values in the journal can be restored.
+func (m *movingKV) Restore(key, value []byte) (bool, error) {
+	if k, ok := m.kv().(Restorer); ok {
+		return k.Restore(key, value)
+	}
+	return false, nil
+}
+
 func (m *movingKV) kv() onDisk {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

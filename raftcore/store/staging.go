@@ -3,7 +3,9 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -44,30 +46,45 @@ func (l *Log) DropStaging(b *Batch) {
 	l.staging = nil
 }
 
-// DropStrays adds to b what deletes all generations but the current one, of which a crash may have left keys. It
+// DropStrays adds to b what deletes the other generations, of which a crash may have left keys. It
 // returns false when there is nothing to delete.
 func (l *Log) DropStrays(b *Batch) bool {
+	dropped := l.dropReplaced(b)
 	if !l.strays || l.staging != nil {
-		return false
+		return dropped
 	}
 	l.strays = false
-	lo, hi := groupData(l.group)
-	b.DeleteRange(lo, dataKey(l.group, l.generation, 0)[:dataKeyBytes-1])
-	after, _ := generationsAfter(l.group, l.generation)
-	b.DeleteRange(after, hi)
+	b.DeleteRange(generationsAfter(l.group, l.generation))
 	return true
 }
 
-// hasStrays says whether there are keys of other generations than gen.
-func hasStrays(v View, g raftcore.GroupID, gen uint64) (bool, error) {
-	lo, hi := groupData(g)
-	first, err := edgeKey(v, lo, dataKey(g, gen, 0)[:dataKeyBytes-1], false)
-	if first != nil || err != nil {
-		return first != nil, err
+// dropReplaced deletes the data of the replica that this one replaces, once this one is a voter.
+// It has then stored every entry up to its promotion, including all that the old one acknowledged.
+func (l *Log) dropReplaced(b *Batch) bool {
+	if !l.replaced || !slices.Contains(l.state.ConfState.GetVoters(), uint64(l.replica)) {
+		return false
 	}
-	after, _ := generationsAfter(g, gen)
-	first, err = edgeKey(v, after, hi, false)
-	return first != nil, err
+	l.replaced = false
+	b.DeleteRange(generationsBefore(l.group, l.generation))
+	return true
+}
+
+// otherGenerations reports whether there are keys of generations before gen, and after it.
+func otherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after bool, err error) {
+	lo, hi := generationsBefore(g, gen)
+	earlier, errBefore := edgeKey(v, lo, hi, false)
+	lo, hi = generationsAfter(g, gen)
+	later, errAfter := edgeKey(v, lo, hi, false)
+	if Damage(g, errBefore) != nil { // the replaced replica was corrupt; this one is not
+		return true, later != nil, errAfter
+	}
+	return earlier != nil, later != nil, errors.Join(errBefore, errAfter)
+}
+
+// generationsBefore returns the range of the keys of all generations of g before gen.
+func generationsBefore(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
+	lo, _ = groupData(g)
+	return lo, dataKey(g, gen, 0)[:dataKeyBytes-1]
 }
 
 // generationsAfter returns the range of the keys of all generations of g after gen.
@@ -237,6 +254,7 @@ func (l *Log) activate(b *Batch, at raftcore.Position) {
 	l.state, l.last = s.state, at.Index
 	l.staging, l.memo = nil, raftcore.Position{}
 	l.cache.drop()
+	l.dropReplaced(b)
 }
 
 func content(format string, args ...any) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -138,8 +139,9 @@ func (s *topicService) undeleteHere(ctx context.Context, h *dispatch.Hosted, req
 	if err != nil {
 		return nil, err
 	}
+	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli()) // without a time, retention could empty the topic immediately
 	// Who may make rules brings them along to another name.
-	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: s.agreedTime(), Rules: s.cfg.Gate.Allows(ctx, rights.Alter, rights.TheCluster)}
+	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, rights.Alter, rights.TheCluster)}
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()

@@ -21,7 +21,7 @@ func (c *census) damageReasons() []*multiraftv1.HealthReason {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
 				if why == "" {
-					why = "something that it had stored can't be read. It goes on, since the group has no majority without it"
+					why = "some of its stored data is corrupt. It keeps running and serves the rest"
 				}
 				damaged.add(fmt.Sprintf("the replica of %s on node %d is damaged: %s", g.what, on, st.GetDamage()), why, c.damagedTry(g, st))
 			}
@@ -34,15 +34,15 @@ func (c *census) damageReasons() []*multiraftv1.HealthReason {
 func (c *census) damagedTry(g *groupState, st *multiraftv1.ReplicaStatus) string {
 	switch {
 	case g.id == raftcore.MetadataGroup:
-		return fmt.Sprintf("stop the node, and replace it: %s", c.anew(raftcore.NodeID(st.GetNodeId())))
+		return fmt.Sprintf("wait: corrupt entries are fetched from the other nodes. If this reason remains, stop the node and replace it: %s", c.anew(raftcore.NodeID(st.GetNodeId())))
 	case len(g.members) < 2:
 		return fmt.Sprintf("there is no other copy. Read out what is left, mrctl topic delete %s, and restore it from a backup if there is one", g.topic)
 	case g.leader == 0:
-		return "start the nodes that are not alive: a new replica is filled when most of the others are there"
+		return "start the nodes that are not alive: the replica is repaired from their copies"
 	case max(c.meta.Version(), c.raised) < raftcore.Version4:
 		return "upgrade all nodes, then type mrctl cluster finalize: a new replica is filled from then on. Or: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
-		return moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "wait: corrupt entries are fetched from the other replica. If this reason remains: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	}
-	return "wait: a new replica is filled from the others, on the same node, as soon as most of them have everything"
+	return "wait: corrupt entries are fetched from the other replicas. If that fails, a new replica is filled from the others once a majority is intact and caught up"
 }

@@ -21,7 +21,7 @@ func (c *census) versionNotes() []*multiraftv1.HealthReason {
 	case known > max(c.meta.Version(), c.raised):
 		return []*multiraftv1.HealthReason{{
 			What: "an upgrade can be finalized: until then it can be taken back",
-			Why:  fmt.Sprintf("all nodes know version %d, and the cluster uses version %d. It rises by itself when they have run for a day", known, c.meta.Version()),
+			Why:  fmt.Sprintf("all nodes know version %d, and the cluster uses version %d. It rises by itself when they have all been up for a day", known, c.meta.Version()),
 			Try:  "mrctl cluster finalize",
 		}}
 	}

@@ -13,6 +13,7 @@ type census struct {
 
 	led     []ledHere
 	failed  []*Hosted
+	corrupt []*Hosted
 	stalled bool
 }
 
@@ -29,10 +30,14 @@ func (r *roster) counted() *census {
 		return c
 	}
 	c.led, c.failed, c.due, c.stalled = c.led[:0], c.failed[:0], false, false
+	c.corrupt = nil
 	for _, g := range r.ids {
 		h := r.groups[g]
 		s := h.Board.Load().Standing()
 		c.stalled = c.stalled || s.Stalled
+		if s.Corrupt {
+			c.corrupt = append(c.corrupt, h)
+		}
 		if s.Failed {
 			c.failed = append(c.failed, h)
 		} else if s.Leads != 0 {

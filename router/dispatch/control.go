@@ -12,6 +12,9 @@ import (
 
 // startController spawns the Controller. Every node has one; that of the node which leads the metadata group acts.
 func (r *reports) startController(ctx actor.Context) {
+	if r.cfg.KnownSince > 0 {
+		r.started = r.cfg.clock.SteadyMillis()
+	}
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTicks(), r.cfg.Replica.Logger
 	cfg.Board, cfg.Counters, cfg.LedPerReportMax = &r.cfg.Tables.Findings, r.cfg.Replica.Counters, r.cfg.Limits.LedPerReportMax

@@ -11,14 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// This file takes out replicas that are damaged, and not the node:
+// This file handles corruption that cannot be repaired in place (see repair.go for the rest):
 //
-//	a read of the replica itself, or of a client, or the store finds damage
-//	  --> the replica ends (actors/damage.go) --> marked, synced --> reported to the Controller
-//	  --> a target has another replica here --> the old one is deleted, the new one born (reconcile.go) and filled
+//	found --> the replica reports it --------------------------> the Controller orders a replacement here
+//	      --> the replica cannot continue --> marked, synced ----^    --> the old replica stops, the new one is filled
 //
-// The mark is first: after another start the old replica must not run either. Damage to the metadata group, or to what all groups
-// share, ends the node.
+// A marked replica never runs again, not even after a restart. A mark in the metadata group ends the
+// node, and so does corruption of data that all groups share.
 
 // found says that somebody has found damage.
 type found struct{ *store.DamageError }
@@ -26,19 +25,24 @@ type found struct{ *store.DamageError }
 // marked says that a mark is durable.
 type marked struct{ store.Mark }
 
-// damageFound tells the replica, which knows whether its group can do without it.
+// damageFound passes corruption on to the Repairer or to the replica.
 func (b *births) damageFound(ctx actor.Context, d *store.DamageError) {
 	h := b.groups[d.Group]
 	switch {
 	case d.Group == 0:
 		b.cfg.Writer.OnFailure(d)
-	case h == nil || h.damage != nil: // deleted meanwhile, or known
+	case b.repair(ctx, d):
+	case h == nil || h.damage != nil || h.suspended != nil: // deleted meanwhile, or found again if it matters
 	case h.ended: // it had failed before
 		b.damaged(h, d)
 		b.mark(ctx, h)
-	default:
+	case !awaitsReplacement(h.Board.Load()): // otherwise the turn that the message causes could read the value again, without end
 		ctx.Send(h.PID, &actors.Damaged{Err: d})
 	}
+}
+
+func awaitsReplacement(s *actors.Status) bool {
+	return s != nil && s.Damage != "" && s.Repair == actors.NoRepair
 }
 
 // damaged notes that a replica has ended because it is damaged.
@@ -88,4 +92,31 @@ func (b *births) hostMarked(ctx actor.Context, m store.Mark) {
 	}
 	h.Board.Mark(m, b.cfg.Replica.Node)
 	b.host(h)
+}
+
+// replace stops a corrupt replica, and then starts another one in its place.
+func (b *births) replace(ctx actor.Context, h *Hosted, by raftcore.ReplicaID) {
+	stopping := h.replacement != 0
+	h.replacement = by
+	switch {
+	case h.ended:
+		b.startReplacement(ctx, h)
+	case !stopping:
+		ctx.Stop(h.PID)
+	}
+}
+
+// startReplacement stores the new replica's identity over that of the stopped one. This is a single
+// write, so after a crash exactly one of the two exists. It deletes no data.
+func (b *births) startReplacement(ctx actor.Context, h *Hosted) {
+	if h.damage == nil { // a marked replica has been counted
+		b.cfg.Counters.ReplicasDamaged.Add(1)
+	}
+	b.cfg.Replica.Logger.Warn("replacing a corrupt replica", "group", h.Group, "what", b.nameOf(h.Group), "replica", h.Replica, "by", h.replacement)
+	b.unhost(h)
+	b.publishSoon(ctx)
+	b.buried[h.Group], b.birth[h.Group] = max(b.buried[h.Group], h.Replica), true
+	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &born{h.Group, h.replacement, false}}
+	store.PutReplacement(w.Batch, h.Group, h.replacement)
+	ctx.Send(b.writer, w)
 }

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -10,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // damagedRig is a moveRig whose cluster is of Version4, with a group on nodes 1, 2 and 3, of which only the replica here runs.
@@ -26,14 +28,17 @@ func damagedRig(t *testing.T) (*moveRig, raftcore.GroupID) {
 
 var errFlipped = errors.New("a bit has flipped")
 
-// find has damage found while the other nodes are there.
+// find reports corruption that cannot be repaired in place.
 func (r *moveRig) find(g raftcore.GroupID) {
-	for n := uint64(2); n <= 3; n++ {
-		r.core.Frame(n, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}})
-	}
-	r.core.Tick()
-	r.run()
 	r.core.system.Root.Send(r.core.router, &found{&store.DamageError{Group: g, File: "000007.seg", Err: errFlipped}})
+}
+
+// rollBack shows the replica here that its disk went back in time, which retires it.
+func (r *moveRig) rollBack(g raftcore.GroupID) {
+	group, _ := r.core.Table().Meta.Group(g)
+	leader := group.Current[slices.IndexFunc(group.Current, func(m metadata.Member) bool { return m.Node == 2 })]
+	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Heartbeats: []*raftv1.GroupHeartbeat{
+		{GroupId: uint64(g), FromReplica: uint64(leader.ID), ToReplica: uint64(r.status(g).Replica), Term: 5, Commit: 1000}}})
 }
 
 func (r *moveRig) replace(g raftcore.GroupID) {
@@ -47,7 +52,7 @@ func TestADamagedReplicaNeverRunsAgainWhereverThePowerIsLost(t *testing.T) {
 	for steps, all := 0, false; !all; steps++ {
 		r, g := damagedRig(t)
 		old := r.status(g).Replica
-		r.find(g)
+		r.rollBack(g)
 		done := 0
 		for ; done < steps && len(r.queue) > 0; done++ {
 			f := r.queue[0]
@@ -58,7 +63,7 @@ func TestADamagedReplicaNeverRunsAgainWhereverThePowerIsLost(t *testing.T) {
 		reported := r.status(g).Damage != "" && r.status(g).Failure != ""
 		r.powerLoss(nil)
 		st := r.status(g)
-		if reported && (st.Failure == "" || st.Damage != "000007.seg" || st.Replica != old) {
+		if reported && (st.Failure == "" || st.Damage != "log" || st.Replica != old) {
 			t.Fatalf("power lost after %d steps: it had been reported, and is now %+v", steps, st)
 		}
 		if !reported {
@@ -109,5 +114,24 @@ func TestDamageToWhatAllGroupsShareEndsTheNode(t *testing.T) {
 	r.run()
 	if len(r.failed) != 1 || !errors.Is(r.failed[0], store.ErrDamaged) || r.status(g).Failure != "" {
 		t.Errorf("failed with %v, the group's replica: %q", r.failed, r.status(g).Failure)
+	}
+}
+
+// A corrupt replica runs until it is replaced, and its data stays beside the empty replacement.
+func TestReplacementKeepsOldData(t *testing.T) {
+	r, g := damagedRig(t)
+	old := r.status(g).Replica
+	r.find(g)
+	r.run()
+	if st := r.status(g); st.Failure != "" || st.Damage == "" {
+		t.Fatalf("the status is %+v", st)
+	}
+	r.replace(g)
+	r.powerLoss(func(n int) int { return n })
+	v, err := r.kv.View()
+	testkit.Must(t, err)
+	defer v.Close()
+	if _, err := store.LoadState(v, g, 1); err != nil || r.status(g).Replica <= old {
+		t.Errorf("the old state: %v; the replica is %+v", err, r.status(g))
 	}
 }

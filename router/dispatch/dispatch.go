@@ -30,7 +30,8 @@ func (r *Router) dispatch(ctx actor.Context, items []Routed) {
 
 // frame splits a peer's frame into one message per group, in the order in which the groups come up.
 func (r *Router) frame(ctx actor.Context, m *Frame) {
-	if _, member := r.meta.Node(m.From); member {
+	_, member := r.meta.Node(m.From)
+	if member {
 		r.hearing.hear(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
 	}
 	for _, h := range m.Frame.GetHeartbeats() {
@@ -38,8 +39,11 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 			in.Heartbeats = append(in.Heartbeats, h)
 		}
 	}
+	var repairs []*raftv1.Envelope
 	for _, e := range m.Frame.GetEnvelopes() {
-		if in := r.inboundOf(ctx, m.From, e.GetGroupId()); in != nil {
+		if member && actors.IsRepairMessage(e) {
+			repairs = append(repairs, e)
+		} else if in := r.inboundOf(ctx, m.From, e.GetGroupId()); in != nil {
 			in.Envelopes = append(in.Envelopes, e)
 		}
 	}
@@ -48,6 +52,14 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 	}
 	whole := &parts{done: m.Done}
 	whole.left.Store(1 + int32(len(r.order)))
+	if repairs != nil {
+		in := &actors.Inbound{From: m.From, Envelopes: repairs}
+		if m.Done != nil {
+			whole.left.Add(1)
+			in.Done = whole.finish
+		}
+		r.toRepairer(ctx, in)
+	}
 	for _, h := range r.order {
 		in := r.inbound[h.Group]
 		if m.Done != nil {

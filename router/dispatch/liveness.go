@@ -166,6 +166,9 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	live.silent, live.returned = r.hearing.silent(), r.hearing.returned(r.electionTicks())
 	r.cfg.Tables.live.Store(live)
 	ctx.Send(r.clock, m)
+	if r.repairer != nil {
+		ctx.Send(r.repairer, m)
+	}
 	r.hearing.watchClock()
 	r.inquiry.inquire(ctx)
 	r.pace.startSome(ctx)

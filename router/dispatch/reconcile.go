@@ -22,7 +22,7 @@ import (
 //	placed here, nothing stored  --> birth, synced          --> spawned
 //	a target                     --> told to the replica, which steers its group when it leads
 //	ordered deleted              --> stopped, has ended     --> tombstone, synced --> reported until confirmed
-//	a later replica placed here  --> as if ordered deleted  --> birth of the later one
+//	a later replica placed here  --> stopped, has ended     --> birth of the later one, beside the old data
 //
 // Rule: a replica is deleted because a record orders it, and never because something is not mentioned.
 
@@ -125,8 +125,8 @@ func (b *births) place(ctx actor.Context, p *metav1.Partition) {
 	}
 	me := wanted[i]
 	if h := b.groups[g.ID]; h != nil {
-		if h.Replica < me.ID { // damaged, and this one is to take its place: it is born when that is deleted
-			b.remove(ctx, metadata.Removal{Group: g.ID, Replica: h.Replica})
+		if h.Replica < me.ID {
+			b.replace(ctx, h, me.ID)
 		}
 		return
 	}
@@ -203,6 +203,9 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 		return
 	}
 	h, here := b.groups[order.Group], b.here(order.Group)
+	if h != nil && h.replacement != 0 { // wasBorn checks the orders again
+		return
+	}
 	if order.Replica <= b.buried[order.Group] || order.Replica < here { // it was deleted before that one was born
 		b.removing[order.Group] = &removing{order, deletedHere}
 		b.publishSoon(ctx)
@@ -230,6 +233,10 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 // deleted leaves the table and is buried.
 func (b *births) ended(ctx actor.Context, h *Hosted) {
 	h.ended = true
+	if h.replacement != 0 {
+		b.startReplacement(ctx, h)
+		return
+	}
 	rm := b.removing[h.Group]
 	if h.damage != nil && (rm == nil || rm.Replica != h.Replica) { // else it is deleted, and that of an earlier one here is no reason
 		b.mark(ctx, h)
@@ -237,6 +244,8 @@ func (b *births) ended(ctx actor.Context, h *Hosted) {
 	if rm == nil || rm.phase != beingStopped {
 		if h.rests && h.damage == nil {
 			b.layDown(ctx, h)
+		} else if h.suspended != nil {
+			b.repair(ctx, h.suspended)
 		}
 		return
 	}
@@ -260,7 +269,7 @@ func (b *births) wasBuried(ctx actor.Context, m *buried) {
 	if rm := b.removing[m.Group]; rm != nil {
 		rm.phase = deletedHere
 	}
-	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) { // no order, but another replica in its place
+	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) { // the order was withdrawn meanwhile
 		delete(b.removing, m.Group)
 		if t, n, ok := b.meta.Partition(m.Group); ok {
 			b.place(ctx, t.GetPartitions()[n])

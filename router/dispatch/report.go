@@ -17,6 +17,7 @@ const (
 	failedPerReportMax        = 1000
 	deletedPerReportMax       = 1000
 	reasonBytesMax            = 256
+	fileNameBytesMax          = 64
 )
 
 // reports tell the Controller, here or on another node, about this one.
@@ -25,8 +26,9 @@ type reports struct {
 	hearing *hearing
 	// controller is nil after it has failed: the node goes on, and another one's takes over with leadership.
 	controller *actor.PID
-	// Where the next report goes on among the groups led here, and the failed replicas.
-	led, failed int
+	// Where the next report goes on among the groups led here, the failed replicas and the corrupt ones.
+	led, failed, corrupt int
+	started              int64 // when the node started, by the steady clock
 }
 
 // report tells the node that leads the metadata group about this one.
@@ -72,10 +74,18 @@ func (r *reports) nodeReport() *raftv1.NodeReport {
 	for _, h := range inTurn(all.failed, &r.failed, r.cfg.Limits.FailedPerReportMax) {
 		rep.Failed = append(rep.Failed, failedReplica(h.Board.Load()))
 	}
+	rep.CorruptCount = uint32(len(all.corrupt))
+	for _, h := range inTurn(all.corrupt, &r.corrupt, r.cfg.Limits.FailedPerReportMax) {
+		if st := h.Board.Load(); st.Standing().Corrupt { // still
+			rep.Corrupt = append(rep.Corrupt, &raftv1.CorruptReplica{
+				GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Damage: fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage), Repairing: st.Repair == actors.Repairing})
+		}
+	}
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.SpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
-		rep.KnownSeconds = uint64(max(0, r.cfg.Replica.Clock.NowMillis()/1000-since))
+		uptime := (r.cfg.clock.SteadyMillis() - r.started) / 1000 // downtime must not count towards finalizing an upgrade
+		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
 	return rep
 }
@@ -91,10 +101,11 @@ func inTurn[T any](all []T, from *int, most int) []T {
 }
 
 func failedReplica(st *actors.Status) *raftv1.FailedReplica {
-	return &raftv1.FailedReplica{
-		GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Reason: fmt.Sprintf("%.*s", reasonBytesMax, st.Failure),
-		Damage: fmt.Sprintf("%.*s", reasonBytesMax, st.Damage),
+	f := &raftv1.FailedReplica{GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Reason: fmt.Sprintf("%.*s", reasonBytesMax, st.Failure)}
+	if st.Retired() {
+		f.Damage = fmt.Sprintf("%.*s", reasonBytesMax, st.Damage)
 	}
+	return f
 }
 
 func ledGroup(st *actors.Status) *raftv1.LedGroup {

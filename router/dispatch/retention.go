@@ -11,7 +11,11 @@ import (
 )
 
 func retentionOf(t *metav1.Topic) partition.Retention {
-	return partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
+	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
+	if r.Millis > 0 {
+		r.UndeletedMillis = t.GetUndeletedMs()
+	}
+	return r
 }
 
 // retain tells the replicas of topics whose retention is another than before. At the start all that are stored

@@ -16,7 +16,9 @@ type roster struct {
 	cfg    Config
 	writer *actor.PID
 	clock  *actor.PID
-	meta   *metadata.State
+	// repairer is nil until the node first needs one.
+	repairer *actor.PID
+	meta     *metadata.State
 
 	groups  map[raftcore.GroupID]*Hosted
 	ids     []raftcore.GroupID // the keys of groups, ascending

@@ -101,6 +101,8 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.births.wasBuried(ctx, m)
 	case *found:
 		r.births.damageFound(ctx, m.DamageError)
+	case *actors.RepairStatus:
+		r.births.repairProgressed(ctx, m)
 	case *marked:
 		r.births.wasMarked(m.Mark)
 	case *actor.Terminated:
@@ -177,7 +179,7 @@ func (r *Router) childFailed(child *actor.PID, reason any) {
 		return
 	}
 	h, ok := r.byPID[child.Id]
-	if !ok { // the LogWriter or the Clock: nothing works without them
+	if !ok { // the LogWriter, the Clock or the Repairer: the node needs all three
 		r.cfg.Writer.OnFailure(fmt.Errorf("actor %s failed: %v", child.Id, reason))
 		return
 	}
@@ -185,6 +187,7 @@ func (r *Router) childFailed(child *actor.PID, reason any) {
 	switch d := store.Damage(h.Group, err); {
 	case d != nil && d.Group == 0: // what all groups share
 		r.cfg.Writer.OnFailure(d)
+	case d != nil && r.births.suspend(h, d):
 	case d != nil:
 		r.births.damaged(h, d)
 	default:

@@ -23,10 +23,13 @@ type Hosted struct {
 	// The Router's own.
 	target      uint64 // of the group, as the replica was told
 	ticks       *actors.TickCount
-	ended       bool               // the actor has stopped
-	rests       bool               // it was told to, since its topic is deleted
-	damage      *store.DamageError // for which it has; nil = for another reason
-	peersFailed []raftcore.NodeID  // whose replicas have said so
+	ended       bool                // the actor has stopped
+	rests       bool                // it was told to, since its topic is deleted
+	damage      *store.DamageError  // for which it has; nil = for another reason
+	suspended   *store.DamageError  // the corrupt entry on which it has failed; it runs again after the repair
+	repair      actors.RepairStatus // the latest that it was sent
+	replacement raftcore.ReplicaID  // the replica that starts here once this one has stopped; 0 = none
+	peersFailed []raftcore.NodeID   // whose replicas have said so
 	told        telling
 }
 

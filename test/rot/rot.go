@@ -2,6 +2,7 @@ package rot
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"maps"
 	"slices"
@@ -23,6 +24,8 @@ type KV struct {
 	mu    sync.Mutex
 	lost  map[string]bool // by key
 	found func(*store.DamageError)
+
+	unrepairable bool
 }
 
 // Wrap returns kv, of which nothing is lost yet.
@@ -67,6 +70,14 @@ func (k *KV) Scrub() int {
 // Entry matches the entries of Raft's log.
 func Entry(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
+// State matches the applied state, without which a replica does not open.
+func State(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
+
+// EntryAt returns a matcher for the log entry with index i.
+func EntryAt(i raftcore.Index) func(key []byte) bool {
+	return func(key []byte) bool { return Entry(key) && binary.BigEndian.Uint64(key[len(key)-8:]) == uint64(i) }
+}
+
 // Commit is part of store.KV.
 func (k *KV) Commit(b *store.Batch, sync bool) error {
 	k.mu.Lock()
@@ -81,6 +92,35 @@ func (k *KV) Commit(b *store.Batch, sync bool) error {
 	}
 	k.mu.Unlock()
 	return k.KV.Commit(b, sync)
+}
+
+// Restore is part of store.Restorer.
+func (k *KV) Restore(key, value []byte) (bool, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.unrepairable {
+		return false, nil
+	}
+	v, err := k.KV.View()
+	if err != nil {
+		return false, err
+	}
+	stored, err := v.Get(key)
+	same := err == nil && bytes.Equal(stored, value)
+	if same {
+		delete(k.lost, string(key))
+	}
+	if errors.Is(err, store.ErrNotFound) {
+		err = nil
+	}
+	return same, errors.Join(err, v.Close())
+}
+
+// RejectRepairs makes Restore reject every value, so that only a replacement helps.
+func (k *KV) RejectRepairs() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.unrepairable = true
 }
 
 // View is part of store.KV.
@@ -98,7 +138,7 @@ func (k *KV) look(key []byte) error {
 		return nil
 	}
 	g, _, _ := store.KeyGroup(key)
-	err := &store.DamageError{Group: g, File: File, Err: errChecksum}
+	err := &store.DamageError{Group: g, File: File, Key: bytes.Clone(key), Err: errChecksum}
 	if found != nil {
 		found(err)
 	}

@@ -1,0 +1,293 @@
+package actors
+
+import (
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"go.etcd.io/raft/v3/raftpb"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// Limits of repair in place.
+const (
+	repairsInFlightMax = 8  // entries requested and not yet received
+	repairRetriesMax   = 32 // per tick, for entries that no peer has supplied so far
+	// corruptEntriesMax bounds the entries that a node tracks. A later read or scrub finds the others again.
+	corruptEntriesMax = 1 << 16
+	// repairStallTimeouts is the number of election timeouts after which a repair is stalled, if all
+	// peers have responded throughout and none had the entry.
+	repairStallTimeouts = 5
+)
+
+// RepairState describes the repair of a replica's corrupt log entries.
+type RepairState uint8
+
+// The states of a repair.
+const (
+	NoRepair      RepairState = iota // no entry is known to be corrupt
+	Repairing                        // entries are being fetched from peers
+	RepairStalled                    // no peer has them: the Controller may replace the replica
+)
+
+// RepairStatus is the Repairer's report on one group. The Router passes it on to the replica.
+type RepairStatus struct {
+	Group raftcore.GroupID
+	State RepairState
+	File  string // that holds a corrupt entry; empty with NoRepair
+}
+
+// Repair asks the Repairer to repair a corrupt entry. It always responds with a RepairStatus.
+type Repair struct {
+	Entry  store.EntryRef
+	Damage *store.DamageError
+}
+
+// IsRepairMessage reports whether an envelope is for the Repairer instead of a replica.
+func IsRepairMessage(e *raftv1.Envelope) bool {
+	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST || e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE
+}
+
+// RepairerConfig holds the dependencies of a Repairer.
+type RepairerConfig struct {
+	Log    Log
+	Sender Sender
+	// Sources returns the other nodes that can be asked for an entry of a group. all is false if a
+	// node that may have the entry is down.
+	Sources       func(raftcore.GroupID) (nodes []raftcore.NodeID, all bool)
+	ElectionTicks int
+	Counters      *Counters
+	Logger        *slog.Logger
+}
+
+// repairer is the actor that replaces corrupt log entries with intact copies from other nodes, and
+// serves such copies to them. It works on the store and not on replicas, so both directions work
+// without a leader, and for a replica that cannot run.
+//
+// Repair takes no part in Raft. The store accepts only the bytes that it had stored before
+// (store.Restorer), so a late, duplicate or wrong response changes nothing.
+//
+// Invariant: each entry in corrupt is in exactly one of fresh, inFlight and retries.
+type repairer struct {
+	cfg RepairerConfig
+	now int // ticks
+
+	corrupt map[store.EntryRef]bool
+	groups  map[raftcore.GroupID]*groupRepair
+
+	fresh    []store.EntryRef
+	inFlight []entryRequest
+	retries  []entryRequest // in the order of their deadlines
+}
+
+// groupRepair is the progress of one group that has corrupt entries.
+type groupRepair struct {
+	file           string
+	left, repaired int
+	progressed     int // the latest tick at which an entry was repaired or a peer did not respond
+}
+
+// entryRequest is a request to peers, or the pause before the next one.
+type entryRequest struct {
+	store.EntryRef
+	awaited  []raftcore.NodeID
+	deadline int
+}
+
+// RepairerProps returns the Props with which the Router spawns the Repairer.
+func RepairerProps(cfg RepairerConfig, opts ...actor.PropsOption) *actor.Props {
+	return actor.PropsFromProducer(func() actor.Actor {
+		return &repairer{cfg: cfg, corrupt: map[store.EntryRef]bool{}, groups: map[raftcore.GroupID]*groupRepair{}}
+	}, opts...)
+}
+
+// Receive is part of actor.Actor.
+func (r *repairer) Receive(ctx actor.Context) {
+	switch m := ctx.Message().(type) {
+	case *Repair:
+		r.track(m)
+		r.report(ctx, m.Entry.Group)
+	case *Inbound:
+		defer m.done()
+		for _, e := range m.Envelopes {
+			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
+				r.serve(m.From, e)
+			} else {
+				r.restore(ctx, m.From, e)
+			}
+		}
+	case *ClockTick:
+		r.tick(ctx)
+	default:
+		return
+	}
+	for len(r.fresh) > 0 && len(r.inFlight) < repairsInFlightMax {
+		next := r.fresh[0]
+		r.fresh = r.fresh[1:]
+		r.request(ctx, next)
+	}
+}
+
+// track adds a corrupt entry, and the corrupt entries that directly follow it: a lost block usually
+// holds several. A group's first entry is tracked even above the limit, since its replica may be
+// waiting for the result.
+func (r *repairer) track(m *Repair) {
+	for ref := m.Entry; !r.corrupt[ref]; ref.Index++ {
+		g := r.groups[ref.Group]
+		if g != nil && len(r.corrupt) >= corruptEntriesMax {
+			return
+		}
+		corrupt, err := r.isCorrupt(ref)
+		if !corrupt && (err == nil || ref != m.Entry) {
+			return
+		}
+		if g == nil {
+			g = &groupRepair{file: m.Damage.File, progressed: r.now}
+			r.groups[ref.Group] = g
+			r.cfg.Logger.Error("replica is damaged: fetching its corrupt entries from other nodes",
+				"group", ref.Group, "index", ref.Index, "file", m.Damage.File, "err", m.Damage)
+		}
+		g.left++
+		r.corrupt[ref] = true
+		r.fresh = append(r.fresh, ref)
+	}
+}
+
+func (r *repairer) isCorrupt(ref store.EntryRef) (corrupt bool, err error) {
+	err = r.view(ref.Group, func(v store.View) (err error) {
+		corrupt, err = store.EntryIsCorrupt(v, ref)
+		return err
+	})
+	return corrupt, err
+}
+
+// view calls f with a read view of the store, and logs a failure.
+func (r *repairer) view(g raftcore.GroupID, f func(store.View) error) error {
+	v, err := r.cfg.Log.View()
+	if err == nil {
+		err = errors.Join(f(v), v.Close())
+	}
+	if err != nil {
+		r.cfg.Logger.Warn("repair: cannot read the store", "group", g, "err", err)
+	}
+	return err
+}
+
+// request asks all sources for an entry, unless it has been truncated or overwritten meanwhile.
+func (r *repairer) request(ctx actor.Context, ref store.EntryRef) {
+	if corrupt, err := r.isCorrupt(ref); !corrupt && err == nil {
+		r.finish(ctx, ref)
+		return
+	}
+	sources, all := r.cfg.Sources(ref.Group)
+	if !all {
+		r.groups[ref.Group].progressed = r.now
+	}
+	if len(sources) == 0 {
+		r.retryLater(ref)
+		return
+	}
+	r.inFlight = append(r.inFlight, entryRequest{ref, sources, r.now + r.cfg.ElectionTicks})
+	for _, n := range sources {
+		r.cfg.Sender.Send(n, &raftv1.Envelope{GroupId: uint64(ref.Group), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST, Index: uint64(ref.Index)})
+	}
+}
+
+func (r *repairer) retryLater(ref store.EntryRef) {
+	r.retries = append(r.retries, entryRequest{EntryRef: ref, deadline: r.now + r.cfg.ElectionTicks})
+}
+
+// serve sends each intact copy of an entry in a response of its own, since two may exceed the size
+// of an envelope. An empty response follows and ends the series.
+func (r *repairer) serve(to raftcore.NodeID, req *raftv1.Envelope) {
+	respond := func(entries ...*raftv1.LogEntry) {
+		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
+	}
+	g := raftcore.GroupID(req.GetGroupId())
+	_ = r.view(g, func(v store.View) error { // logged there; the peer asks again
+		entries, err := store.IntactEntries(v, g, raftcore.Index(req.GetIndex()))
+		for _, e := range entries {
+			respond(&raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Type: raftv1.EntryType(e.GetType()), Data: e.GetData()})
+		}
+		return err
+	})
+	respond()
+}
+
+// restore handles a peer's response.
+func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1.Envelope) {
+	i := slices.IndexFunc(r.inFlight, func(q entryRequest) bool {
+		return uint64(q.Group) == resp.GetGroupId() && uint64(q.Index) == resp.GetIndex()
+	})
+	if i < 0 {
+		return
+	}
+	q := r.inFlight[i]
+	if len(resp.GetEntries()) == 0 {
+		r.inFlight[i].awaited = slices.DeleteFunc(q.awaited, func(n raftcore.NodeID) bool { return n == from })
+		if len(r.inFlight[i].awaited) == 0 {
+			r.inFlight = slices.Delete(r.inFlight, i, i+1)
+			r.retryLater(q.EntryRef)
+		}
+		return
+	}
+	e := resp.GetEntries()[0]
+	restored, err := store.RestoreEntry(r.cfg.Log, q.EntryRef, &raftpb.Entry{Term: new(e.GetTerm()), Type: new(raftpb.EntryType(e.GetType())), Data: e.GetData()})
+	if err != nil {
+		r.cfg.Logger.Warn("repair: cannot write the entry", "group", q.Group, "index", q.Index, "err", err)
+	}
+	if !restored {
+		return
+	}
+	r.cfg.Counters.EntriesRepaired.Add(1)
+	r.groups[q.Group].repaired++
+	r.inFlight = slices.Delete(r.inFlight, i, i+1)
+	r.finish(ctx, q.EntryRef)
+}
+
+// finish forgets an entry that is no longer corrupt.
+func (r *repairer) finish(ctx actor.Context, ref store.EntryRef) {
+	delete(r.corrupt, ref)
+	g := r.groups[ref.Group]
+	g.progressed = r.now
+	if g.left--; g.left > 0 {
+		return
+	}
+	delete(r.groups, ref.Group)
+	r.cfg.Logger.Info("repair finished", "group", ref.Group, "repaired_entries", g.repaired)
+	r.report(ctx, ref.Group)
+}
+
+func (r *repairer) tick(ctx actor.Context) {
+	r.now++
+	for len(r.inFlight) > 0 && r.inFlight[0].deadline <= r.now {
+		r.groups[r.inFlight[0].Group].progressed = r.now
+		r.retryLater(r.inFlight[0].EntryRef)
+		r.inFlight = r.inFlight[1:]
+	}
+	for n := 0; n < repairRetriesMax && len(r.fresh) < repairRetriesMax && len(r.retries) > 0 && r.retries[0].deadline <= r.now; n++ {
+		r.fresh = append(r.fresh, r.retries[0].EntryRef)
+		r.retries = r.retries[1:]
+	}
+	if r.now%r.cfg.ElectionTicks == 0 {
+		for _, g := range slices.Sorted(maps.Keys(r.groups)) {
+			r.report(ctx, g)
+		}
+	}
+}
+
+func (r *repairer) report(ctx actor.Context, id raftcore.GroupID) {
+	status := &RepairStatus{Group: id}
+	if g := r.groups[id]; g != nil {
+		status.State, status.File = Repairing, g.file
+		if r.now-g.progressed >= repairStallTimeouts*r.cfg.ElectionTicks {
+			status.State = RepairStalled
+		}
+	}
+	ctx.Send(ctx.Parent(), status)
+}

@@ -1,0 +1,128 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"syscall"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+// corruptEntry stores entries 2 to 5 of testGroup, and flips a bit in entry 3.
+func corruptEntry(t *testing.T) (*journaledRig, EntryRef) {
+	r := newJournaledRig(t, 1)
+	putSource(t, r.kv, 5, 5, 1, 600)
+	ref := EntryRef{testGroup, firstGeneration, 3}
+	v := viewOf(t, r.kv)
+	pointer, err := v.(*journaledView).View.Get(ref.key())
+	must(t, err)
+	s, _ := pointed(pointer)
+	must(t, r.fs.Flip(journal.Name(s.At.Segment()), s.At.Offset()+100, 2))
+	_, err = v.Get(ref.key())
+	if got, ok := Damage(testGroup, err).Entry(); !ok || got != ref {
+		t.Fatalf("reading the entry: %v, at %+v", err, got)
+	}
+	must(t, v.Close())
+	return r, ref
+}
+
+// Only the entry that was stored is accepted, and the repair survives a crash.
+func TestRestoreEntry(t *testing.T) {
+	r, ref := corruptEntry(t)
+	original := entriesFrom(2, 3, 4, 600)[1]
+	for _, c := range []struct {
+		term uint64
+		data []byte
+		want bool
+	}{{4, original.GetData(), false}, {3, bytes.Repeat([]byte{0xee}, 600), false}, {3, original.GetData(), true}} {
+		if got, err := RestoreEntry(r.kv, ref, newEntry(3, c.term, c.data)); err != nil || got != c.want {
+			t.Fatalf("restoring an entry of term %d: %v, %v", c.term, got, err)
+		}
+	}
+	r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(uint64, int) int { return 0 })
+	r.open()
+	v := viewOf(t, r.kv)
+	if entries, err := IntactEntries(v, testGroup, 3); err != nil || len(entries) != 1 || !proto.Equal(entries[0], original) {
+		t.Errorf("after a crash: %v, %v", entries, err)
+	}
+	must(t, v.Close())
+}
+
+// A late repair must not bring back an entry that was truncated.
+func TestRestoreEntrySkipsDeleted(t *testing.T) {
+	r, ref := corruptEntry(t)
+	commitState(t, r.kv, openLog(t, r.kv, 0), func(s *State) { s.Truncated.Index, s.Truncated.Term = 4, 3 })
+	if restored, err := RestoreEntry(r.kv, ref, entriesFrom(2, 3, 4, 600)[1]); restored || err != nil {
+		t.Errorf("restored: %v, %v", restored, err)
+	}
+}
+
+// The entries of a replaced replica stay readable until its replacement is a voter.
+func TestReplacedDataStaysUntilVoter(t *testing.T) {
+	leader, kv := NewMem(), NewMem()
+	putSource(t, leader, 5, 5, 4, 8)
+	putSource(t, kv, 5, 5, 1, 8)
+	wantCopies := func(when string, want int) {
+		t.Helper()
+		v := viewOf(t, kv)
+		if entries, err := IntactEntries(v, testGroup, 3); err != nil || len(entries) != want {
+			t.Fatalf("%s: %d copies, %v", when, len(entries), err)
+		}
+		must(t, v.Close())
+	}
+	b := new(Batch)
+	PutReplacement(b, testGroup, lagging)
+	must(t, kv.Commit(b, true))
+	l, b := openLog(t, kv, 0), new(Batch)
+	l.DropStrays(b)
+	must(t, kv.Commit(b, true))
+	wantCopies("empty", 1)
+	snapshot, chunks := chunksOf(t, leader, 100)
+	receive(t, kv, l, snapshot, chunks)
+	commitAppend(t, kv, l, snapshotMsg(snapshot), true)
+	wantCopies("a learner", 1)
+	commitState(t, kv, l, func(s *State) { s.ConfState.Voters, s.ConfState.Learners = []uint64{2, 3, uint64(lagging)}, nil })
+	wantCopies("a voter", 0)
+}
+
+// badSectors is a journal directory in which reads fail once failing is set.
+type badSectors struct {
+	journal.FS
+	failing *bool
+}
+
+type badFile struct {
+	journal.File
+	failing *bool
+}
+
+func (d badSectors) Open(name string) (journal.File, error) {
+	f, err := d.FS.Open(name)
+	return badFile{f, d.failing}, err
+}
+
+func (f badFile) ReadAt(p []byte, at int64) (int, error) {
+	if *f.failing {
+		return 0, syscall.EIO
+	}
+	return f.File.ReadAt(p, at)
+}
+
+// An unreadable sector is corruption of one replica, not a failure of the store.
+func TestScrubSurvivesBadSector(t *testing.T) {
+	disk := badSectors{journal.NewMemory(), new(bool)}
+	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{Segments: disk})
+	must(t, err)
+	putSource(t, kv, 2, 2, 1, 600)
+	var found []*DamageError
+	kv.OnDamage(func(d *DamageError) { found = append(found, d) })
+	*disk.failing = true
+	must(t, kv.Scrub(1<<20))
+	if len(found) != 1 || found[0].Group != testGroup || !errors.Is(found[0], syscall.EIO) {
+		t.Errorf("found %v", found)
+	}
+	must(t, kv.Close())
+}

@@ -1,0 +1,88 @@
+package dispatch
+
+import (
+	"slices"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// This file connects the replicas to the node's Repairer:
+//
+//	a corrupt entry is found --> Repairer --> RepairStatus --> shown by the replica, reported to the Controller
+//	a replica needs one      --> suspended --> Repairer --> repaired --> started again, as after an undelete
+
+// toRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on first use.
+func (r *roster) toRepairer(ctx actor.Context, msg any) {
+	if r.repairer == nil {
+		cfg := actors.RepairerConfig{
+			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, Sources: r.repairSources, ElectionTicks: r.electionTicks(),
+			Counters: r.cfg.Replica.Counters, Logger: r.cfg.Replica.Logger,
+		}
+		r.repairer = ctx.SpawnPrefix(actors.RepairerProps(cfg, r.cfg.Props...), "repairer")
+	}
+	ctx.Send(r.repairer, msg)
+}
+
+// repairSources returns the live peers that have a replica of a group and understand requests for
+// entries. It runs in the Repairer, so it reads only published state.
+func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, all bool) {
+	meta := r.cfg.Tables.Load().Meta
+	nodes := nodesOf(meta)
+	if id != raftcore.MetadataGroup {
+		g, _ := meta.Group(id)
+		nodes = nil
+		for _, m := range slices.Concat(g.Current, g.Open.Voters) {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	all = len(nodes) > 0
+	for _, n := range nodes {
+		switch node, _ := meta.Node(n); {
+		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || raftcore.Version(node.GetRules()) < raftcore.Version8:
+		case r.gone(n):
+			all = false
+		default:
+			sources = append(sources, n)
+		}
+	}
+	return sources, all
+}
+
+// repair asks the Repairer to repair d, and reports whether d is a corrupt log entry.
+func (r *roster) repair(ctx actor.Context, d *store.DamageError) bool {
+	entry, ok := d.Entry()
+	if ok {
+		r.toRepairer(ctx, &actors.Repair{Entry: entry, Damage: d})
+	}
+	return ok
+}
+
+// suspend keeps a replica that has failed on a corrupt entry for a restart after the repair, and
+// reports whether it did. The metadata group is excluded: without it a node does not know its peers.
+func (b *births) suspend(h *Hosted, d *store.DamageError) bool {
+	if _, ok := d.Entry(); !ok || h.Group == raftcore.MetadataGroup {
+		return false
+	}
+	h.suspended = d
+	b.cfg.Replica.Logger.Warn("replica stops until a corrupt entry is repaired", "group", h.Group, "what", b.nameOf(h.Group), "err", d)
+	return true
+}
+
+// repairProgressed handles a report of the Repairer.
+func (b *births) repairProgressed(ctx actor.Context, m *actors.RepairStatus) {
+	h := b.groups[m.Group]
+	switch {
+	case h == nil:
+	case h.ended && h.suspended != nil && m.State == actors.NoRepair:
+		b.layDown(ctx, h)
+	case h.ended && h.suspended != nil:
+		h.Board.ShowRepair(*m)
+	case h.repair.State != m.State: // otherwise a quiet group stays quiet
+		h.repair = *m
+		ctx.Send(h.PID, m)
+	}
+}
