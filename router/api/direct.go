@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -87,6 +88,8 @@ type Led struct {
 	number uint32
 	// Term is that of its leadership.
 	Term uint64
+
+	confirmed *bounds // by ReadIndex, after the Led was found; nil = not asked for yet
 }
 
 // Led finds a partition, if it is led here.
@@ -115,8 +118,8 @@ type Appending struct {
 	span  *trace.Span // nil = it is not sampled
 }
 
-// Append admits a batch and returns at once: appends of one partition are stored in the order of these calls. The batch is the
-// replica's from then on.
+// Append admits a batch, and waits only while the node is overloaded. Appends to one partition are
+// stored in the order of these calls. The batch belongs to the replica from then on.
 func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 	a, err := l.admit(ctx, batch)
 	return a, l.refused(err)
@@ -130,9 +133,8 @@ func (l *Led) admit(ctx context.Context, batch []byte) (*Appending, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := l.s.cfg.Quotas.Take(ctx, access.Appends, len(batch), access.QuotaWaitMax); err != nil { // who is let in is asked to wait afterwards
-		return nil, err
-	}
+	// A batch is never rejected for a quota, since a client's later batches would overtake its retry.
+	l.s.cfg.Quotas.Count(ctx, access.Appends, len(batch))
 	recordbatch.SetBase(batch, 0, 0)
 	span := l.trace(batch, plain)
 	if span != nil {
@@ -140,12 +142,26 @@ func (l *Led) admit(ctx context.Context, batch []byte) (*Appending, error) {
 	}
 	l.s.cfg.Counters.AppendsAdmitted.Add(1)
 	since := l.s.cfg.Counters.Now()
-	end, err := l.s.begin(ctx, l.hosted, batch, 0)
+	end, err := l.beginWhenAdmitted(ctx, batch)
 	if err != nil {
 		span.Fail(err)
 		span.End()
 	}
 	return &Appending{l, end, since, span}, err
+}
+
+// admissionRetryInterval is how often an append that waits for admission tries again.
+const admissionRetryInterval = 5 * time.Millisecond
+
+// beginWhenAdmitted proposes a batch. While the node or the partition is overloaded it waits, until
+// ctx ends, so that the caller reads no further batch that could be stored first.
+func (l *Led) beginWhenAdmitted(ctx context.Context, batch []byte) (awaited, error) {
+	for {
+		end, err := l.s.begin(ctx, l.hosted, batch, 0)
+		if err == nil || ReasonOf(err) != refusal.Overloaded || l.s.sleep(ctx, admissionRetryInterval) != nil {
+			return end, err
+		}
+	}
 }
 
 func (l *Led) item(batch []byte) *multiraftv1.AppendItem {
@@ -212,10 +228,23 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytes int) (Record
 		return c, l.s.refused(err)
 	}
 	b, err := r.bounds()
-	if err == nil && from > b.high {
-		err = &partition.OutOfRangeError{Offset: from, LogStart: b.start, HighWatermark: b.high}
+	if err == nil {
+		b.high, err = l.checkOffset(ctx, from, b)
 	}
 	return Records{Chunk: partition.Chunk{Next: from, HighWatermark: b.high, LogStart: b.start}}, l.s.refused(err)
+}
+
+// checkOffset validates an offset against the stored bounds, and against the confirmed ones if it
+// is beyond them. It returns the best high watermark that it knows.
+func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, stored bounds) (raftcore.Offset, error) {
+	if err := partition.CheckOffset(offset, stored.start, stored.high, partition.Unconfirmed); !errors.Is(err, partition.ErrUnconfirmed) {
+		return stored.high, err
+	}
+	l.s.confirmLeaders(ctx, l)
+	if l.confirmed.err != nil {
+		return stored.high, l.confirmed.err
+	}
+	return max(stored.high, l.confirmed.high), partition.CheckOffset(offset, stored.start, stored.high, l.confirmed.high)
 }
 
 // Bounds returns where the partition begins and ends, in an image of the store: for a moment that may lack what clients have been

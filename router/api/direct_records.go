@@ -3,12 +3,15 @@ package api
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/refusal"
 )
 
 const (
@@ -25,13 +28,49 @@ var summing = make(chan struct{}, 1)
 // HighWatermark in place of an offset means the one behind the last record.
 const HighWatermark = -1
 
-// current is reading with images of the store that have all that clients have been told: for answers that depend on the end.
+// Confirm has all these partitions confirm their leadership concurrently. Otherwise each does so
+// by itself before its first response that depends on the end of the log. Nil elements are skipped.
+func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
+	d.s.confirmLeaders(ctx, partitions...)
+}
+
+// confirmLeaders sets Led.confirmed where it is not set yet.
+func (s *recordService) confirmLeaders(ctx context.Context, partitions ...*Led) {
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.confirmed != nil })
+	if len(partitions) == 0 {
+		return
+	}
+	items, answers := make([]dispatch.Routed, len(partitions)), make([]endAnswer, len(partitions))
+	for i, l := range partitions {
+		answers[i] = make(endAnswer, 1)
+		items[i] = dispatch.Routed{Group: l.hosted.Group, Msg: &actors.ReadEnd{Reply: answers[i]}}
+	}
+	s.core.Dispatch(items...)
+	ctx, cancel := context.WithTimeout(ctx, unaryTimeout)
+	defer cancel()
+	for i, l := range partitions {
+		select {
+		case b := <-answers[i]:
+			l.confirmed = &b
+		case <-ctx.Done():
+			l.confirmed = &bounds{err: fail(refusal.NoLeader, "the leader of group %d cannot confirm its leadership", l.hosted.Group)}
+		case <-s.closed.Done():
+			l.confirmed = &bounds{err: errStopping()}
+		}
+	}
+}
+
+// current is reading, for responses that depend on the end of the log. Its views contain every
+// record that was acknowledged before, which a deposed leader could not guarantee.
 func (l *Led) current(ctx context.Context) (*reading, error) {
 	r, err := l.reading(ctx)
-	if err == nil {
-		err = r.awaitReadable(actors.AllApplied)
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	if l.s.confirmLeaders(ctx, l); l.confirmed.err != nil {
+		return nil, l.confirmed.err
+	}
+	return r, r.awaitReadable(actors.AllApplied)
 }
 
 // CurrentBounds returns where the partition begins and ends, for who may have appended a moment ago.

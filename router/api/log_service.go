@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/refusal"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -55,8 +56,7 @@ func (s *recordService) nextProducer(ctx context.Context, h *dispatch.Hosted) (i
 		return 0, ctx.Err()
 	}
 	if p.next == p.end {
-		o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_AllocateProducers{
-			AllocateProducers: &metav1.AllocateProducers{Count: producerIDsPerRange}}})
+		o, err := s.command(ctx, h, metadata.AllocatingProducers(producerIDsPerRange, s.core.Version(), s.cfg.Cluster))
 		if err != nil {
 			return 0, err
 		}
@@ -251,7 +251,8 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 }
 
 // receiptOf turns the end of a proposal without Err into an acknowledgement, or into the machine's refusal.
-func receiptOf(h *dispatch.Hosted, partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+func receiptOf(h *dispatch.Hosted, number uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+	res.Outcome = partition.AppendOutcome(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return nil, judged(res.Outcome)
 	}
@@ -260,7 +261,7 @@ func receiptOf(h *dispatch.Hosted, partition uint32, res actors.ProposeResult) (
 		fsynced = max(fsynced, len(st.Voters)/2+1)
 	}
 	return &multiraftv1.Receipt{
-		Partition: partition, FirstOffset: int64(res.Outcome.Offset), Count: res.Outcome.Count,
+		Partition: number, FirstOffset: int64(res.Outcome.Offset), Count: res.Outcome.Count,
 		Term: res.At.Term, Index: uint64(res.At.Index), FsyncedReplicas: uint32(fsynced),
 		Duplicate: res.Outcome.Verdict == raftcore.Duplicate,
 	}, nil

@@ -152,6 +152,9 @@ func (r *reading) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse
 	if err != nil {
 		return nil, err
 	}
+	if req, err = r.resumed(req, local.start); err != nil {
+		return nil, err
+	}
 	end := local
 	if needsEnd(req, local.high) {
 		if end, err = r.linearizable(); err != nil {
@@ -174,7 +177,8 @@ func (r *reading) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse
 			r.next = min(r.next, r.end)
 		}
 	}
-	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.known), LogStart: int64(local.start), EndOffset: int64(r.end)}, nil
+	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.known), LogStart: int64(local.start), EndOffset: int64(r.end),
+		Recovery: &r.s.cfg.Recovery}, nil
 }
 
 // needsEnd says whether a read depends on where the log ends, which only the leader knows.
@@ -187,7 +191,7 @@ func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
 			return true
 		}
 	case *multiraftv1.ReadRequest_Offset:
-		if raftcore.Offset(from.Offset) > high {
+		if errors.Is(partition.CheckOffset(raftcore.Offset(from.Offset), 0, high, partition.Unconfirmed), partition.ErrUnconfirmed) {
 			return true
 		}
 	}
@@ -204,10 +208,7 @@ func (r *reading) position(req *multiraftv1.ReadRequest, local, end bounds) (raf
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
-		if o < local.start || o > r.known {
-			return 0, &partition.OutOfRangeError{Offset: o, LogStart: local.start, HighWatermark: r.known}
-		}
-		return o, nil
+		return o, partition.CheckOffset(o, local.start, local.high, end.high) // needsEnd has had end confirmed if it matters
 	case *multiraftv1.ReadRequest_TimestampMs:
 		if err := r.awaitReadable(end.high - 1); err != nil {
 			return 0, err

@@ -19,7 +19,6 @@ var codes = map[refusal.Reason]*kerr.Error{
 	refusal.ReplicaFailed:  kerr.KafkaStorageError,
 	refusal.DiskFull:       kerr.KafkaStorageError,
 	refusal.Overloaded:     kerr.NotEnoughReplicas,
-	refusal.QuotaExceeded:  kerr.NotEnoughReplicas, // not THROTTLING_QUOTA_EXCEEDED, after which librdkafka gives a record up
 
 	refusal.SequenceGap:     kerr.OutOfOrderSequenceNumber,
 	refusal.UnknownProducer: kerr.UnknownProducerID,

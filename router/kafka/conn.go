@@ -50,6 +50,8 @@ type conn struct {
 	end    context.CancelFunc // the connection
 	client string             // what it calls itself, in the request that begins
 	steps  steps
+	// throttled is until when no request is read because of the produce quota; zero = not.
+	throttled time.Time
 	// answering is what the answer under way has taken of out.
 	answering int
 	answerer  sync.WaitGroup

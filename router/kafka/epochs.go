@@ -9,12 +9,19 @@ import (
 )
 
 func (c *conn) epochEnds(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
+	var found ledPartitions
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			found.add(c.led(ctx, req, t.Topic, p.Partition))
+		}
+	}
+	c.Seam.Confirm(ctx, found.leds...)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, c.epochEnd(ctx, req, t.Topic, p))
+			topic.Partitions = append(topic.Partitions, epochEnd(ctx, &found, p))
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -27,10 +34,10 @@ func (c *conn) epochEnds(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequ
 // that there has never been gets it.
 //
 // Who still knows an older leader's epoch as the current one is answered all the same: Kafka refuses it, to have it learn the new one.
-func (c *conn) epochEnd(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest, topic string, want kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func epochEnd(ctx context.Context, found *ledPartitions, want kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition, got.LeaderEpoch, got.EndOffset = want.Partition, -1, -1
-	led, err := c.led(ctx, req, topic, want.Partition)
+	led, err := found.next()
 	if err != nil {
 		got.ErrorCode = codeOf(err)
 		return got

@@ -20,13 +20,37 @@ const (
 	newestVersion = 7 // has newest
 )
 
+// ledPartitions queues the lookups of a request's partitions, so that they can all confirm their
+// leadership concurrently before any of them is answered.
+type ledPartitions struct {
+	leds []*api.Led
+	errs []error
+}
+
+func (p *ledPartitions) add(led *api.Led, err error) {
+	p.leds, p.errs = append(p.leds, led), append(p.errs, err)
+}
+
+func (p *ledPartitions) next() (*api.Led, error) {
+	led, err := p.leds[0], p.errs[0]
+	p.leds, p.errs = p.leds[1:], p.errs[1:]
+	return led, err
+}
+
 func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
+	var found ledPartitions
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			found.add(c.led(ctx, req, t.Topic, p.Partition))
+		}
+	}
+	c.Seam.Confirm(ctx, found.leds...)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, c.listOffset(ctx, req, t.Topic, p))
+			topic.Partitions = append(topic.Partitions, listOffset(ctx, req, &found, p))
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -35,10 +59,10 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) km
 
 // listOffset finds an offset of a partition. By a time it is that of the first record which has that time or a later one from its
 // client; without any, the answer has no offset and no error.
-func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, topic string, want kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *ledPartitions, want kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
 	got.Partition, got.Timestamp, got.Offset, got.LeaderEpoch = want.Partition, -1, -1, -1
-	led, err := c.led(ctx, req, topic, want.Partition)
+	led, err := found.next()
 	switch {
 	case err != nil:
 	case want.Timestamp < newest, want.Timestamp == newest && req.Version < newestVersion:

@@ -3,12 +3,15 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // partitionID finds a partition by the name of its topic.
@@ -20,17 +23,25 @@ func (c *conn) partitionID(topic string, number int32) (coordinator.Partition, b
 	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
 }
 
-// readID is partitionID for who has read a partition. When no topic has the name any more, it is a deleted one's: taken back, it is read from there.
-func (c *conn) readID(topic string, number int32) (coordinator.Partition, bool) {
-	if id, ok := c.partitionID(topic, number); ok {
-		return id, true
+// readTopic returns the topic that committed offsets under a name belong to, or nil. If no topic has
+// the name, that is the latest deleted one: after an undelete, consumers continue in it.
+func readTopic(meta *metadata.State, name string) *metav1.Topic {
+	if t, ok := meta.TopicByName(name); ok {
+		return t
 	}
-	meta := c.Seam.Table().Meta
-	had := meta.DeletedNamed(topic)
-	if _, again := meta.TopicByName(topic); again || len(had) == 0 || number < 0 || int(number) >= len(had[0].GetTopic().GetPartitions()) {
+	if deleted := meta.DeletedNamed(name); len(deleted) > 0 {
+		return deleted[0].GetTopic()
+	}
+	return nil
+}
+
+// readID is partitionID for the topic that readTopic finds.
+func (c *conn) readID(topic string, number int32) (coordinator.Partition, bool) {
+	t := readTopic(c.Seam.Table().Meta, topic)
+	if number < 0 || int(number) >= len(t.GetPartitions()) {
 		return coordinator.Partition{}, false
 	}
-	return coordinator.Partition{Topic: had[0].GetTopic().GetTopicId(), Number: uint32(number)}, true
+	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
 }
 
 // offsetCommit stores how far a group has come, in all partitions that there are.
@@ -103,11 +114,18 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+	meta := c.Seam.Table().Meta
 	all, err := consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: c.wantedOffsets(req), Reply: reply}
+		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: wantedOffsets(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group, resp.ErrorCode = req.Group, groupCode(err)
+	if err == nil {
+		resp.ErrorCode = c.checkTopicsKnown(ctx, whole, meta, req, all)
+	}
+	if resp.ErrorCode != 0 {
+		all = nil
+	}
 	if req.Topics == nil {
 		resp.Topics = c.committedTopics(ctx, all)
 		return resp
@@ -119,10 +137,9 @@ func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest,
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(c.mayTopic(ctx, whole, t.Topic))
+		denied, topicID := codeOf(c.mayTopic(ctx, whole, t.Topic)), readTopic(meta, t.Topic).GetTopicId()
 		for _, p := range t.Partitions {
-			id, _ := c.partitionID(t.Topic, p)
-			got := committedOffset(p, committed[id])
+			got := committedOffset(p, committed[coordinator.Partition{Topic: topicID, Number: uint32(p)}])
 			if denied != 0 {
 				got = committedOffset(p, nil)
 			}
@@ -134,19 +151,48 @@ func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest,
 	return resp
 }
 
-func (c *conn) wantedOffsets(req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
+// wantedOffsets returns the partitions that a request names. It does not check their numbers: the
+// coordinator may have an offset for a partition that was added and that meta does not have yet.
+func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
 	if req.Topics == nil {
 		return nil
 	}
 	wanted := []coordinator.Partition{}
 	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			if id, ok := c.partitionID(t.Topic, p); ok {
-				wanted = append(wanted, id)
+		if topic := readTopic(meta, t.Topic); topic != nil {
+			for _, p := range t.Partitions {
+				wanted = append(wanted, coordinator.Partition{Topic: topic.GetTopicId(), Number: uint32(p)})
 			}
 		}
 	}
 	return wanted
+}
+
+// checkTopicsKnown returns a retriable error code if offsets may be missing from found only because
+// this node's metadata lags. A consumer that is told "no offset" resets its position. The metadata
+// lags if the group has an offset for a topic that was created after meta.
+func (c *conn) checkTopicsKnown(ctx context.Context, whole *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
+	asked := 0
+	for _, t := range req.Topics {
+		asked += len(t.Partitions)
+	}
+	if len(found) < asked {
+		var err error
+		found, err = consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+			return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
+		})
+		if err != nil {
+			return groupCode(err)
+		}
+	}
+	if hasNewerTopic(meta, found) {
+		return kerr.CoordinatorLoadInProgress.Code
+	}
+	return 0
+}
+
+func hasNewerTopic(meta *metadata.State, offsets []*coordinatorv1.Committed) bool {
+	return slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return o.GetTopicId() >= meta.Allocators().Topic })
 }
 
 // committedTopics are the offsets of the topics that there still are, and that who asks may know.

@@ -25,6 +25,9 @@ type batch struct {
 // produce begins the appends of a request, in their order, and answers when all have ended.
 func (c *conn) produce(ctx context.Context, r kmsg.Request) answer {
 	req := r.(*kmsg.ProduceRequest)
+	acks, patience := req.Acks, min(produceTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond)
+	admitting, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	begun := make([][]batch, len(req.Topics))
 	for i, t := range req.Topics {
 		err := c.mayTopic(ctx, req, t.Topic)
@@ -33,15 +36,14 @@ func (c *conn) produce(ctx context.Context, r kmsg.Request) answer {
 				begun[i] = append(begun[i], batch{partition: p.Partition, err: err})
 				continue
 			}
-			begun[i] = append(begun[i], c.append(ctx, t.Topic, p))
+			begun[i] = append(begun[i], c.append(admitting, t.Topic, p))
 		}
 	}
-	muted := c.mute(c.Seam.Quotas().Owed(ctx, access.Appends))
+	muted := c.throttle(c.Seam.Quotas().Owed(ctx, access.Appends))
 	names := make([]string, len(req.Topics)) // and not the request, whose records are the replicas' now
 	for i, t := range req.Topics {
 		names[i] = t.Topic
 	}
-	acks, patience := req.Acks, min(produceTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond)
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()

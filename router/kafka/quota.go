@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,16 +27,40 @@ func (c *conn) mute(wait time.Duration) time.Time {
 	return until
 }
 
+// throttle stops reading requests until a produce quota's whole debt is paid, and returns when that is.
+// Only the goroutine that reads requests calls it.
+func (c *conn) throttle(debt time.Duration) time.Time {
+	if debt <= 0 {
+		return time.Time{}
+	}
+	c.throttled = time.Now().Add(debt)
+	return c.throttled
+}
+
+// awaitProduceQuota waits for the end of throttle. A raised quota shortens the wait. The debt that
+// the user's other connections add does not extend it, so no connection starves.
+func (c *conn) awaitProduceQuota(ctx context.Context) {
+	for left := time.Until(c.throttled); left > 0 && ctx.Err() == nil; {
+		c.rest()
+		wait(ctx, min(left, access.QuotaWaitMax))
+		left = min(time.Until(c.throttled), c.Seam.Quotas().Owed(c.as, access.Appends))
+	}
+	c.throttled = time.Time{}
+}
+
 // millisUntil is how clients are told.
 func millisUntil(t time.Time) int32 {
 	if t.IsZero() {
 		return 0
 	}
-	return int32(max(0, time.Until(t).Milliseconds()))
+	return int32(min(max(0, time.Until(t).Milliseconds()), math.MaxInt32))
 }
 
 // awaitVoice waits until the connection is not muted. It holds nothing meanwhile, not even who answers.
 func (c *conn) awaitVoice(ctx context.Context) error {
+	if !c.throttled.IsZero() {
+		c.awaitProduceQuota(ctx)
+	}
 	for {
 		c.mu.Lock()
 		left := time.Until(c.muted)

@@ -3,7 +3,6 @@ package kafka_test
 import (
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -46,7 +45,7 @@ func TestWhoIsOverItsQuotaIsToldToWaitAndGetsNoRecords(t *testing.T) {
 		got, want answer
 	}{
 		{"ada's first append", produce("ada"), answer{slowed: true}},
-		{"the next one, which would have to wait for a minute", produce("ada"), answer{code: kerr.NotEnoughReplicas.Code, slowed: true}},
+		{"the next one, a minute in debt, which a rejection would let later ones overtake", produce("ada"), answer{slowed: true}},
 		{"bob's", produce("bob"), answer{}},
 		{"ada's first read", fetch("ada"), answer{slowed: true, records: true}},
 		{"the next one", fetch("ada"), answer{slowed: true}},
