@@ -19,7 +19,7 @@ type Header = recordbatch.Header
 // Receipt is what an acknowledgement says: the batch is fsynced on a majority of the replicas.
 type Receipt struct {
 	Partition uint32
-	Offset    int64 // of the first record; -1 for a duplicate older than what the partition remembers
+	Offset    int64 // of the first record; nodes of earlier releases send -1 for a duplicate that they no longer remember
 	Count     uint32
 	Term      uint64
 	Index     uint64 // of the Raft entry
@@ -49,7 +49,7 @@ type Ticket struct {
 }
 
 // Wait returns the record's offset once it is stored. When ctx ends first the error is OutcomeUnknown: the
-// producer goes on trying. The offset is -1 for a duplicate that the partition no longer remembers.
+// producer goes on trying. For the offset see Receipt.
 func (t Ticket) Wait(ctx context.Context) (int64, error) {
 	if t.batch == nil {
 		return -1, ErrClosed // the zero Ticket belongs to no producer

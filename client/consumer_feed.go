@@ -38,6 +38,7 @@ type chunk struct {
 func (f *feeds) run(ctx context.Context, s *share, cfg ReadConfig, leader uint64) {
 	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, id: s.topicID, leader: leader, start: cfg.From, end: -1, cancel: func() {}}
 	defer r.disconnect()
+	r.rewound = func(to int64) { f.shares.rewind(s, to) }
 	r.SkipTruncated(func(first, next int64) {
 		f.client.cfg.Logger.Warn("multiraftd: retention took records before the consumer group had read them", "topic", s.topic, "partition", s.partition, "from", first, "before", next)
 	})

@@ -65,6 +65,13 @@ func (h *shares) begin(s *share, first int64) {
 	s.done = max(s.done, first)
 }
 
+// rewind moves the position back after a recovery, so that no commit skips the new records.
+func (h *shares) rewind(s *share, to int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s.done = min(s.done, to)
+}
+
 func (h *shares) ended(s *share) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -77,7 +84,7 @@ func (h *shares) progress() map[uint64][]*multiraftv1.OffsetToCommit {
 	defer h.mu.Unlock()
 	all := map[uint64][]*multiraftv1.OffsetToCommit{}
 	for _, s := range h.at { // they are committed together: the order does not matter
-		if s.done > s.committed {
+		if s.done >= 0 && s.done != s.committed { // lower after a recovery
 			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.done})
 		}
 	}

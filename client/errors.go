@@ -27,6 +27,9 @@ var (
 	ErrTimedOut = errors.New("not stored in time")
 	// ErrGap: a node sent records that do not continue those before them.
 	ErrGap = errors.New("records missing in a read")
+	// ErrLogRewound: a recovery has truncated the partition below the reader's offset, so records that were
+	// read may be gone or replaced. A reader that follows continues where the log was truncated instead.
+	ErrLogRewound = errors.New("a recovery has truncated the partition below the offset of the read")
 	// ErrFirstOffsets: a topic is there, and begins at other offsets than those that were asked for. A node of the first release has
 	// created it, which ignores them, or the same request with others.
 	ErrFirstOffsets = errors.New("the topic begins at other offsets")

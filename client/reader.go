@@ -61,6 +61,9 @@ type ReadConfig struct {
 	LogTimes bool
 	// RetryTimeout is how long the reader looks for a node that it can go on with. Default 0: until ctx ends.
 	RetryTimeout time.Duration
+	// Recovery is the Reader.Recovery of the earlier Reader whose offset From continues. With it, a recovery of the cluster
+	// in between is handled like one during the read: see ErrLogRewound. Default: the offset is taken as it is.
+	Recovery *uint64
 
 	member string // of a consumer group, on whose behalf it reads
 }
@@ -70,14 +73,15 @@ type ReadConfig struct {
 //
 // It checks what it is given: each batch's checksum, and that offsets continue without a gap.
 type Reader struct {
-	client  *Client
-	cfg     ReadConfig
-	topic   string
-	id      uint64
-	leader  uint64
-	start   Position // where the next stream begins
-	started bool     // bounds are known: start is an offset
-	decoded bool     // a record has been returned, or is about to be
+	client   *Client
+	cfg      ReadConfig
+	topic    string
+	id       uint64
+	leader   uint64
+	start    Position // where the next stream begins
+	started  bool     // bounds are known: start is an offset
+	recovery *uint64  // of the cluster, when next was reached; nil = not known
+	decoded  bool     // a record has been returned, or is about to be
 
 	next, end, logStart, highWatermark int64 // end -1: follows, or not known yet
 
@@ -89,6 +93,7 @@ type Reader struct {
 	since    time.Time // of the first of them
 	batches  [][]byte
 	skipped  func(from, next int64) // see SkipTruncated
+	rewound  func(to int64)         // called when a recovery has moved next back; may be nil
 	records  []Record
 	at       int
 	err      error // final
@@ -110,12 +115,21 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has partitions 0 to %d, not %d",
 			topic, len(desc.GetPartitions())-1, cfg.Partition)}
 	}
-	return &Reader{client: c, cfg: cfg, topic: topic, id: desc.GetTopicId(), start: cfg.From, end: -1,
+	return &Reader{client: c, cfg: cfg, topic: topic, id: desc.GetTopicId(), start: cfg.From, end: -1, recovery: cfg.Recovery,
 		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }
 
 // TopicID is the id of the topic that is read: another topic under its name has another one.
 func (r *Reader) TopicID() uint64 { return r.id }
+
+// Recovery returns the number of the cluster's latest recovery from a minority of its disks, as of
+// the latest stream; 0 if there was none. A program that stores Offset can store it too, for ReadConfig.Recovery.
+func (r *Reader) Recovery() uint64 {
+	if r.recovery == nil {
+		return 0
+	}
+	return *r.recovery
+}
 
 // Offset is the offset after the last record or batch that was returned; 0 before the first call of Next or NextBatch.
 func (r *Reader) Offset() int64 { return r.next - int64(r.Buffered()) }
@@ -373,12 +387,35 @@ func (r *Reader) reopen(ctx context.Context) error {
 	r.client.dir.succeeded(r.addr)
 	r.client.tell("", time.Now())
 	r.rpc, r.opened = rpc, time.Now()
+	if r.err = r.rewind(first); r.err != nil {
+		r.disconnect()
+		return r.err
+	}
 	r.begin(first)
 	return nil
 }
 
+// rewind handles a stream that begins before the requested offset, because of a recovery.
+func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
+	asked, to := r.request().GetOffset(), first.GetNextOffset()
+	if to < asked && !r.cfg.Follow {
+		return fmt.Errorf("read %s/%d at offset %d: %w: it may have other records from offset %d on", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
+	}
+	if to < asked {
+		r.client.cfg.Logger.Warn("multiraftd: a recovery has truncated the partition; reading continues at an earlier offset",
+			"topic", r.topic, "partition", r.cfg.Partition, "from", asked, "to", to)
+		if r.next = to; r.rewound != nil {
+			r.rewound(to)
+		}
+	}
+	if first.Recovery != nil {
+		r.recovery = first.Recovery
+	}
+	return nil
+}
+
 func (r *Reader) request() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.id, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.member}
+	req := &multiraftv1.ReadRequest{TopicId: r.id, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.member, Recovery: r.recovery}
 	switch r.start.kind {
 	case atOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.start.value}

@@ -114,9 +114,6 @@ func (p *partition) judge(info recordbatch.Info) (offset int64, duplicate bool, 
 			return l.offset, true, nil
 		}
 	}
-	if info.BaseSequence < s.next {
-		return -1, true, nil
-	}
 	if info.BaseSequence != s.next {
 		return 0, false, refusal(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("sequence %d, expected %d", info.BaseSequence, s.next), 0)
 	}
