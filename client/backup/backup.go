@@ -137,7 +137,7 @@ func (b *run) run(ctx context.Context) (*Result, bool, error) {
 
 // copy copies what there is.
 func (b *run) copy(ctx context.Context) (*Manifest, error) {
-	if b.points {
+	if b.points || !b.target.exclusive() {
 		if err := b.target.apart(); err != nil {
 			return nil, err
 		}
@@ -175,7 +175,7 @@ func (b *run) tidy(ctx context.Context, m *Manifest, gone []string) {
 	if b.old == nil {
 		gone = append(gone, unfinishedName)
 	}
-	if b.points {
+	if b.points || !b.target.exclusive() {
 		gone = append(gone, b.target.strays(m)...)
 	}
 	err := b.target.write(func() error {

@@ -143,6 +143,9 @@ func (c *copying) copy(ctx context.Context) (err error) {
 			return nil
 		}
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.partition.Partition)
+		if errors.Is(err, client.ErrLogRewound) {
+			return fmt.Errorf("backup of %s: %w: the cluster was recovered, and may have lost records that the backup has. Keep this backup, and begin a new one in another place: %w", where, ErrShorter, err)
+		}
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
@@ -180,7 +183,7 @@ func (c *copying) attempt(ctx context.Context) (Partition, error) {
 		}
 	}
 	c.logStart, _ = r.Bounds()
-	part.End, part.Compressed = r.Offset(), part.Compressed || w.compressed
+	part.End, part.Compressed, part.Recovery = r.Offset(), part.Compressed || w.compressed, r.Recovery()
 	part.Segments = append(part.Segments[:len(part.Segments):len(part.Segments)], w.done...)
 	return part, nil
 }
@@ -190,7 +193,7 @@ func (c *copying) reader(ctx context.Context) (*client.Reader, error) {
 	timeout := c.run.options.Timeout
 	cfg := client.ReadConfig{Partition: c.partition.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
 	if c.partition.Start != notCopied {
-		cfg.From = client.Offset(c.partition.End)
+		cfg.From, cfg.Recovery = client.Offset(c.partition.End), &c.partition.Recovery
 	}
 	ask, cancel := withTimeout(ctx, timeout)
 	defer cancel()

@@ -19,8 +19,9 @@
 // backup, whatever else is in it: so one that was cut short is never taken for a whole one, and adding to a backup
 // leaves the old one whole until the new manifest takes the place of the old.
 //
-// The format has four versions. The first knows neither compressed batches nor Kafka's settings of topics, the second no consumer
-// groups, the third no points in time, users and rules. A backup is of the first one that has what is in it, so that earlier builds restore it; they refuse others by their number.
+// The format has five versions. The first knows neither compressed batches nor Kafka's settings of topics, the second no consumer
+// groups, the third no points in time, users and rules, the fourth no recovery numbers and no unique segment names without points.
+// A backup is of the first one that has what is in it, so that earlier builds restore it; they refuse others by their number.
 //
 // Every partition is copied from its log start to the linearizable end that it has when its turn comes. Partitions
 // are not copied at one instant: between them there is no order, as there is none between their records.
@@ -32,7 +33,8 @@
 // an older manifest finds its files. Between segments there may be gaps, of records that had gone before they were copied; within a point
 // there are none. When there are many small segments, they are joined.
 //
-// Places need no locks. Two runs at once give their files other names, and the one that finds another manifest than it began with gives up.
+// Places need no locks. Concurrent runs give their files unique names and never delete each other's. The manifest is replaced
+// conditionally (Swapper), so only one of them succeeds.
 //
 // A restore may stop at any moment: each batch says when it was stored, and leaders store in the order of time. What is not in the batches,
 // such as settings, is as at the last point before the moment.

@@ -22,9 +22,9 @@ const (
 
 	formatName = "multiraftd-backup"
 	// formatVersion is the latest one. Version 2 has settings of topics, and batches that are compressed; version 3 has how far consumer
-	// groups have come; version 4 has points in time, and users with their rules. A backup is of the earliest version that has what is in
-	// it, for builds that know nothing else.
-	formatVersion = 4
+	// groups have come; version 4 has points in time, and users with their rules; version 5 has recovery numbers, and unique
+	// segment names without points in time. A backup is of the earliest version that has what is in it, for builds that know nothing else.
+	formatVersion = 5
 
 	topicDirBegin = "topic-"
 	segmentEnding = ".batches"
@@ -75,6 +75,8 @@ type Partition struct {
 	Compressed bool `json:"compressed,omitempty"`
 	// Positions are how far consumer groups had come when it was copied, by group. Backups of versions 1 and 2 have none.
 	Positions []Position `json:"positions,omitempty"`
+	// Recovery is the number of the cluster's latest recovery when the partition was last copied; 0 = none, or before version 5.
+	Recovery uint64 `json:"recovery,omitempty"`
 }
 
 // Position is how far a consumer group had come in a partition.
@@ -89,7 +91,8 @@ type Position struct {
 
 // Segment is one file of record batches: [Start, End).
 type Segment struct {
-	// File must be what segmentName makes of the numbers, with eight hexadecimal digits behind them in backups with Points.
+	// File must be what segmentName makes of the numbers, with eight hexadecimal digits behind them in backups with Points
+	// and in object stores.
 	File   string `json:"file"`
 	Start  int64  `json:"start_offset"`
 	End    int64  `json:"end_offset"`
@@ -99,6 +102,9 @@ type Segment struct {
 
 // needs is the earliest version that has what is in m.
 func (m *Manifest) needs() int {
+	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsVersion5(len(m.Points) > 0) }) {
+		return 5
+	}
 	if m.Access != nil || len(m.Points)+len(m.Unused) > 0 {
 		return 4
 	}
@@ -118,6 +124,15 @@ func (m *Manifest) needs() int {
 		}
 	}
 	return version
+}
+
+func (t *Topic) needsVersion5(points bool) bool {
+	return slices.ContainsFunc(t.Partitions, func(p Partition) bool {
+		unique := func(s Segment) bool {
+			return s.File != segmentName(t.ID, p.Partition, s.Start, "") && s.isNamed(t.ID, p.Partition)
+		}
+		return p.Recovery != 0 || !points && slices.ContainsFunc(p.Segments, unique)
+	})
 }
 
 // Records is how many records are there.
@@ -159,11 +174,11 @@ func segmentName(topic uint64, partition uint32, start int64, ending string) str
 	return fmt.Sprintf("%s/%05d-%020d%s%s", topicDir(topic), partition, start, ending, segmentEnding)
 }
 
-// isNamed says whether a segment has a name that segmentName makes, with an ending where that may be.
-func (s *Segment) isNamed(topic uint64, partition uint32, apart bool) bool {
+// isNamed says whether a segment has a name that segmentName makes, with or without an ending.
+func (s *Segment) isNamed(topic uint64, partition uint32) bool {
 	name := segmentName(topic, partition, s.Start, "")
-	if s.File == name || !apart {
-		return s.File == name
+	if s.File == name {
+		return true
 	}
 	ending, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentEnding), strings.TrimSuffix(name, segmentEnding)+"-")
 	return ok && hexEnding.MatchString(ending) && s.File == segmentName(topic, partition, s.Start, ending)
@@ -307,7 +322,7 @@ func (p *Partition) check(t *Topic, points bool) error {
 		if s.Start < next || s.Start > next && !points || s.End <= s.Start {
 			return damaged(manifestName, "%s/%d: a segment has offsets %d to %d where %d is next", t.Name, p.Partition, s.Start, s.End, next)
 		}
-		if !s.isNamed(t.ID, p.Partition, points) {
+		if !s.isNamed(t.ID, p.Partition) {
 			return damaged(manifestName, "%s/%d: %.100q is not the name of its segment at offset %d", t.Name, p.Partition, s.File, s.Start)
 		}
 		if s.Bytes < 1 || !hexSHA256.MatchString(s.SHA256) {

@@ -24,6 +24,14 @@ type Place interface {
 	String() string
 }
 
+// Swapper is a Place that can replace a file conditionally. In a place without it and without a
+// lock, two backups that finish at the same moment may both succeed, and only one of them is kept.
+type Swapper interface {
+	// Swap stores content if the file's content is still old, or if it does not exist and old is nil.
+	// Otherwise the error is ErrChanged.
+	Swap(ctx context.Context, name string, old, content []byte) error
+}
+
 // File is one that Place lists.
 type File struct {
 	Name     string

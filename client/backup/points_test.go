@@ -227,10 +227,12 @@ func TestAManifestThatMayBeThereKeepsItsSegments(t *testing.T) {
 	}
 }
 
-func TestWhatAKilledFirstBackupLeftIsCleared(t *testing.T) {
+// In a store without locks, the files of a killed first backup are removed once they are a day old.
+func TestBackupClearsOldLeftovers(t *testing.T) {
 	r, p := filled(t), newMemory()
 	p.files[unfinishedName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
+	p.age = func(string) time.Duration { return unusedFor + time.Minute }
 	r.keep(p, 3)
 	if m := sound(t, p); len(m.Points) != 1 || len(p.copy()) != 1+3 { // a/0, a/2, b/0
 		t.Errorf("%v", slices.Sorted(maps.Keys(p.copy())))

@@ -47,7 +47,9 @@ func openTarget(ctx context.Context, p Place, add bool, progress *Progress) (t *
 	}
 	err = t.write(func() (err error) {
 		if old, err = t.older(ctx, add); err == nil && old == nil {
-			t.note(unfinishedName)
+			if t.exclusive() || len(t.files) == 0 { // otherwise it marks the files of another run
+				t.note(unfinishedName)
+			}
 			err = t.Put(ctx, unfinishedName, strings.NewReader("A first backup is being made here. If none is, this and what it wrote may be removed.\n"))
 		}
 		return err
@@ -81,7 +83,14 @@ func (t *target) older(ctx context.Context, add bool) (old *Manifest, err error)
 	return nil, errors.Join(ErrNotEmpty, err)
 }
 
-// clear removes what a first backup has left that was killed. Anything else that is there is somebody's.
+// exclusive reports whether the place keeps other runs out while this one writes.
+func (t *target) exclusive() bool {
+	_, ok := t.Place.(guarded)
+	return ok
+}
+
+// clear removes the files of a first backup that was killed, and rejects a place with any other
+// files. Without a lock that backup may still be running, so its files stay until they are strays.
 func (t *target) clear(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !ours(f.Name) {
@@ -89,7 +98,7 @@ func (t *target) clear(ctx context.Context, files []File) error {
 		}
 	}
 	for _, f := range files {
-		if f.Name != unfinishedName { // it goes last
+		if t.exclusive() && f.Name != unfinishedName { // it goes last
 			if err := t.Remove(ctx, f.Name); err != nil {
 				return err
 			}
@@ -137,7 +146,7 @@ func (t *target) apart() error {
 
 // write runs f, which waits for the place.
 func (t *target) write(f func() error) error {
-	if _, ok := t.Place.(guarded); ok {
+	if t.exclusive() {
 		return t.progress.onDisk(f)
 	}
 	return t.progress.atStore(f)
@@ -194,7 +203,12 @@ func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err e
 	if err := t.unchanged(ctx); err != nil {
 		return false, err
 	}
-	if err := t.Put(ctx, manifestName, bytes.NewReader(b)); err != nil {
+	if s, ok := t.Place.(Swapper); ok {
+		err = s.Swap(ctx, manifestName, t.old, b)
+	} else {
+		err = t.Put(ctx, manifestName, bytes.NewReader(b))
+	}
+	if err != nil {
 		return t.mayHave(ctx, b), err
 	}
 	return true, nil
@@ -212,7 +226,8 @@ func (t *target) unchanged(ctx context.Context) error {
 	return err
 }
 
-// mayHave says whether the manifest may be b, after storing it has failed.
+// mayHave reports whether b may have been stored although storing it has failed. Another run may
+// already have built on it, so any manifest that names a segment of this run counts.
 func (t *target) mayHave(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
@@ -220,7 +235,7 @@ func (t *target) mayHave(ctx context.Context, b []byte) bool {
 	if errors.Is(err, ErrNoManifest) {
 		return false
 	}
-	return err != nil || bytes.Equal(now, b)
+	return err != nil || bytes.Equal(now, b) || t.ending != "" && bytes.Contains(now, []byte("-"+t.ending+segmentEnding))
 }
 
 // upload is a file that is being written.

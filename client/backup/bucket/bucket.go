@@ -133,6 +133,40 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	return b.explain(err)
 }
 
+// Swap is part of backup.Swapper. It uses a conditional write, or a plain one if the store reports
+// that it does not implement them.
+func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
+	options := minio.PutObjectOptions{DisableMultipart: true, Progress: moving{ctx}}
+	if old == nil {
+		options.SetMatchETagExcept("*")
+	} else if etag, err := b.etagOf(ctx, name, old); err != nil {
+		return err
+	} else {
+		options.SetMatchETag(etag)
+	}
+	_, err := b.core.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options)
+	switch minio.ToErrorResponse(err).StatusCode {
+	case http.StatusPreconditionFailed, http.StatusConflict:
+		return backup.ErrChanged
+	case http.StatusNotImplemented:
+		return b.Put(ctx, name, bytes.NewReader(content))
+	}
+	return b.explain(err)
+}
+
+// etagOf returns the ETag of an object, or backup.ErrChanged if its content is not want.
+func (b *Bucket) etagOf(ctx context.Context, name string, want []byte) (string, error) {
+	body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	if err != nil {
+		return "", b.explain(err)
+	}
+	got, err := io.ReadAll(io.LimitReader(body, int64(len(want))+1))
+	if err = errors.Join(err, body.Close()); err == nil && !bytes.Equal(got, want) {
+		err = backup.ErrChanged
+	}
+	return info.ETag, err
+}
+
 // moving hears what has been sent.
 type moving struct{ ctx context.Context }
 

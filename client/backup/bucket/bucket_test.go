@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/client/backup"
 )
 
 // open returns a place at a store that answers with handler.
@@ -148,5 +150,42 @@ func TestAnObjectThatIsNotThereIsNoFile(t *testing.T) {
 	}
 	if err := b.Remove(t.Context(), "x"); err != nil {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestSwapIsConditional(t *testing.T) {
+	for name, c := range map[string]struct {
+		old       []byte
+		status    int // of the conditional write
+		want      error
+		wantWrite string
+	}{
+		"create":          {nil, http.StatusOK, nil, "|*;"},
+		"replace":         {[]byte("old"), http.StatusOK, nil, `"v1"|;`},
+		"lost the race":   {[]byte("old"), http.StatusPreconditionFailed, backup.ErrChanged, `"v1"|;`},
+		"changed before":  {[]byte("older"), http.StatusOK, backup.ErrChanged, ""},
+		"not implemented": {nil, http.StatusNotImplemented, nil, "|*;|;"},
+	} {
+		writes := make(chan string, triesMax+1)
+		b := open(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("ETag", `"v1"`)
+			w.Header().Set("Last-Modified", "Thu, 24 Dec 2026 07:00:00 GMT")
+			if r.Method == http.MethodGet {
+				fmt.Fprint(w, "old")
+				return
+			}
+			condition := r.Header.Get("If-Match") + "|" + r.Header.Get("If-None-Match")
+			if writes <- condition + ";"; condition != "|" {
+				w.WriteHeader(c.status)
+			}
+		})
+		err := b.Swap(t.Context(), "manifest.json", c.old, []byte("new"))
+		got := ""
+		for len(writes) > 0 {
+			got += <-writes
+		}
+		if !errors.Is(err, c.want) || got != c.wantWrite {
+			t.Errorf("%s: %v after the writes %q", name, err, got)
+		}
 	}
 }
