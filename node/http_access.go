@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -168,7 +169,7 @@ func (p *pages) uses(page http.Handler) http.HandlerFunc {
 	foreign := http.NewCrossOriginProtection()
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.started.Load() {
-			answer(w, errOpening)
+			httpapi.Reject(w, r, errOpening.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		err := foreign.Check(r)

@@ -6,6 +6,11 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
@@ -26,7 +31,7 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 	}
 	t, partition, err := h.describe(r)
 	if err != nil {
-		fail(w, err)
+		fail(w, r, err)
 		return
 	}
 	var key []byte
@@ -39,8 +44,11 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 	item := &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(partition), Traceparent: r.Header.Get("Traceparent"),
 		Content: &multiraftv1.AppendItem_Records{Records: recordsOf(key, values)}}
 	resp, err := h.log.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
+	if status.Code(err) == codes.Aborted { // the outcome is unknown, as after a timeout
+		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
+	}
 	if err != nil {
-		fail(w, err)
+		fail(w, r, err)
 		return
 	}
 	got := resp.GetReceipt()
@@ -49,14 +57,19 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 
 // valuesIn reads the body, or says what is wrong with it.
 func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
+	body, err := readBody(w, r, uploadTimeout)
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {
 		http.Error(w, "the body is longer than 8 MiB: send it in parts", http.StatusRequestEntityTooLarge)
 		return nil, false
 	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		http.Error(w, "the request body did not arrive in time; nothing was stored", http.StatusRequestTimeout)
+		return nil, false
+	}
 	if err != nil {
-		return nil, false // who sent it has gone
+		bad(w, "cannot read the request body: %v; nothing was stored", err)
+		return nil, false
 	}
 	switch split := r.URL.Query().Get("split"); split {
 	case "":
@@ -73,6 +86,30 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 	default:
 		bad(w, "split=%s: want lines, or nothing for one record", split)
 		return nil, false
+	}
+}
+
+// An upload may take uploadTimeout, plus a second for each uploadBytesPerSecond that has arrived.
+// A stalled one would otherwise hold one of the appendsMax slots forever.
+const (
+	uploadTimeout        = 30 * time.Second
+	uploadBytesPerSecond = 32 << 10
+)
+
+// readBody reads a request body of at most bodyMax bytes.
+func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
+	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyMax)
+	body := bytes.NewBuffer([]byte{}) // an empty body is an empty value, not a null one
+	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
+		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return nil, err
+		}
+		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
+			_ = conn.SetReadDeadline(time.Time{}) // otherwise it would cancel a slow append; it fails only on a closed connection
+			return body.Bytes(), nil
+		} else if err != nil {
+			return nil, err
+		}
 	}
 }
 

@@ -1,23 +1,59 @@
 package httpapi
 
 import (
+	"errors"
+	"io"
+	"net"
+	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The first event of a resumed stream must keep the offsets of partitions that have not reported yet.
-func TestFollowKeepsResumedOffsets(t *testing.T) {
-	want := reading{partitions: []int{0, 1}, limit: 1}
-	_, next, err := placesAfter("7,1", want)
+// Every event ID has the offsets of all partitions, and the first one precedes the first record.
+func TestFollowSendsAllOffsets(t *testing.T) {
+	s := &stream{want: reading{partitions: []int{0, 1}, limit: 1}, next: []int64{7, 1}, events: make(chan event, 1)}
+	s.events <- event{partition: 1, record: &recordbatch.Record{Offset: 1}, next: 2}
+	w := httptest.NewRecorder()
+	s.send(t.Context(), w, false)
+	if got := w.Body.String(); !strings.HasPrefix(got, "id: 7,1\n\nid: 7,2\ndata: ") {
+		t.Errorf("got %q", got)
+	}
+}
+
+// An EventSource reconnects only after status 200.
+func TestRejectKeepsEventSourceAlive(t *testing.T) {
+	for _, c := range []struct {
+		accept     string
+		code, want int
+	}{{"text/event-stream", 503, 200}, {"text/event-stream", 429, 200}, {"text/event-stream", 404, 404}, {"*/*", 503, 503}} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("Accept", c.accept)
+		Reject(w, r, "the reason", c.code)
+		if text := w.Body.String(); w.Code != c.want || !strings.Contains(text, "the reason") || strings.HasPrefix(text, "retry: ") != (c.want == 200) {
+			t.Errorf("%+v: %d %q", c, w.Code, text)
+		}
+	}
+}
+
+func TestReadBodyEndsStalledUpload(t *testing.T) {
+	ended := make(chan error, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, err := readBody(w, r, time.Millisecond)
+		ended <- err
+	}))
+	defer server.Close()
+	conn, err := net.Dial("tcp", server.Listener.Addr().String())
 	testkit.Must(t, err)
-	events, w := make(chan event, 1), httptest.NewRecorder()
-	events <- event{partition: 1, record: &recordbatch.Record{Offset: 1}, next: 2}
-	send(t.Context(), w, want, next, events)
-	if got := w.Body.String(); !strings.Contains(got, "id: 7,2\n") {
-		t.Errorf("got %q, want an event with ID 7,2", got)
+	defer conn.Close()
+	_, err = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf")
+	testkit.Must(t, err)
+	if err := <-ended; !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -16,7 +16,7 @@ func FuzzPlaces(f *testing.F) {
 		if err != nil {
 			return
 		}
-		places, _, err := placesAfter(id, reading{partitions: []int{0, 1}, from: first})
+		places, err := placesAfter(id, reading{partitions: []int{0, 1}, from: first})
 		if err != nil {
 			return
 		}

@@ -50,7 +50,7 @@ func few(turns chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
 			serve(w, r)
 		default:
 			w.Header().Set("Retry-After", "1")
-			http.Error(w, fmt.Sprintf("%d such requests are under way: this address takes no more at once", cap(turns)), http.StatusTooManyRequests)
+			Reject(w, r, fmt.Sprintf("%d such requests are under way: this address takes no more at once", cap(turns)), http.StatusTooManyRequests)
 		}
 	}
 }
@@ -63,12 +63,24 @@ var httpCodes = map[codes.Code]int{
 	codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
 }
 
-func fail(w http.ResponseWriter, err error) {
+func fail(w http.ResponseWriter, r *http.Request, err error) {
 	code, ok := httpCodes[status.Code(err)]
 	if !ok {
 		code = http.StatusInternalServerError
 	}
-	http.Error(w, status.Convert(err).Message(), code)
+	Reject(w, r, status.Convert(err).Message(), code)
+}
+
+// Reject is http.Error for the routes of this package. An EventSource stops permanently at any
+// status but 200, so it gets a transient error as an event, and reconnects after a second.
+func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
+	transient := code == http.StatusTooManyRequests || code == http.StatusConflict || code >= http.StatusInternalServerError
+	if !transient || r.Method != http.MethodGet || !acceptsEvents(r) {
+		http.Error(w, message, code)
+		return
+	}
+	setEventHeaders(w)
+	_, _ = w.Write(appendError([]byte("retry: 1000\n"), message)) // fails only if the client has gone
 }
 
 func bad(w http.ResponseWriter, format string, args ...any) {
@@ -90,7 +102,7 @@ type topicLine struct {
 func (h *Handler) list(w http.ResponseWriter, r *http.Request) {
 	all, err := h.admin.ListTopics(r.Context(), &multiraftv1.ListTopicsRequest{})
 	if err != nil {
-		fail(w, err)
+		fail(w, r, err)
 		return
 	}
 	lines := []topicLine{}

@@ -4,9 +4,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,8 +20,9 @@ import (
 
 // site is a node with a topic of two partitions, asked as curl does.
 type site struct {
-	t    *testing.T
-	base string
+	t      *testing.T
+	base   string
+	client *client.Client
 }
 
 func start(t *testing.T) *site {
@@ -31,7 +35,7 @@ func start(t *testing.T) *site {
 		_, err := c.AppendOnce(ctx, "t", p, client.Record{Value: fmt.Appendf(nil, "first of %d", p)})
 		must(t, err)
 	}
-	return &site{t, "http://" + n.HTTPAddr()}
+	return &site{t, "http://" + n.HTTPAddr(), c}
 }
 
 func must(t testing.TB, err error) {
@@ -138,9 +142,10 @@ func (s *site) events(count int, id string, between func()) (ids []string, data 
 	between()
 	for lines := bufio.NewScanner(resp.Body); len(ids) < count && lines.Scan(); {
 		if text, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
-			ids = append(ids, text)
+			id = text
+		} else if strings.HasPrefix(lines.Text(), "data: ") {
+			ids, data = append(ids, id), data+lines.Text()
 		}
-		data += lines.Text()
 	}
 	return ids, data
 }
@@ -160,5 +165,37 @@ func TestAStreamGoesOnWhereItsClientHadCome(t *testing.T) {
 	next, data := s.events(2, ids[0], add("new"))
 	if ids[0] != "1,2" || next[1] != "1,4" || !strings.Contains(data, "missed") || strings.Contains(data, "seen") {
 		t.Errorf("after %v come %v: %s", ids, next, data)
+	}
+}
+
+// A stream reads partitions that are added while it is open, and those added since its event ID.
+func TestFollowAddedPartitions(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	ids, data := s.events(1, "1,1", func() {
+		_, _, err := s.client.AddPartitions(t.Context(), "t", 3)
+		must(t, err)
+		_, err = s.client.AppendOnce(t.Context(), "t", 2, client.Record{Value: []byte("added")})
+		must(t, err)
+	})
+	again, resumed := s.events(1, "1,1", func() {})
+	if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
+		t.Errorf("open: %v %s; resumed: %v %s", ids, data, again, resumed)
+	}
+	s.want("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
+}
+
+func TestAppendRejectsIncompleteBody(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	for _, rest := range []string{"Content-Length: 10\r\n\r\nhalf", "Transfer-Encoding: chunked\r\n\r\nzz\r\nbad\r\n"} {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(s.base, "http://"))
+		must(t, err)
+		_, err = io.WriteString(conn, "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n"+rest)
+		must(t, errors.Join(err, conn.(*net.TCPConn).CloseWrite()))
+		status, err := bufio.NewReader(conn).ReadString('\n')
+		if must(t, errors.Join(err, conn.Close())); !strings.Contains(status, " 400 ") {
+			t.Errorf("%q: %s", rest, status)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"google.golang.org/grpc/status"
 
@@ -30,7 +29,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	t, partition, err := h.describe(r)
 	if err != nil {
-		fail(w, err)
+		fail(w, r, err)
 		return
 	}
 	want := reading{topic: t, partitions: []int{partition}}
@@ -44,7 +43,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 		bad(w, "limit=%s: want a number of records", q.Get("limit"))
 		return
 	}
-	follows := q.Get("follow") == "true" || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	follows := q.Get("follow") == "true" || acceptsEvents(r)
 	start := "start"
 	if follows {
 		start = "end"
@@ -89,7 +88,7 @@ func (h *Handler) lines(w http.ResponseWriter, r *http.Request, want reading) {
 		case errors.Is(err, errEnough):
 			return
 		case err != nil && !begun:
-			fail(w, err)
+			fail(w, r, err)
 			return
 		case err != nil: // the status has gone out: the connection ends before the answer does, which clients notice
 			line, _ := json.Marshal(map[string]string{"error": status.Convert(err).Message()}) // of text, so it never fails
