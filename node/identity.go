@@ -97,7 +97,7 @@ func checkDataDir(dir string) error {
 		return &DataError{fmt.Sprintf("data directory: %v", err)}
 	}
 	for _, n := range names {
-		if n.Name() != storeDir && n.Name() != journalDir && n.Name() != reserveFile && !strings.HasPrefix(n.Name(), copiesPrefix) && !ofFileSystem(n.Name()) && n.Name() != laterFile {
+		if !slices.Contains([]string{storeDir, journalDir, reserveFile, laterFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), copiesPrefix) && !ofFileSystem(n.Name()) {
 			return &DataError{fmt.Sprintf("%s is not a data directory: it holds %q; name an empty or a new directory", dir, n.Name())}
 		}
 	}

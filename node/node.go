@@ -185,7 +185,7 @@ func listenPatiently(ctx context.Context, addr string) (net.Listener, error) {
 
 func (n *Node) openStore(context.Context) (err error) {
 	if n.cfg.KV == nil {
-		if err := checkDataDir(n.cfg.DataDir); err != nil {
+		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkExcluded(n.cfg.DataDir)); err != nil {
 			return err
 		}
 		defer n.tellOpening()()

@@ -199,12 +199,6 @@ func (r *registration) refused(err error) error {
 	return fmt.Errorf("registering this node with the cluster: %w", err)
 }
 
-// diskIsOld ends a node that comes back after the cluster was recovered without its disk. With others of its kind it could be a majority.
-func (r *registration) diskIsOld(told uint64) {
-	r.fail(&DataError{fmt.Sprintf("node %d says that the cluster was recovered without the disk here (%s): what is on it is not part of the cluster any more, and must "+
-		"not be started again. A node in its place starts with --join on an empty data directory", told, r.cfg.DataDir)})
-}
-
 // moved says that a node is at an address which is not the one recorded for it.
 type moved struct{ from, to string }
 

@@ -197,5 +197,8 @@ func (r *recoverer) write() (err error) {
 	if err := r.plan.Put(kv, self, r.contacts(), now(), b); err != nil {
 		return err
 	}
-	return kv.Commit(b, true)
+	if err := kv.Commit(b, true); err != nil {
+		return err
+	}
+	return node.ReadmitOffline(r.dataDir)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -137,6 +138,7 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 			t.Errorf("node %d came back on its old disk and ended with %d, %v:\n%s", id, code, err, c.Tail(id))
 		}
 	}
+	wantStillExcluded(ctx, t, c)
 
 	for _, id := range []int{4, 5} {
 		must(t, c.Start(id))
@@ -151,6 +153,17 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 	})
 	must(t, c.Healthy(ctx))
 	appendAll(ctx, t, cl, "orders", "still", 2)
+}
+
+// wantStillExcluded checks that node 2 refuses to start even while the recovered node is down.
+func wantStillExcluded(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+	t.Helper()
+	_, err := c.Stop(1)
+	must(t, errors.Join(err, c.Start(2)))
+	if code, err := c.Wait(ctx, 2); code != exitData || err != nil || !strings.Contains(c.Tail(2), "EXCLUDED-BY-RECOVERY") {
+		t.Errorf("node 2 exited with %d, %v:\n%s", code, err, c.Tail(2))
+	}
+	must(t, c.Start(1))
 }
 
 // appendAll appends so many records in turn to all partitions.

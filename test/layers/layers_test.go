@@ -73,7 +73,7 @@ var rooms = []room{
 	{at: "cmd/typed", ours: ""},
 	{at: "cmd/built", ours: ""},
 	{at: "cmd/manual", ours: ""}, // pages from commands, whoever's
-	{at: "cmd/multiraftd", ours: "cmd/typed cmd/built cmd/manual proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client cmd/... test/localcluster"},
+	{at: "cmd/multiraftd", ours: "cmd/typed cmd/built cmd/manual proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
 	{at: "cmd/mrctl", ours: "cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
 	{at: "cmd/mrbench", ours: "cmd/typed cmd/built cmd/manual proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// A recovery loses offsets 3 to 7, which a reader and a backup have, and new records reuse them.
+func TestRecoverReusesOffsets(t *testing.T) {
+	testkit.Long(t, "a scenario on real processes")
+	t.Parallel()
+	c, ctx := startCluster(t)
+	awaitCoordinators(ctx, t, c)
+	cl, options := connect(t, c), backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
+	mustCreate(t, ctx, cl, "t", 1)
+	appendRange := func(value string, from, to int) {
+		p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})
+		must(t, err)
+		for i := from; i < to; i++ {
+			_, err := p.Append(ctx, 0, client.Record{Value: fmt.Append(nil, value, i)})
+			must(t, errors.Join(err, p.Flush(ctx)))
+		}
+		must(t, p.Close(ctx))
+	}
+	appendRange("kept", 0, 3)
+	topic, err := cl.Describe(ctx, "t", false)
+	must(t, err)
+	testkit.Eventually(t, "node 1 has the first records", func() bool {
+		g, err := cl.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
+		return err == nil && slices.ContainsFunc(g.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool { return r.GetNodeId() == 1 && r.GetHighWatermark() == 3 })
+	})
+	_, err = c.Stop(1)
+	must(t, err)
+	appendRange("lost", 3, 8)
+	reader, err := cl.NewReader(ctx, "t", client.ReadConfig{Follow: true})
+	must(t, err)
+	defer reader.Close()
+	wantRange := func(value string, from, to int) {
+		for i := from; i < to; i++ {
+			if r, err := reader.Next(ctx); err != nil || string(r.Value) != fmt.Sprint(value, i) {
+				t.Fatalf("read %q at offset %d, want %s%d: %v", r.Value, r.Offset, value, i, err)
+			}
+		}
+	}
+	wantRange("kept", 0, 3)
+	wantRange("lost", 3, 8)
+	_, err = backup.Backup(ctx, cl, options)
+	must(t, errors.Join(err, c.KillAll()))
+	recovered(ctx, t, c, 0, "--data-dir", c.DataDir(1), "--lost", "2,3", "--apply")
+	must(t, c.Start(1))
+	appendRange("new", 3, 10)
+	wantRange("new", 3, 10)
+	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
+		t.Errorf("adding to the backup from before the recovery: %v", err)
+	}
+	options.Dir += "-new"
+	for range 2 {
+		_, err = backup.Backup(ctx, cl, options)
+		must(t, err)
+	}
+}
