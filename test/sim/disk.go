@@ -99,6 +99,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 		return errDown
 	}
 	d.watchCommit(b, sync)
+	d.n.watchLastCopy(b)
 	d.n.renew(b)
 	switch {
 	case d.n.doomed && d.writesLeft < 0:

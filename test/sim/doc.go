@@ -33,7 +33,8 @@
 //	clocks.go     the time in each entry, against the clocks that its leader has heard
 //	promises.go   each record that goes, against what the topic promised its clients, by true time
 //	erasures.go   that records which clients delete are gone when they are told so, and no other ones
-//	rotting.go    that a replica which has lost entries never runs again, and another one takes its place
+//	rotting.go    that corrupt entries are repaired or their replicas replaced, and that no last intact copy is deleted
+//	responses.go  that a valid offset is never out of range, and that an acknowledged duplicate is really stored
 //	beginnings.go that partitions begin at the offsets that their client wanted
 //	clients.go    each answer to a client, against what is synced on a majority
 //	calm.go       that everything pending ends, and that all replicas are alike to the last byte

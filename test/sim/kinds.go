@@ -69,6 +69,9 @@ const (
 	laidAside
 	undeleted
 	lingered
+	repaired
+	sequenceRestarted
+	offsetConfirmed
 	faultKinds
 )
 
@@ -90,6 +93,7 @@ var faultNames = [faultKinds]string{
 	"clusters that lost most disks of a group", "old disks that came back",
 	"topics deleted by mistake", "topics taken back",
 	"joint memberships that lasted",
+	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

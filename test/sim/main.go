@@ -28,9 +28,10 @@ type options struct {
 	verbose           bool
 	jobs              int
 	worker, selftest  bool
-	bug               string // one that is planted
-	binary            string // what to run workers of; empty = this one
-	crowd             int    // partitions of a crowd to run instead; 0 = none
+	bug               string        // one that is planted
+	binary            string        // what to run workers of; empty = this one
+	seedTimeout       time.Duration // in a sweep; 0 = seedTimeoutDefault
+	crowd             int           // partitions of a crowd to run instead; 0 = none
 }
 
 func main() {
@@ -72,6 +73,7 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	fs.Uint64Var(&o.seed, "seed", 0, "run this seed alone")
 	fs.BoolVar(&o.verbose, "v", false, "with -seed: say what happens")
 	fs.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "processes that run at once")
+	fs.DurationVar(&o.seedTimeout, "seed-timeout", seedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.selftest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
 	fs.StringVar(&o.bug, "bug", "", "this planted bug alone")
 	fs.IntVar(&o.crowd, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")

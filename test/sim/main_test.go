@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -82,6 +84,15 @@ func TestASweepEndsWhenItsWorkersDie(t *testing.T) {
 	err := sweep(t.Context(), options{from: 1, seeds: 100, jobs: 2, binary: "false"}, &out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
 		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
+func TestSweepFailsHangingSeed(t *testing.T) {
+	worker := filepath.Join(t.TempDir(), "worker")
+	testkit.Must(t, os.WriteFile(worker, []byte("#!/bin/sh\nread seed\nread never\n"), 0o700))
+	err := sweep(t.Context(), options{from: 17, seeds: 100, jobs: 1, binary: worker, seedTimeout: 10 * time.Millisecond}, io.Discard, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "seed 17 ") || !strings.Contains(err.Error(), "did not end") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -194,6 +194,9 @@ func (w *world) unsettled() string {
 	if l == nil {
 		return "no leader of the metadata group"
 	}
+	if left := w.corruptionLeft(); left != "" {
+		return left
+	}
 	meta := l.core.Table().Meta
 	if n := len(meta.Deleted()); n > 0 {
 		return fmt.Sprintf("%d deleted topics wait", n)

@@ -32,7 +32,7 @@ type node struct {
 	id        uint64
 	mem       *store.MemKV    // its disk, or what that must hold
 	journaled *journaled      // its disk in some worlds; else nil
-	lost      map[string]bool // keys whose values can't be read; see rotting.go
+	lost      map[string]loss // by key; see corruption.go
 	life      int
 	up        bool
 	down      bool // kept down until the end of the calm
@@ -69,7 +69,7 @@ type node struct {
 }
 
 func newNode(w *world, id uint64) *node {
-	n := &node{w: w, id: id, mem: store.NewMem(), drift: w.shape.drift[id-1], skew: w.shape.skew[id-1], hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
+	n := &node{w: w, id: id, mem: store.NewMem(), lost: map[string]loss{}, drift: w.shape.drift[id-1], skew: w.shape.skew[id-1], hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for i := 1; i <= min(w.shape.nodes, metadataVoters); i++ {
 		members[raftcore.ReplicaID(i)] = raftcore.NodeID(i)
@@ -285,7 +285,9 @@ type sender struct {
 
 // Send is part of actors.Sender.
 func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
-	if s.n.alive(s.life) {
+	if s.n.alive(s.life) && actors.IsRepairMessage(env) {
+		s.n.link.Send(uint64(to), env)
+	} else if s.n.alive(s.life) {
 		s.n.promises(env)
 		s.n.watchVotes(env)
 		s.n.watchStall(env)

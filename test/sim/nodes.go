@@ -101,7 +101,7 @@ func (w *world) admitted(storeID string, id uint64) {
 
 // joinedNode has what a node writes down when it has been admitted.
 func joinedNode(w *world, id uint64) *node {
-	n := &node{w: w, id: id, mem: store.NewMem(), drift: 1, hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
+	n := &node{w: w, id: id, mem: store.NewMem(), lost: map[string]loss{}, drift: 1, hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
 	b := new(store.Batch)
 	store.PutNode(b, store.Node{Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED})
 	store.PutJoin(b, raftcore.MetadataGroup, raftcore.ReplicaID(id))

@@ -86,11 +86,11 @@ func (b *batch) firstSentAgo(now time.Duration) int64 {
 	return ((now-b.firstSent)*(100+2*driftMax)/100 + clientSlowMax).Milliseconds()
 }
 
-// forgotten says that a partition may know nothing of p any more, which has been silent for long enough. Nobody can tell what
-// became of its batches: it goes on as another producer.
+// forgotten reports whether p has been idle for so long that the partition may have dropped its session, or all but its last batch,
+// which makes the retry of an earlier one a gap. The fate of its batches is unknown, and it continues as another producer.
 func (p *producer) forgotten(v raftcore.Verdict) bool {
 	s := &p.w.passing
-	if v != raftcore.UnknownProducer || s.rnd == nil {
+	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.queue[0].attempt < 2) || s.rnd == nil {
 		return false
 	}
 	silent := p.w.now - p.stored

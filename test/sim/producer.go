@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/history"
@@ -34,6 +35,8 @@ type producer struct {
 	pid   int64 // 0 = a plain producer
 	epoch int16
 	seq   int32
+	// restarted: the only batch in the queue has restarted the sequence; see responses.go.
+	restarted bool
 
 	queue   []*batch // unacknowledged, oldest first
 	stalled bool
@@ -42,6 +45,7 @@ type producer struct {
 	line    line
 	stopped bool // makes no new batches
 	next    uint64
+	batches int           // made so far
 	stored  time.Duration // when a batch was stored last, at the earliest
 	guest   *guest        // as whom it calls; nil = where no rules are asked
 }
@@ -50,6 +54,7 @@ type producer struct {
 type batch struct {
 	values   []uint64
 	payload  []byte
+	number   int // among the batches of its producer
 	seq      int32
 	epoch    int16
 	attempt  int  // counts attempts; an answer to an earlier one is late
@@ -80,14 +85,24 @@ func (p *producer) work() {
 	if p.stopped {
 		return
 	}
-	if len(p.queue) < inFlightMax {
+	if p.hasRoom() && !p.restarted {
+		p.restartSequence()
 		p.add()
 	}
 	p.w.busy(p.w.between(time.Millisecond, 30*time.Millisecond), p.work)
 }
 
+// hasRoom reports whether another batch fits the window, which starts at the oldest unacknowledged batch.
+func (p *producer) hasRoom() bool {
+	if !p.idempotent() || len(p.queue) == 0 {
+		return len(p.queue) < inFlightMax
+	}
+	return p.batches-p.queue[0].number < inFlightMax
+}
+
 func (p *producer) add() {
-	b := &batch{seq: p.seq, epoch: p.epoch}
+	b := &batch{seq: p.seq, epoch: p.epoch, number: p.batches}
+	p.batches++
 	for range 1 + p.w.rnd.IntN(recordsMax) {
 		p.next++
 		b.values = append(b.values, uint64(p.id)<<32|p.next)
@@ -160,7 +175,7 @@ func (p *producer) send(b *batch, followed bool) {
 }
 
 func (p *producer) session(b *batch) history.Producer {
-	if !p.idempotent() {
+	if !p.idempotent() || p.restarted {
 		return history.Producer{}
 	}
 	return history.Producer{ID: p.pid, Sequence: int64(b.seq), Epoch: b.epoch}
@@ -210,6 +225,7 @@ func (c *appendCall) Proposed(res actors.ProposeResult) {
 		return
 	}
 	delete(c.node.open, c)
+	res.Outcome = partition.AppendOutcome(res.Outcome)
 	w.mix(uint64(c.p.id), uint64(c.b.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		w.acknowledges(c.node, c.p.log, res, c.b.values)
@@ -280,6 +296,10 @@ func (p *producer) has(b *batch) bool {
 }
 
 func (p *producer) answered(b *batch, res *actors.ProposeResult) {
+	if p.restarted {
+		p.restartEnded(res)
+		return
+	}
 	stored := res != nil && res.Err == nil && (res.Outcome.Verdict == raftcore.Accepted || res.Outcome.Verdict == raftcore.Duplicate)
 	switch {
 	case stored:
@@ -371,5 +391,5 @@ func (p *producer) again() {
 // fenced off or stored, and nobody asks any more.
 func (p *producer) rebirth() {
 	p.epoch++
-	p.seq, p.queue, p.stalled, p.line = 0, nil, false, line{}
+	p.seq, p.queue, p.stalled, p.restarted, p.line = 0, nil, false, false, line{}
 }

@@ -61,7 +61,8 @@ func (r *reader) readAt(n *node, l *ledger, from raftcore.Offset, due bool) {
 	var outside *partition.OutOfRangeError
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !due:
-		return // behind
+		r.w.checkRange(n, l.group, outside)
+		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
 		return // truncated
 	case err != nil && n.doomed, r.w.heedDamage(n, l.group, err):

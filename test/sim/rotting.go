@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -11,16 +10,16 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// rotting is how replicas of partitions lose entries that they had on the disk, one of a group at a time. Their disks say so when
-// somebody reads them, and by themselves after a while. None of them may ever run again.
+// rotting corrupts committed log entries on the disks of several replicas of a group at once,
+// whether their nodes are up, down or behind. Every entry keeps an intact copy, so the group must
+// end up complete. A disk reports corruption when it is read, and by a scrub after a while.
 type rotting struct {
 	rnd    *rand.Rand          // nil = not in this world
-	hit    map[replicaKey]bool // who has lost something
-	missed map[replicaKey]bool // those of them that their groups may still need, see watchReplaced
-	marked map[replicaKey]bool // who has shown that it never runs again
+	hit    map[replicaKey]bool // replicas that have had corrupt entries
+	missed map[replicaKey]bool // replicas that must be replaced and that their groups may still need; see watchReplaced
+	marked map[replicaKey]bool // replicas that have shown that they never run again
 }
 
 // drawRotting draws from a sequence of its own, as drawParting does.
@@ -31,7 +30,7 @@ func drawRotting(seed uint64) rotting {
 	return rotting{}
 }
 
-// rot has one replica lose its entries, now and then while faults are on.
+// rot corrupts entries of one group, now and then while faults are on.
 func (w *world) rot() {
 	rnd := w.rotting.rnd
 	if rnd == nil || !w.faulty {
@@ -47,33 +46,158 @@ func (w *world) rot() {
 	if g == w.parting.group && w.parting.index > 0 { // its leader is about to go for good
 		return
 	}
-	if l == nil || l.core.Table().Meta.Version() < raftcore.Version4 || w.rotten(g) {
+	if l == nil || l.core.Table().Meta.Version() < raftcore.Version4 || len(l.status(g).Voters) < 3 {
 		return
 	}
-	voters := l.status(g).Voters
-	n := w.node(voters[rnd.IntN(len(voters))])
-	if len(voters) < 3 || n == nil || !n.up || n.doomed || n.status(g) == nil {
-		return
+	s := l.status(g)
+	stopping := raftcore.NodeID(0) // the one voter whose corruption may take it out of the group
+	if !w.rotten(g) && rnd.IntN(2) == 0 {
+		stopping = s.Voters[rnd.IntN(len(s.Voters))]
 	}
-	if !slices.Contains(l.status(g).VoterIDs, n.status(g).Replica) { // the next one there, which is being filled
-		return
-	}
-	if s := n.status(g); n.lose(g) {
-		key := replicaKey{g, s.Replica}
-		w.rotting.hit[key], w.rotting.missed[key] = true, true
-		w.fire(rotted, "node %d loses the entries of group %d, replica %d", n.id, g, s.Replica)
-		w.after(time.Duration(rnd.Int64N(int64(2*electionTimeout))), func() { n.scrub(g) })
+	shared := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
+	for _, id := range s.Voters {
+		if n := w.node(id); n != nil && (id == stopping || rnd.IntN(3) > 0) {
+			w.corrupt(n, s, shared, id == stopping)
+		}
 	}
 }
 
-// rotten says that a group may still need a replica that has lost something.
+// corrupt corrupts a run of entries on one node. It starts at shared for about half of the
+// replicas, so that the same entries are hit more than once. leader is the leader's status.
+func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
+	rnd, g := w.rotting.rnd, leader.Group
+	s, err := store.Inspect(n.mem.Synced(), g)
+	if err != nil || s.Last == s.Truncated || !slices.Contains(leader.VoterIDs, s.Replica) {
+		return
+	}
+	first := shared
+	if mayStop && rnd.IntN(2) == 0 {
+		first = max(s.Truncated+1, s.Applied-1)
+	} else if mayStop || rnd.IntN(2) == 0 {
+		first = s.Truncated + 1 + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.Truncated)))
+	}
+	live := n.liveView() // an unsynced commit may have deleted the entries
+	defer live.Close()
+	unrepairable, hit := mayStop && rnd.IntN(2) == 0, 0
+	for i, last := first, first+raftcore.Index(rnd.IntN(8)); i <= last; i++ {
+		key := entryKey(g, s.Generation, i)
+		if (mayStop || i <= s.Applied) && n.hasIntact(n.mem.Synced(), key) && n.hasIntact(live, key) && w.keepsCopy(n, leader, i) {
+			n.lost[key] = loss{unrepairable}
+			hit++
+		}
+	}
+	if hit == 0 {
+		return
+	}
+	key := replicaKey{g, s.Replica}
+	if w.rotting.hit[key] = true; unrepairable {
+		w.rotting.missed[key] = true
+	}
+	w.fire(rotted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, first, g, s.Replica, unrepairable)
+	w.after(time.Duration(rnd.Int64N(int64(6*electionTimeout))), func() { n.scrub(g) })
+}
+
+// liveView returns a view of the node's disk with its unsynced commits, if it still has them.
+func (n *node) liveView() store.View {
+	if v, err := n.mem.View(); err == nil {
+		return v
+	}
+	return n.mem.Synced()
+}
+
+// hasIntact reports whether a key on the node's disk holds the committed entry, and is readable.
+func (n *node) hasIntact(v store.View, key string) bool {
+	m := n.w.models[groupOf(key)]
+	at, data, err := store.EntryData(v, groupOf(key), generationOf(key), indexOf(key))
+	_, lost := n.lost[key]
+	return err == nil && !lost && m != nil && at.Index <= m.applied && entryHash(at, data) == m.entries[at.Index]
+}
+
+// keepsCopy reports whether entry i has an intact copy on a voter other than n that the group will
+// keep. A change of members may drop any replica before the corruption is found, so an entry is
+// corrupted twice only while no such change is possible without a new copy.
+func (w *world) keepsCopy(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
+	stable := w.copies.rnd == nil && !leader.Joint && len(leader.Learners) == 0
+	for _, other := range w.nodes {
+		if other == n {
+			continue
+		}
+		if !stable && slices.ContainsFunc(other.lostOf(leader.Group), func(key string) bool { return indexOf(key) == i }) {
+			return false
+		}
+		s, err := store.Inspect(other.mem.Synced(), leader.Group)
+		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.hasIntact(other.mem.Synced(), entryKey(leader.Group, s.Generation, i))
+	}
+	return kept
+}
+
+// watchLastCopy checks that a commit does not delete the last intact copy of a committed entry
+// whose records are retained.
+func (n *node) watchLastCopy(b *store.Batch) {
+	if len(n.w.rotting.hit) == 0 {
+		return
+	}
+	v := n.mem.Synced()
+	for _, op := range b.Ops() {
+		if op.Kind != store.DeleteRange {
+			continue
+		}
+		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
+			if key := string(k); isEntryKey(key) && n.w.isCorruptSomewhere(key) && n.w.retains(key) && n.hasIntact(v, key) && !n.w.hasOtherCopy(n, key) {
+				n.w.violate("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOf(key), indexOf(key))
+			}
+			return true
+		})
+		if err != nil {
+			n.w.violate("the store can't be read", "node %d: %v", n.id, err)
+		}
+	}
+}
+
+func (w *world) isCorruptSomewhere(key string) bool {
+	return slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return len(n.lost) > 0 && slices.ContainsFunc(n.lostOf(groupOf(key)), func(lost string) bool { return indexOf(lost) == indexOf(key) })
+	})
+}
+
+// retains reports whether an entry's topic exists and retention has not reached the entry.
+func (w *world) retains(key string) bool {
+	l := w.logs[groupOf(key)]
+	records, ok := w.models[groupOf(key)].machine.(actors.Records)
+	return ok && l != nil && !l.deleting && indexOf(key) > records.Discarded()
+}
+
+// hasOtherCopy reports whether any disk has an intact copy of an entry, apart from key on n.
+func (w *world) hasOtherCopy(n *node, key string) (found bool) {
+	g := groupOf(key)
+	for _, other := range w.nodes {
+		v := other.liveView()
+		err := v.Scan([]byte(entryKey(g, 0, 0)), []byte(entryKey(g+1, 0, 0)), false, func(k, _ []byte) bool {
+			at := string(k)
+			found = found || isEntryKey(at) && indexOf(at) == indexOf(key) && (other != n || at != key) && other.hasIntact(v, at)
+			return !found
+		})
+		if err := errors.Join(err, v.Close()); err != nil {
+			w.violate("the store can't be read", "node %d: %v", other.id, err)
+		}
+	}
+	return found
+}
+
+// rotten reports whether a group has a replica that is corrupt, or is gone and may still be needed.
 func (w *world) rotten(g raftcore.GroupID) bool {
+	if w.rotting.rnd == nil {
+		return false
+	}
 	for key := range w.rotting.missed { // whether, not which: the order does not matter
 		if key.group == g {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(w.nodes, func(n *node) bool {
+		s := n.status(g)
+		return len(n.lostOf(g)) > 0 || s != nil && s.Damage != ""
+	})
 }
 
 // watchReplaced: a group needs a damaged replica until a majority knows, on its disks, that it is no member any more. Nobody syncs
@@ -100,8 +224,11 @@ func (w *world) rottenAt(n *node, g raftcore.GroupID) bool {
 // watchMarked: who has shown that it is damaged and has ended, after its mark was durable, never runs again.
 func (w *world) watchMarked(n *node, s *actors.Status) {
 	key := replicaKey{s.Group, s.Replica}
+	if s.Repair == actors.RepairStalled { // the Controller may replace it at any time now
+		w.rotting.missed[key] = true
+	}
 	switch {
-	case s.Failure != "" && s.Damage != "" && !w.rotting.marked[key]:
+	case s.Retired() && !w.rotting.marked[key]:
 		w.rotting.marked[key] = true
 		w.wantTombstones(n)
 		w.strikeMarked(n)
@@ -138,100 +265,4 @@ func (w *world) strikeMarked(n *node) {
 			n.restartLater(electionTimeout)
 		}
 	})
-}
-
-// lose loses the entries of a group, and says whether there were any.
-func (n *node) lose(g raftcore.GroupID) bool {
-	v, err := n.mem.View()
-	if err != nil {
-		return false
-	}
-	defer v.Close()
-	generation, err := store.CurrentGeneration(v, g)
-	if err != nil {
-		return false
-	}
-	prefix := store.MachinePrefix(g, generation)
-	prefix[len(prefix)-1] = 'L' // where entries are
-	if n.lost == nil {
-		n.lost = map[string]bool{}
-	}
-	before := len(n.lost)
-	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 9)...), false, func(key, _ []byte) bool {
-		n.lost[string(key)] = true
-		return true
-	})
-	return err == nil && len(n.lost) > before
-}
-
-// scrub has the disk say what is lost of a group, until nothing is.
-func (n *node) scrub(g raftcore.GroupID) {
-	i := slices.IndexFunc(slices.Sorted(maps.Keys(n.lost)), func(key string) bool { of, _, _ := store.KeyGroup([]byte(key)); return of == g })
-	if i < 0 || n.w.broken != nil {
-		return
-	}
-	if n.up && n.disk.found != nil {
-		n.disk.found(&store.DamageError{Group: g, File: "disk", Err: errRotten})
-	}
-	n.w.after(electionTimeout, func() { n.scrub(g) })
-}
-
-var errRotten = errors.New("injected: a checksum does not match")
-
-// OnDamage is part of store.Scrubbing.
-func (d *disk) OnDamage(f func(*store.DamageError)) { d.found = f }
-
-// renew forgets what was lost where a commit writes or deletes.
-func (n *node) renew(b *store.Batch) {
-	for _, op := range b.Ops() {
-		if len(n.lost) == 0 {
-			return
-		}
-		if op.Kind != store.DeleteRange {
-			delete(n.lost, string(op.Key))
-			continue
-		}
-		maps.DeleteFunc(n.lost, func(key string, _ bool) bool { return string(op.Key) <= key && key < string(op.Value) }) // each by itself: the order does not matter
-	}
-}
-
-// rottenView does not show what is lost.
-type rottenView struct {
-	store.View
-	n *node
-}
-
-func (v *rottenView) look(key []byte) error {
-	if !v.n.lost[string(key)] {
-		return nil
-	}
-	g, _, _ := store.KeyGroup(key)
-	return &store.DamageError{Group: g, File: "disk", Err: errRotten}
-}
-
-// Get is part of store.View.
-func (v *rottenView) Get(key []byte) ([]byte, error) {
-	if err := v.look(key); err != nil {
-		return nil, err
-	}
-	return v.View.Get(key)
-}
-
-// Scan is part of store.View.
-func (v *rottenView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
-	var damage error
-	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		damage = v.look(key)
-		return damage == nil && f(key, value)
-	})
-	return errors.Join(damage, err)
-}
-
-// heedDamage does what the services do when a read has found damage.
-func (w *world) heedDamage(n *node, g raftcore.GroupID, err error) bool {
-	if errors.Is(err, store.ErrDamaged) && w.rottenAt(n, g) {
-		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Damaged{Err: err}})
-		return true
-	}
-	return errors.Is(err, store.ErrTombstone) && w.rottenAt(n, g)
 }

@@ -385,7 +385,7 @@ func (w *world) unlike() string {
 			}
 			s := w.node(id).status(g)
 			if s == nil || s.Applied != want.Last || want.Applied != want.Last {
-				return fmt.Sprintf("group %d: node %d has applied %v of %d", g, id, s, want.Last)
+				return fmt.Sprintf("group %d: node %d has applied %v of %d; the leader shows %+v", g, id, s, want.Last, want)
 			}
 			if stored := w.node(id).stored(g); stored != want.Last {
 				return fmt.Sprintf("group %d: node %d has stored what it applied up to %d of %d", g, id, stored, want.Last)

@@ -151,7 +151,10 @@ func farm(o options, take func(result) bool) error {
 	return errors.Join(errs...)
 }
 
-// work keeps one worker process busy. A worker that dies names the seed that it was at.
+// seedTimeoutDefault is several hundred times what a seed usually takes.
+const seedTimeoutDefault = 2 * time.Minute
+
+// work keeps one worker process busy. If the worker dies or hangs, the seed that it was running fails.
 func work(o options, seeds <-chan uint64, results chan<- result) error {
 	cmd := exec.Command(cmp.Or(o.binary, os.Args[0]), "-worker", "-bug", o.bug)
 	cmd.Env = append(os.Environ(), workerEnv+"=1", "GOMAXPROCS=2", "GOGC=400") // one for the world, one for the collector, which runs seldom: a world is small and short
@@ -169,7 +172,14 @@ func work(o options, seeds <-chan uint64, results chan<- result) error {
 	}
 	out := json.NewDecoder(bufio.NewReader(outPipe))
 	for s := range seeds {
+		limit := cmp.Or(o.seedTimeout, seedTimeoutDefault)
+		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() }) // fails only if the worker has exited
 		r, err := ask(in, out, s)
+		if !watchdog.Stop() {
+			results <- result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
+			_ = cmd.Wait() // killed, and reported as the violation
+			return nil
+		}
 		if err != nil {
 			r = result{Seed: s, Violation: fmt.Sprintf("the worker died: %v", err)}
 			results <- r

@@ -190,7 +190,7 @@ func (w *world) allocate(then func(int64)) {
 		if done {
 			return
 		}
-		w.command(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, func(res actors.ProposeResult) {
+		w.command(nil, metadata.AllocatingProducers(1, w.builds.first, "sim"), func(res actors.ProposeResult) {
 			r, ok := res.Outcome.Value.(*metadata.ProducerRange)
 			if res.Err != nil || !ok || done {
 				return
