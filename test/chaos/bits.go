@@ -111,7 +111,7 @@ func (c *cluster) flip(ctx context.Context, id int, kind fileKind, r *rand.Rand)
 		return fmt.Sprintf("nothing was wrong after %v", noticeMax), false, c.healthy(ctx)
 	default:
 		err = c.healthy(ctx)
-		return fmt.Sprintf("noticed after %s, and another replica was there, by itself, after %s", seconds(after), seconds(time.Since(began))), false, err
+		return fmt.Sprintf("noticed after %s, and repaired by itself after %s", seconds(after), seconds(time.Since(began))), false, err
 	}
 }
 

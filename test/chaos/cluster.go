@@ -34,6 +34,24 @@ func (st *stage) newCluster(nodes, joiners int, flags ...string) (*cluster, erro
 	return &cluster{c, st.dir}, nil
 }
 
+// newKafkaCluster makes a cluster of three nodes with Kafka listeners, and returns their addresses.
+func (st *stage) newKafkaCluster() (c *cluster, addrs []string, err error) {
+	port, err := localcluster.FreePorts(3)
+	if err != nil {
+		return nil, nil, err
+	}
+	flags := map[int][]string{}
+	for id := 1; id <= 3; id++ {
+		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
+		flags[id] = []string{"--kafka-addr", addrs[id-1]}
+	}
+	l, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: 3, NodeFlags: flags})
+	if err != nil {
+		return nil, nil, err
+	}
+	return &cluster{l, st.dir}, addrs, nil
+}
+
 // start starts all nodes but the joiners, and waits for health.
 func (c *cluster) start(ctx context.Context) error {
 	if err := c.StartAll(); err != nil {

@@ -15,8 +15,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
 const (
@@ -36,20 +34,10 @@ func consumers(ctx context.Context, st *stage) (figures string, err error) {
 // withReaders starts a cluster, and a group of the classic protocol that reads a topic, and ends them when what is to happen to them
 // has happened.
 func withReaders(ctx context.Context, st *stage, happens func(*cluster, *readerGroup) (string, error)) (figures string, err error) {
-	port, err := localcluster.FreePorts(3)
+	c, addrs, err := st.newKafkaCluster()
 	if err != nil {
 		return "", err
 	}
-	flags, addrs := map[int][]string{}, []string{}
-	for id := 1; id <= 3; id++ {
-		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
-		flags[id] = []string{"--kafka-addr", addrs[id-1]}
-	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: 3, NodeFlags: flags})
-	if err != nil {
-		return "", err
-	}
-	c := &cluster{l, st.dir}
 	defer c.close(&err)
 	if err := c.start(ctx); err != nil {
 		return "", err

@@ -29,6 +29,8 @@
 //	            leads a third of the partitions, is killed ten times, and members too.
 //	protocols   The same members, which are not killed, are replaced one by one by members of the consumer protocol (KIP-848), these are
 //	            read for while their coordinator is killed, and then replaced by members of the classic one again.
+//	clients     Unmodified Kafka clients write and read numbered records while every leader is transferred and a node is killed,
+//	            ten times, half of them under a produce quota. The producers are idempotent, and the consumers may not reset.
 //	groups      1,000 groups with three replicas, or -groups: time to create, to go quiet, memory, idle processors, restart, a
 //	            node's loss while they are quiet.
 //

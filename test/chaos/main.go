@@ -36,6 +36,7 @@ var scenarios = []scenario{
 	{"strangers", "one node flooded in every way there is, beside a normal load", strangers},
 	{"consumers", "a group reads on while its coordinator, leaders and members are killed", consumers},
 	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back", protocols},
+	{"clients", "idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota", clients},
 	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node", groups},
 }
 

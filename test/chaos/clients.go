@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	clientsTopic      = "ordered"
+	clientsPartitions = 6
+	clientsProducers  = 3
+	clientsConsumers  = 2
+	clientsPadding    = 200     // bytes of a record, beside its numbers
+	clientsQuota      = "100kB" // a second on each node; the producers want several times as much
+	// The first producer restarts its sequences after so many records in each partition. It flushes
+	// each, so the partition has forgotten its first batch, which a new one could not be told from.
+	clientsRestartIn = 50
+)
+
+// clients runs unmodified franz-go clients through leader transfers, kills and a produce quota. The
+// producers are idempotent, and the consumers may not reset their offsets.
+func clients(ctx context.Context, st *stage) (figures string, err error) {
+	c, addrs, err := st.newKafkaCluster()
+	if err != nil {
+		return "", err
+	}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	if _, err := c.ctl(ctx, "topic", "create", clientsTopic, "--partitions", fmt.Sprint(clientsPartitions), "--replicas", "3"); err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	t := &traffic{addrs: addrs}
+	var producing, consuming sync.WaitGroup
+	defer consuming.Wait()
+	defer cancel(nil)
+	for id := range clientsProducers {
+		producing.Go(func() { failWith(cancel, t.produce(ctx, id)) })
+	}
+	for id := range clientsConsumers {
+		consuming.Go(func() { failWith(cancel, t.consume(ctx, id)) })
+	}
+	for round := 0; round < st.rounds && ctx.Err() == nil; round++ {
+		failWith(cancel, c.disturb(ctx, round))
+	}
+	t.stop.Store(true)
+	producing.Wait()
+	if err := until(ctx, "the consumers have every acknowledged record", t.complete); err != nil || ctx.Err() != nil {
+		return "", errors.Join(context.Cause(ctx), err)
+	}
+	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: 0 lost, duplicated, reordered or skipped; "+
+		"%d leader transfers, %d kills, %d rounds under a quota, %d sequence restarts",
+		t.acknowledged.Load(), clientsProducers, clientsConsumers, st.rounds*clientsPartitions, st.rounds, (st.rounds+1)/2, t.restarts.Load()), nil
+}
+
+func failWith(cancel context.CancelCauseFunc, err error) {
+	if err != nil {
+		cancel(err)
+	}
+}
+
+// disturb moves every partition's leader and then kills a node. Every other round has a quota.
+func (c *cluster) disturb(ctx context.Context, round int) error {
+	if _, err := c.ctl(ctx, "user", "quota", "--all", "--append", []string{clientsQuota, "1GB"}[round%2]); err != nil {
+		return err
+	}
+	for p := range clientsPartitions {
+		leader, _, err := c.Leader(ctx, clientsTopic, p)
+		if err != nil {
+			return err
+		}
+		if _, err := c.ctl(ctx, "partition", "transfer-leader", clientsTopic, fmt.Sprint(p), "--to", fmt.Sprint(leader%3+1)); err != nil {
+			return err
+		}
+	}
+	victim := round%3 + 1
+	progress("round %d: node %d is killed", round+1, victim)
+	if _, err := c.Kill(victim); err != nil {
+		return err
+	}
+	if err := errors.Join(pause(ctx, consumersDown), c.Start(victim)); err != nil {
+		return err
+	}
+	return errors.Join(c.healthy(ctx), pause(ctx, time.Second))
+}
+
+// traffic is what the clients have written and read. Each producer numbers its records in each
+// partition from 0, so a consumer can tell a lost, duplicated or reordered one.
+type traffic struct {
+	addrs                  []string
+	stop                   atomic.Bool
+	acknowledged, restarts atomic.Int64
+	consumed               [clientsConsumers]atomic.Int64
+}
+
+func (t *traffic) complete() (bool, error) {
+	for i := range t.consumed {
+		if t.consumed[i].Load() != t.acknowledged.Load() {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+func (t *traffic) produce(ctx context.Context, id int) error {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.addrs...), kgo.DefaultProduceTopic(clientsTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1000))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	first := kgo.AbortingFirstErrPromise(cl)
+	for n := 0; !t.stop.Load() && pause(ctx, 5*time.Millisecond) == nil; n++ {
+		for p := range int32(clientsPartitions) {
+			done := first.Promise()
+			cl.Produce(ctx, &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", clientsPadding))}, func(r *kgo.Record, err error) {
+				if err == nil {
+					t.acknowledged.Add(1)
+				}
+				done(r, err)
+			})
+		}
+		if id == 0 && cl.Flush(ctx) == nil && n%clientsRestartIn == clientsRestartIn-1 {
+			cl.PurgeTopicsFromClient(clientsTopic)
+			t.restarts.Add(1)
+		}
+	}
+	if err := first.Err(); err != nil {
+		return fmt.Errorf("producer %d: %w", id, err)
+	}
+	return nil
+}
+
+func (t *traffic) consume(ctx context.Context, id int) error {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.addrs...), kgo.ConsumeTopics(clientsTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var offsets [clientsPartitions]int64
+	var numbers [clientsPartitions][clientsProducers]int
+	for {
+		fetches := cl.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("consumer %d: %w", id, err)
+		}
+		for r := range fetches.RecordsAll() {
+			var producer, n int
+			if _, err := fmt.Sscan(string(r.Value), &producer, &n); err != nil {
+				return fmt.Errorf("consumer %d: partition %d, offset %d: %w", id, r.Partition, r.Offset, err)
+			}
+			if want := numbers[r.Partition][producer]; r.Offset != offsets[r.Partition] || n != want {
+				return fmt.Errorf("consumer %d: partition %d has record %d of producer %d at offset %d, want record %d at offset %d",
+					id, r.Partition, n, producer, r.Offset, want, offsets[r.Partition])
+			}
+			offsets[r.Partition]++
+			numbers[r.Partition][producer]++
+			t.consumed[id].Add(1)
+		}
+	}
+}
