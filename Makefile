@@ -127,7 +127,7 @@ CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))"
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -parallel 4 -timeout 30m
 
 test-long: SEED := $(shell date +%s)
-test-long: deps cc ## run all tests with the race detector and a new seed, after fuzzing and 200 simulations (SEED=N repeats a run)
+test-long: deps cc ## run all tests with the race detector and a new seed, after fuzzing and 200 simulations (17 minutes; SEED=N repeats a run)
 	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
@@ -172,15 +172,16 @@ test-deploy: deps ## check deploy/ with the tools and types of systemd, Promethe
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/jaeger $(ARGS)
 
-test-upgrade: build bin/v2/multiraftd ## upgrade a cluster from an earlier release under load, roll it back, and finalize it
-	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/upgrade $(ARGS)
+test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/upgrade $(ARGS)
 
-# The last build before clusters had a version, with its mrctl, made from this repository's own history: without it there is nothing to show.
-V2 := 7d1c418
-bin/v2/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
-bin/v2/multiraftd: deps
-	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p bin/v2; \
-	git archive $(V2) | tar -x -C "$$source"; go -C "$$source" build -o $(CURDIR)/bin/v2/ ./cmd/mrctl ./cmd/multiraftd
+# The releases, by cluster version. They are built from this repository's history.
+v2 := 7d1c418
+v7 := aa49b17
+bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
+bin/v%/multiraftd: deps
+	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \
+	git archive $(v$*) | tar -x -C "$$source"; go -C "$$source" build -o $(CURDIR)/$(@D)/ ./cmd/mrctl ./cmd/multiraftd
 
 test-s3: build deps bin/seaweedfs ## back up a cluster under load to a real object store while both are stopped and killed
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/objectstore $(ARGS)

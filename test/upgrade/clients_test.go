@@ -9,7 +9,7 @@ import (
 // earlierCtl runs the mrctl of the earlier build.
 func (r *rig) earlierCtl(stdin string, args ...string) string {
 	r.t.Helper()
-	cmd := r.Command(r.ctx, filepath.Join("v2", "mrctl"), append([]string{"--addr", r.Addr()}, args...)...)
+	cmd := r.Command(r.ctx, filepath.Join(r.from.dir(), "mrctl"), append([]string{"--addr", r.Addr()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
@@ -28,8 +28,10 @@ func (r *rig) both(topic, want string) {
 	}
 }
 
-func TestClientsOfBothBuildsReadWhatEitherAppendsCompressedOrNot(t *testing.T) {
-	r := newRig(t)
+// Clients of both builds read what either one appends, compressed or not.
+func TestClientsOfBothBuilds(t *testing.T) { eachRelease(t, testClientsOfBothBuilds) }
+
+func testClientsOfBothBuilds(t *testing.T, r *rig) {
 	r.ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	r.ctl(numbers(), "append", "t", "--compress", "zstd") // nodes of the earlier build get it without
 	r.both("t", numbers())

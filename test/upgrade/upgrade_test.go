@@ -22,6 +22,7 @@ type rig struct {
 	*localcluster.Cluster
 	t       *testing.T
 	ctx     context.Context
+	from    release
 	earlier string
 	topics  int
 	kafka   map[int]string // where nodes of this build serve Kafka's clients
@@ -29,7 +30,22 @@ type rig struct {
 
 const recordsPerTopic = 300
 
-func newRig(t *testing.T) *rig {
+// release is an earlier build.
+type release struct {
+	version uint32 // of its clusters; its programs are in bin/v<version>
+	refusal string // what it prints for a data directory of a later version
+}
+
+// eachRelease runs a test on a cluster of each release.
+func eachRelease(t *testing.T, test func(*testing.T, *rig)) {
+	for _, from := range []release{{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"}, {7, "a later build is needed"}} {
+		t.Run(from.dir(), func(t *testing.T) { test(t, newRig(t, from)) })
+	}
+}
+
+func (r release) dir() string { return fmt.Sprint("v", r.version) }
+
+func newRig(t *testing.T, from release) *rig {
 	t.Helper()
 	bin := os.Getenv("UPGRADE_TEST_BIN")
 	if bin == "" {
@@ -46,7 +62,7 @@ func newRig(t *testing.T) *rig {
 			t.Error(err)
 		}
 	})
-	r := &rig{Cluster: c, t: t, ctx: ctx, earlier: filepath.Join(bin, "v2", "multiraftd"), kafka: map[int]string{}}
+	r := &rig{Cluster: c, t: t, ctx: ctx, from: from, earlier: filepath.Join(bin, from.dir(), "multiraftd"), kafka: map[int]string{}}
 	for id := 1; id <= 5; id++ {
 		r.kafka[id] = testkit.Addr(t)
 		r.SetBuild(id, r.earlier)
@@ -172,8 +188,10 @@ func (r *rig) version() (v uint32) {
 	return status.Version
 }
 
-func TestAnUpgradeIsTakenBackAndThenFinalizedWhileTheClusterIsUsed(t *testing.T) {
-	r := newRig(t)
+// An upgrade is rolled back and then finalized while the cluster is in use.
+func TestUpgradeRollbackFinalize(t *testing.T) { eachRelease(t, testUpgradeRollbackFinalize) }
+
+func testUpgradeRollbackFinalize(t *testing.T, r *rig) {
 	r.use()
 	r.restart("", 1, 2, 3, 4, 5)
 	r.use()
@@ -184,12 +202,12 @@ func TestAnUpgradeIsTakenBackAndThenFinalizedWhileTheClusterIsUsed(t *testing.T)
 	}
 	r.restart("", 2, 4)
 	r.readAll()
-	if v := r.version(); v != 2 || r.servesKafka(1) {
+	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= 4) {
 		t.Errorf("version %d before it was finalized, and Kafka's clients are served: %v", v, r.servesKafka(1))
 	}
 	r.ctl("", "cluster", "finalize")
 	r.use()
-	if v := r.version(); v < 4 {
+	if v := r.version(); v < 8 {
 		t.Errorf("version %d", v)
 	}
 	for id := range r.kafka { // in any order
@@ -200,7 +218,7 @@ func TestAnUpgradeIsTakenBackAndThenFinalizedWhileTheClusterIsUsed(t *testing.T)
 		r.must(err)
 		r.SetBuild(id, r.earlier)
 		r.must(r.Start(id))
-		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.Tail(id), "A-NEWER-MULTIRAFTD-WROTE-THIS") {
+		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.Tail(id), r.from.refusal) {
 			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.Tail(id))
 		}
 		r.use()
@@ -210,8 +228,10 @@ func TestAnUpgradeIsTakenBackAndThenFinalizedWhileTheClusterIsUsed(t *testing.T)
 	}
 }
 
-func TestANodeThatWasDownWhenTheVersionRoseIsRefusedWithTheEarlierBuild(t *testing.T) {
-	r := newRig(t)
+// A node that was down during the finalize is refused while it runs the earlier build.
+func TestFinalizeRefusesOldNode(t *testing.T) { eachRelease(t, testFinalizeRefusesOldNode) }
+
+func testFinalizeRefusesOldNode(t *testing.T, r *rig) {
 	r.use()
 	r.restart("", 1, 2, 3, 4, 5)
 	_, err := r.Stop(2)
