@@ -25,7 +25,7 @@ var (
 	release = built.Version(version, "devel")
 )
 
-// Exit codes; see docs/operate.md.
+// Exit codes; see docs/deploy.md.
 const (
 	exitOK      = 0
 	exitFailed  = 1

@@ -1,5 +1,5 @@
 # Nodes that come later; the cluster gives them their ids. Up: kubectl scale statefulset multiraftd-more --replicas=N.
-# Down, one at a time, the last pod first (docs/operate.md, "In containers"): mrctl node list, node drain ID, then scale,
+# Down, one at a time, the last pod first (docs/deploy.md, "In containers"): mrctl node list, node drain ID, then scale,
 # then node remove ID.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,5 +1,5 @@
 # Alerts on what multiraftd's /metrics say, for Prometheus 2.42 and later. The scrape job must be named multiraftd.
-# Each has its paragraph in docs/troubles.md. "critical": clients wait, or will before long. "warning": the cluster
+# Each has its paragraph in docs/troubleshooting.md. "critical": clients wait, or will before long. "warning": the cluster
 # goes on, but not through one more fault, or slower than it should.
 groups:
   - name: multiraftd

@@ -1,4 +1,4 @@
-# A node of a cluster on three machines: docs/operate.md, "On three machines", has the recipe. Keys are the flags of
+# A node of a cluster on three machines: docs/deploy.md, "On three machines", has the recipe. Keys are the flags of
 # `multiraftd start`. As it is here, it starts nothing: each machine needs its own three lines.
 # node-id: 1
 # advertise-client: machine-1.example:7071

@@ -21,7 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-var update = flag.Bool("update", false, "write the table of rights in docs/rights.md anew")
+var update = flag.Bool("update", false, "write the table of rights in docs/permissions.md anew")
 
 // guarded is a cluster of one node in which rules are asked. root is its admin, and ada a user.
 type guarded struct {
@@ -235,7 +235,7 @@ func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
 	holdPage(t, table.String())
 }
 
-const rightsPage = "../../docs/rights.md"
+const rightsPage = "../../docs/permissions.md"
 
 // holdPage holds the table against the page, or writes it there.
 func holdPage(t *testing.T, table string) {

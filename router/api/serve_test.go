@@ -269,7 +269,7 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 func seconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 
 func TestThePageOnTheProtocolSaysHowLargeMessagesMayBe(t *testing.T) {
-	page, err := os.ReadFile("../../docs/client.md")
+	page, err := os.ReadFile("../../docs/go-client.md")
 	must(t, err)
 	for _, want := range []string{
 		fmt.Sprintf("A request may have %d MiB, an answer %d MiB", requestBytesMax>>20, messageBytesMax>>20),
@@ -279,7 +279,7 @@ func TestThePageOnTheProtocolSaysHowLargeMessagesMayBe(t *testing.T) {
 		fmt.Sprintf("-max-msg-sz %d`", messageBytesMax),
 	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/client.md does not say %q", want)
+			t.Errorf("docs/go-client.md does not say %q", want)
 		}
 	}
 }

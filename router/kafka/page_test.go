@@ -40,7 +40,7 @@ func described(n need) string {
 	}
 }
 
-var update = flag.Bool("update", false, "write the tables of requests in docs/kafka.md and docs/rights.md anew")
+var update = flag.Bool("update", false, "write the tables of requests in docs/kafka.md and docs/permissions.md anew")
 
 // holdTable holds the table that begins with a head against a page, or writes it there.
 func holdTable(t *testing.T, page, head, rows string) {
@@ -108,7 +108,7 @@ func TestThePageOnRightsListsWhatKafkasRequestsNeed(t *testing.T) {
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), needs)
 	}
-	holdTable(t, "../../docs/rights.md", "| Request | Rights |\n|---|---|\n", want.String())
+	holdTable(t, "../../docs/permissions.md", "| Request | Rights |\n|---|---|\n", want.String())
 }
 
 func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {

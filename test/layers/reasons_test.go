@@ -79,7 +79,7 @@ func TestEveryHealthReasonIsExplainedToOperatorsAndEveryExplanationHasAReason(t 
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/troubles.md")
+	page, err := os.ReadFile("../../docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,12 +108,12 @@ func TestEveryHealthReasonIsExplainedToOperatorsAndEveryExplanationHasAReason(t 
 			}
 		}
 		if !found {
-			t.Errorf("docs/troubles.md does not explain %q", p)
+			t.Errorf("docs/troubleshooting.md does not explain %q", p)
 		}
 	}
 	for reason, known := range explained {
 		if !known {
-			t.Errorf("docs/troubles.md explains %q, which nothing says", reason)
+			t.Errorf("docs/troubleshooting.md explains %q, which nothing says", reason)
 		}
 	}
 }

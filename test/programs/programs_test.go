@@ -30,9 +30,9 @@ func TestFirstReleaseExamples(t *testing.T) {
 	}
 }
 
-// The program in docs/client.md appends a record and reads it back.
+// The program in docs/go-client.md appends a record and reads it back.
 func TestClientPageProgram(t *testing.T) {
-	_, text, _ := strings.Cut(read(t, "../../docs/client.md"), "```go\n")
+	_, text, _ := strings.Cut(read(t, "../../docs/go-client.md"), "```go\n")
 	text, _, _ = strings.Cut(text, "```\n")
 	const addrs = `[]string{"127.0.0.1:7071", "127.0.0.1:7072", "127.0.0.1:7073"}`
 	if !strings.Contains(text, addrs) {

@@ -122,7 +122,7 @@ func TestEachAlertFiresInAUnitTestAndIsQuietInAnother(t *testing.T) {
 
 func TestEachAlertIsExplainedToOperatorsAndNoOther(t *testing.T) {
 	explained := map[string]bool{}
-	for line := range strings.Lines(string(read(t, "../../docs/troubles.md"))) {
+	for line := range strings.Lines(string(read(t, "../../docs/troubleshooting.md"))) {
 		seen, _, _ := strings.Cut(line, " | ")
 		for _, name := range alertName.FindAllString(seen, -1) {
 			explained[name] = true
@@ -130,12 +130,12 @@ func TestEachAlertIsExplainedToOperatorsAndNoOther(t *testing.T) {
 	}
 	for _, name := range alerts(t) {
 		if !explained[name] {
-			t.Errorf("docs/troubles.md has no row for %s", name)
+			t.Errorf("docs/troubleshooting.md has no row for %s", name)
 		}
 		delete(explained, name)
 	}
 	for name := range explained { // each is a finding: the order does not matter
-		t.Errorf("docs/troubles.md has a row for %s, which is no alert", name)
+		t.Errorf("docs/troubleshooting.md has a row for %s, which is no alert", name)
 	}
 }
 

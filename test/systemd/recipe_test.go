@@ -19,7 +19,7 @@ import (
 
 const sample = "multiraftd.yaml"
 
-// machines are those of docs/operate.md, "On three machines": processes on loopback, each with the sample configuration
+// machines are those of docs/deploy.md, "On three machines": processes on loopback, each with the sample configuration
 // as it is edited there.
 type machines struct {
 	bin, dir string
@@ -67,7 +67,7 @@ func (m *machines) ctl(t *testing.T, args ...string) string {
 // edited writes the configuration of machine i, by the line of the page that does it, and returns its name.
 func (m *machines) edited(t *testing.T, i int) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operate.md")
+	page, err := os.ReadFile("../../docs/deploy.md")
 	must(t, err)
 	line := regexp.MustCompile(`(?m)^    (sed .* deploy/systemd/multiraftd.yaml) > /etc/multiraftd/multiraftd.yaml$`).FindSubmatch(page)
 	if line == nil {

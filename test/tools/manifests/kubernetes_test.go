@@ -201,7 +201,7 @@ func TestPodsRunWithoutAnyRightAndEndOnlyAfterTheHandover(t *testing.T) {
 		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
 			t.Errorf("%s: %+v %+v", set.Name, pod.SecurityContext, own)
 		}
-		// 10 s for the handover (docs/operate.md), the hook's before it, and as much again to close.
+		// 10 s for the handover (docs/deploy.md), the hook's before it, and as much again to close.
 		if grace, hook := *pod.TerminationGracePeriodSeconds, pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; grace < 2*(10+hook) {
 			t.Errorf("%s: %d s are too few", set.Name, grace)
 		}
