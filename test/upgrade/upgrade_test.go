@@ -72,10 +72,14 @@ func newRig(t *testing.T, from release) *rig {
 	return r
 }
 
-// SetBuild gives a node a build from its next start on; "" = this one, which serves Kafka's clients too.
+// kafkaVersion is the first cluster version that serves Kafka clients.
+const kafkaVersion = 4
+
+// SetBuild selects the binary for a node's next start; "" selects this build. The node gets a Kafka
+// listener if its build supports one.
 func (r *rig) SetBuild(id int, build string) {
 	r.Cluster.SetBuild(id, build)
-	if r.SetNodeFlags(id, nil); build == "" {
+	if r.SetNodeFlags(id, nil); build == "" || r.from.version >= kafkaVersion {
 		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafka[id]})
 	}
 }
@@ -202,7 +206,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *rig) {
 	}
 	r.restart("", 2, 4)
 	r.readAll()
-	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= 4) {
+	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= kafkaVersion) {
 		t.Errorf("version %d before it was finalized, and Kafka's clients are served: %v", v, r.servesKafka(1))
 	}
 	r.ctl("", "cluster", "finalize")
