@@ -131,7 +131,7 @@ func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t
 	p.mustCtl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	p.mustCtl(ctx, "append", "hello", "--partition", "1")
 
-	// One more node, and one less: as docs/deploy.md says.
+	// Scale up and down by one node, as docs/kubernetes.md describes.
 	p.start(joiners.pod(t, config, 0))
 	p.until("the node has joined", func() error {
 		if p.node(ctx, "multiraftd-more-0") == 0 {

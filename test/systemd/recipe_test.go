@@ -19,8 +19,8 @@ import (
 
 const sample = "multiraftd.yaml"
 
-// machines are those of docs/deploy.md, "On three machines": processes on loopback, each with the sample configuration
-// as it is edited there.
+// machines runs the cluster from "Three machines with systemd" in docs/deploy.md as processes on
+// loopback. Each process uses the sample configuration, edited by the command on that page.
 type machines struct {
 	bin, dir string
 	port     int // of the first one's client address
@@ -69,9 +69,9 @@ func (m *machines) edited(t *testing.T, i int) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/deploy.md")
 	must(t, err)
-	line := regexp.MustCompile(`(?m)^    (sed .* deploy/systemd/multiraftd.yaml) > /etc/multiraftd/multiraftd.yaml$`).FindSubmatch(page)
+	line := regexp.MustCompile(`(?m)^ *(sed .* deploy/systemd/multiraftd.yaml) > /etc/multiraftd/multiraftd.yaml$`).FindSubmatch(page)
 	if line == nil {
-		t.Fatal("the page does not say how the sample configuration is edited")
+		t.Fatal("docs/deploy.md has no sed command that edits the sample configuration")
 	}
 	sed := exec.CommandContext(t.Context(), "sh", "-c", fmt.Sprintf("i=%d; %s", i, line[1]))
 	sed.Dir = "../.."
@@ -98,7 +98,7 @@ func TestTheSampleConfigurationFoundsNothingBeforeItIsEdited(t *testing.T) {
 	}
 	for _, want := range []string{"--node-id is missing", "--advertise-client must name this host", "--advertise-peer must name this host"} {
 		if !bytes.Contains(out, []byte(want)) {
-			t.Errorf("it does not say %q:\n%s", want, out)
+			t.Errorf("the output does not contain %q:\n%s", want, out)
 		}
 	}
 }
