@@ -1,7 +1,8 @@
-# multiraftd and mrctl, static, and nothing else: no shell, no C library, no root. From the top of the tree:
+# Image with the static multiraftd and mrctl binaries. It has no shell or C library, and runs as a
+# non-root user. Build it from the repository root:
 #   docker build -f deploy/docker/Dockerfile --build-arg VERSION=$(git describe --tags --always) -t multiraftd .
-# There is no HEALTHCHECK: it would need a program in the image that asks /livez, and who runs containers in earnest
-# asks the HTTP address from outside (see deploy/kubernetes).
+# The image has no HEALTHCHECK because it contains no HTTP client. Probe /livez and /readyz from
+# outside the container, as deploy/kubernetes does.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -12,16 +13,16 @@ RUN CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w -X main.ver
 RUN mkdir -p /out/data
 
 FROM scratch
-# Who exports traces over TLS needs to know whom to trust.
+# The root certificates are needed to export traces over TLS.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/multiraftd /out/mrctl /
-# A volume that is new takes its owner from here.
+# A new volume inherits its owner from this directory.
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 VOLUME ["/data"]
-# For `docker run multiraftd dev`: nothing else can be written to.
+# `docker run multiraftd dev` needs a temporary directory, and only /data is writable.
 ENV TMPDIR=/data
-# Clients, peers, HTTP.
+# Client, peer and HTTP ports.
 EXPOSE 7070 7080 7090
 ENTRYPOINT ["/multiraftd"]
 CMD ["help"]

@@ -1,9 +1,11 @@
-# Three nodes, Jaeger, Prometheus and Grafana, to look at on one machine. From this directory:
+# Three nodes with Jaeger, Prometheus and Grafana, for local evaluation. Run from this directory:
 #   docker compose up --build --detach
 #   docker compose run --rm mrctl topic create hello --partitions 3 --replicas 3
 #   seq 1 10 | docker compose run --rm --no-TTY mrctl append hello
-# Grafana http://127.0.0.1:3000, Prometheus :9090, Jaeger :16686. `docker compose down --volumes` removes everything.
-# All nodes on one disk: for production use one machine each, and the network of their peer addresses for them alone.
+# Grafana is at http://127.0.0.1:3000, Prometheus on port 9090 and Jaeger on port 16686. `docker
+# compose down --volumes` stops the cluster and deletes its data.
+# All three nodes share one disk. In production, run each node on its own machine and allow only
+# nodes to reach the peer addresses. See docs/kubernetes.md.
 name: multiraftd
 
 x-node: &node
@@ -12,7 +14,7 @@ x-node: &node
     context: ../..
     dockerfile: deploy/docker/Dockerfile
   restart: on-failure
-  # SIGTERM hands leadership over, for 10 s at most.
+  # After SIGTERM, a node spends up to 10 s transferring leadership and then closes its storage.
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
@@ -25,9 +27,11 @@ x-settings: &settings
   MULTIRAFT_PEER_ADDR: ":7080"
   MULTIRAFT_HTTP_ADDR: ":7090"
   MULTIRAFT_BOOTSTRAP: 1=node1:7080,2=node2:7080,3=node3:7080
-  # Without TLS peers are not authenticated: only the nodes are on the network of this file.
+  # Without TLS, peers are not authenticated. The peer port is not published, so it is reachable
+  # only on the Compose network.
   MULTIRAFT_INSECURE: "true"
-  # Docker would start a node again whose disk has lost a write.
+  # Keep the process running after a storage failure. If it exited, Docker would restart the node on
+  # a disk that may have lost a write.
   MULTIRAFT_ON_STORAGE_FAILURE: stay
   OTEL_EXPORTER_OTLP_ENDPOINT: http://jaeger:4317
 

@@ -1,5 +1,5 @@
-# Whoever empties machines takes one node at a time, and waits until it is ready again. Ready is not caught up: before
-# you drain a machine by hand, ask `mrctl node can-stop ID`.
+# Allows one pod to be evicted at a time. A ready pod can still have replicas that are catching up,
+# so run `mrctl node can-stop ID` before you drain a machine manually.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,5 @@
-# The nodes that found the cluster, with ids 1 to 3. Do not scale this set: joiners.yaml is for more nodes.
+# The three nodes that bootstrap the cluster, with IDs 1 to 3. Do not scale this StatefulSet. To add
+# nodes, scale the StatefulSet in joiners.yaml.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,9 +9,9 @@ spec:
   replicas: 3
   serviceName: multiraftd-peers
   ordinals: {start: 1} # pod multiraftd-1 is node 1
-  # Nothing is founded before all three are there, so none is ready before the others start.
+  # Start the pods in parallel: no pod becomes ready until all three have bootstrapped the cluster.
   podManagementPolicy: Parallel
-  # A rolling update takes the next node when this one has been ready for so long, and may have caught up.
+  # A rolling update waits this long after a pod is ready, to give its replicas time to catch up.
   minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/component: founder}
@@ -19,7 +20,7 @@ spec:
       labels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/component: founder}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7090"}
     spec:
-      # SIGTERM hands leadership over, for 10 s at most; then the store closes.
+      # After SIGTERM, a node spends up to 10 s transferring leadership and then closes its storage.
       terminationGracePeriodSeconds: 30
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -32,7 +33,8 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine fail together: a majority would depend on it.
+          # Run one node per machine, so that a single machine failure cannot cause a loss of
+          # quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: {matchLabels: {app.kubernetes.io/name: multiraftd}}
@@ -47,7 +49,8 @@ spec:
           args:
             - start
             - --config=/etc/multiraftd/multiraftd.yaml
-            # Kubernetes would start a node again whose disk has lost a write. This one lives on, and is not ready.
+            # Keep the process running, but not ready, after a storage failure. If it exited,
+            # Kubernetes would restart the node on a disk that may have lost a write.
             - --on-storage-failure=stay
             - --node-id=$(POD_INDEX)
             - --bootstrap=1=multiraftd-1.multiraftd-peers:7080,2=multiraftd-2.multiraftd-peers:7080,3=multiraftd-3.multiraftd-peers:7080
@@ -57,14 +60,14 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_INDEX, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
-            # For `kubectl exec POD -- /mrctl ...`.
+            # Default address for `kubectl exec POD -- /mrctl ...`.
             - {name: MULTIRAFT_ADDR, value: "127.0.0.1:7070"}
           ports:
             - {name: client, containerPort: 7070}
             - {name: peer, containerPort: 7080}
             - {name: http, containerPort: 7090}
-          # Alive says that the process has not failed. A node that waits for others is alive and not ready; killing it
-          # would help nobody.
+          # The liveness probe checks only that the process has not failed. A node that is waiting
+          # for other nodes is live but not ready, and restarting it would not help.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
@@ -75,8 +78,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            # Clients that come through the Service learn first; then SIGTERM. Draining is no business of a hook: it can't
-            # tell a restart, after which the replicas are wanted here, from the end of a node.
+            # Delay SIGTERM until the Service has stopped routing clients to this pod. The hook does
+            # not drain the node, because it cannot distinguish a restart from a scale-down.
             preStop: {sleep: {seconds: 3}}
           resources:
             requests: {cpu: "1", memory: 1Gi}
@@ -91,7 +94,7 @@ spec:
       volumes:
         - name: config
           configMap: {name: multiraftd}
-  # A volume outlives its pod, also when the set shrinks: what it acknowledged counts on it.
+  # Keep volumes after a pod is deleted or scaled down, because they hold acknowledged records.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   volumeClaimTemplates:
     - metadata: {name: data}

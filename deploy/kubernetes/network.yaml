@@ -1,5 +1,7 @@
-# Whoever reaches a peer address can speak as any node (README): only nodes do. Whoever reaches a client address can read
-# and append everything: only this namespace does, until you say otherwise. Needs a network that honours policies.
+# Without TLS, any pod that reaches the peer port can impersonate a node, so only nodes may connect
+# to that port. Without authorization, any pod that reaches the client port has full access, so only
+# pods in this namespace may connect to that port. See docs/security.md. This policy requires a
+# network plugin that enforces NetworkPolicy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -16,7 +18,8 @@ spec:
     - ports: [{protocol: TCP, port: client}]
       from:
         - podSelector: {}
-    # For Prometheus. Kubelet's probes come from the machine itself, which networks let in.
+    # Allow Prometheus to scrape metrics. Kubelet probes come from the pod's own machine and need no
+    # rule.
     - ports: [{protocol: TCP, port: http}]
       from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

@@ -1,4 +1,4 @@
-# For clients: any ready node takes any request.
+# Service for clients. Any ready node can handle any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,8 @@ spec:
   ports:
     - {name: client, port: 7070, targetPort: client}
 ---
-# Gives each node its name. Nodes that are not ready have theirs too: to become ready they must find each other.
+# Headless Service that gives each pod a DNS name. It includes pods that are not ready, because
+# nodes must reach each other before they can become ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
-# What a .deb and an .rpm hold and do: make dist fills in the variables. The folder of ${ROOT} has the programs, ${ROOT}/pages what
-# they say of themselves.
+# Contents and scripts of the .deb and .rpm packages. `make dist` sets the variables. ${ROOT} holds
+# the binaries, and ${ROOT}/pages holds their man pages and shell completions.
 name: multiraftd
 arch: ${ARCH}
 platform: linux
@@ -9,10 +9,10 @@ section: database
 priority: optional
 maintainer: multiraftd <multiraftd@localhost>
 description: |
-  Server for partitioned, replicated logs
-  Every partition is a Raft group of its own, and an append is on the disks
-  of a majority before it is acknowledged. With mrctl, the command line, and
-  mrbench, which measures.
+  Kafka-compatible streaming log
+  Each partition is replicated by its own Raft group, and every record is
+  fsynced on a majority of replicas before it is acknowledged. This package
+  includes the command-line client mrctl and the benchmark tool mrbench.
 license: Apache-2.0
 umask: 0o022
 

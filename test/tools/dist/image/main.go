@@ -25,9 +25,9 @@ type image struct {
 }
 
 func main() {
-	out := flag.String("o", "", "the archive")
-	version := flag.String("version", "", "what the image is called")
-	seconds := flag.Int64("time", 0, "date of everything in it, in seconds since 1970")
+	out := flag.String("o", "", "path of the OCI archive to write")
+	version := flag.String("version", "", "version used as the image tag")
+	seconds := flag.Int64("time", 0, "timestamp of the image and its files, in Unix seconds")
 	flag.Parse()
 	if err := (image{*version, time.Unix(*seconds, 0).UTC()}).write(*out, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
