@@ -141,7 +141,7 @@ func (a *applier) reload() {
 	clear(a.speakers)
 	_, high := a.machine.Bounds()
 	a.readers.serve(high)
-	a.cfg.Logger.Debug("snapshot: the state machine is reloaded", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
+	a.cfg.Logger.Debug("snapshot: state machine reloaded", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
 	a.traces.install.End()
 	a.traces.install = nil
 	if a.cfg.OnApplied != nil {

@@ -76,7 +76,7 @@ func (c *candidacy) campaign(ticks int) {
 	c.campaigns--
 	c.campaignIn = 1
 	if err := c.core.Campaign(); err != nil {
-		c.cfg.Logger.Warn("campaign refused", "group", c.cfg.Group, "err", err)
+		c.cfg.Logger.Warn("cannot start leader election", "group", c.cfg.Group, "err", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func (c *candidacy) nodeGone(n raftcore.NodeID, after int) {
 	}
 	if err := c.core.ForgetLeader(); err != nil {
 		if !errors.Is(err, raftcore.ErrQuarantine) {
-			c.cfg.Logger.Warn("leader not forgotten", "group", c.cfg.Group, "err", err)
+			c.cfg.Logger.Warn("cannot clear the Raft leader after its node stopped", "group", c.cfg.Group, "err", err)
 		}
 		return
 	}

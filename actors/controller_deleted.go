@@ -45,7 +45,7 @@ func (p *deletedPlan) outdated(oldest []*metav1.DeletedTopic) {
 			p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: now.Millis}}})
 		case now.Millis-d.GetTimeMs() >= p.meta.KeepDeletedMillis():
 			p.drop(d)
-			p.c.cfg.Logger.Info("the time is over in which a deleted topic could be taken back", "topic", d.GetTopic().GetName(), "id", id, "deleted", dateOf(d))
+			p.c.cfg.Logger.Info("undelete period expired; deleting topic permanently", "topic", d.GetTopic().GetName(), "id", id, "deleted", dateOf(d))
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (p *deletedPlan) makeRoom(oldest []*metav1.DeletedTopic) {
 		p.drop(d)
 		bytes += d.GetRecordBytes()
 		p.c.roomMade = p.c.now
-		p.c.cfg.Logger.Warn("a disk is nearly full: a deleted topic makes room, and can't be taken back any more",
+		p.c.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
 			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", dateOf(d), "bytes", d.GetRecordBytes())
 	}
 }

@@ -267,7 +267,7 @@ func (s *survey) deletes(n raftcore.NodeID, g raftcore.GroupID) bool {
 func (p *plan) noteStuck(g metadata.Group, n raftcore.NodeID, reason string) {
 	s := p.stuck[n]
 	if s == nil {
-		s = &stuckNode{reason: reason, example: fmt.Sprintf("topic %s partition %d (group %d)", g.Topic.GetName(), g.Partition, g.ID)}
+		s = &stuckNode{reason: reason, example: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
 		p.stuck[n] = s
 	}
 	s.replicas++

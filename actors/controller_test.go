@@ -95,7 +95,7 @@ func TestADrainThatHasNowhereToGoSaysWhyAndWhatToType(t *testing.T) {
 	r.drain(3)
 	r.tick(100)
 	f := r.board.Load()
-	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot leave node 3") || !strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
+	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") || !strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
 		t.Fatalf("%+v", f)
 	}
 	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 3}) {
@@ -371,7 +371,7 @@ func TestARemovedNodeIsNotSaidToCatchUp(t *testing.T) {
 	r.groups[2].lagging = []uint64{2}
 	r.command(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
 	r.tick(100)
-	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot leave node 2") {
+	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
 		t.Fatalf("%v", f)
 	}
 }

@@ -40,7 +40,7 @@ func (m *member) noteDamage(err error) {
 	if generation, known := damage.Generation(); known && generation != m.log.Generation() {
 		return // in the data of a replaced replica, or of a snapshot that is not installed
 	}
-	m.cfg.Logger.Error("replica is damaged, and runs until it can be replaced", "group", m.cfg.Group, "file", damage.File, "err", damage)
+	m.cfg.Logger.Error("replica is corrupt; it keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.unsound = damage
 }
 
@@ -112,7 +112,7 @@ func (l *soundLog) Snapshot() (*raftpb.Snapshot, error) {
 
 // Mark publishes that the replica never runs again.
 func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
-	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is damaged: %s", m.File, m.Reason))
+	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is corrupt: %s", m.File, m.Reason))
 	s := *b.p.Load()
 	s.Damage = m.File
 	b.show(&s)

@@ -94,7 +94,7 @@ func (a *applier) discard() bool {
 		a.noteDamage(err)
 		return false
 	}
-	a.cfg.Logger.Debug("discards its log", "group", a.cfg.Group, "from", a.state.Truncated.Index+1, "to", to)
+	a.cfg.Logger.Debug("discarding applied Raft log entries", "group", a.cfg.Group, "from", a.state.Truncated.Index+1, "to", to)
 	a.cfg.Counters.Discards.Add(1)
 	a.cfg.Counters.Discarded.Add(uint64(to - a.state.Truncated.Index))
 	a.state.Truncated = raftcore.Position{Index: to, Term: term}

@@ -134,7 +134,7 @@ func (d *disk) leave() {
 	}
 	d.leaveAt = d.standstill + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
-	d.cfg.Logger.Warn("the disk has stalled: hands leadership over", "group", d.cfg.Group, "ticks", d.standstill, "to", d.state.Members[to])
+	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.standstill, "to", d.state.Members[to])
 	d.handover.begin(&Transfer{Replica: to})
 	d.handover.transfer.left = 0 // what is in the log waits for this disk: not worth waiting for
 	d.handover.pursue()

@@ -10,12 +10,12 @@ import (
 // How a Transfer may end without success, beside *NotLeaderError and ErrStopped.
 var (
 	// ErrNoSuccessor: no voter that could take over is caught up and was heard of lately, or not the one named.
-	ErrNoSuccessor = errors.New("no voter that has caught up and was heard of lately can take over leadership")
+	ErrNoSuccessor = errors.New("no reachable, caught-up voter is available to become leader")
 	// ErrTransferTimeout: nobody had taken over after an election timeout. The old leader goes on, or another
 	// is being elected.
-	ErrTransferTimeout = errors.New("leadership was not taken over within an election timeout")
+	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
 	// ErrTransferUnderWay: leadership is being handed to another replica.
-	ErrTransferUnderWay = errors.New("leadership is being handed to another replica already")
+	ErrTransferUnderWay = errors.New("a leadership transfer to another replica is already in progress")
 )
 
 // How a Propose or a ReadEnd may end without success.
@@ -24,19 +24,19 @@ var (
 	// committed; a retry under the same producer sequence is safe.
 	ErrOutcomeUnknown = errors.New("leadership was lost while the append was in flight: it may or may not be stored")
 	// ErrOverloaded: the group's log has as much uncommitted as it may have. Nothing was stored.
-	ErrOverloaded = errors.New("too many uncommitted bytes in the group")
+	ErrOverloaded = errors.New("too many uncommitted bytes in the Raft group's log")
 	// ErrDiskStalled: the leader's disk has not synced for an election timeout. Nothing was stored.
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
 	// ErrNoTime: the leader has not heard the clocks of most voters since its node started. Nothing was stored.
-	ErrNoTime = errors.New("the leader does not know yet how late it is by the clocks of most voters")
+	ErrNoTime = errors.New("the leader cannot timestamp appends until it has received the clock time of a majority of voters")
 	// ErrTooLarge: the payload does not fit into an entry. Nothing was stored.
-	ErrTooLarge = errors.New("payload is larger than an entry may be")
+	ErrTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
 	// ErrStopped: the replica has stopped or failed. For a Propose: before the payload entered the log.
 	ErrStopped = errors.New("the replica has stopped")
 	// ErrQuarantined: this replica's log is behind what it once acknowledged.
 	ErrQuarantined = errors.New("the replica is quarantined: its log is behind what it once acknowledged")
 	// ErrReadTimeout: the leader could not confirm its leadership in time.
-	ErrReadTimeout = errors.New("leadership could not be confirmed in time")
+	ErrReadTimeout = errors.New("timed out confirming leadership with a majority of replicas")
 )
 
 // NotLeaderError: the replica does not lead. Nothing was stored. Leader is the node that leads as far as
@@ -48,7 +48,7 @@ type NotLeaderError struct {
 
 func (e *NotLeaderError) Error() string {
 	if e.Leader == 0 {
-		return fmt.Sprintf("the group has no leader in term %d", e.Term)
+		return fmt.Sprintf("the Raft group has no leader in term %d", e.Term)
 	}
-	return fmt.Sprintf("not the leader: node %d leads in term %d", e.Leader, e.Term)
+	return fmt.Sprintf("not the leader: node %d is the leader in term %d", e.Leader, e.Term)
 }

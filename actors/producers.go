@@ -50,7 +50,7 @@ func (p *producers) age(ticks int) {
 	if !ok {
 		return
 	}
-	p.cfg.Logger.Debug("proposes to forget producers", "group", p.cfg.Group, "before", f.Before, "short", f.Short)
+	p.cfg.Logger.Debug("proposing to expire idle producer state", "group", p.cfg.Group, "before", f.Before, "short", f.Short)
 	p.forgetting = true
 	p.appends.proposals = append(p.appends.proposals, &Propose{Payload: f.AppendTo(nil), Reply: forgettingEnd{p}})
 }
@@ -66,7 +66,7 @@ type forgettingEnd struct{ p *producers }
 func (e forgettingEnd) Proposed(res ProposeResult) {
 	e.p.forgetting = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.p.cfg.Logger.Error("to forget producers was refused", "group", e.p.cfg.Group, "at", res.At.Index)
+		e.p.cfg.Logger.Error("command to expire producer state was rejected", "group", e.p.cfg.Group, "at", res.At.Index)
 	}
 }
 

@@ -149,7 +149,7 @@ func (r *repairer) track(m *Repair) {
 		if g == nil {
 			g = &groupRepair{file: m.Damage.File, progressed: r.now}
 			r.groups[ref.Group] = g
-			r.cfg.Logger.Error("replica is damaged: fetching its corrupt entries from other nodes",
+			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Damage.File, "err", m.Damage)
 		}
 		g.left++

@@ -62,7 +62,7 @@ func (r *retention) age(ticks int) {
 	if !ok {
 		return
 	}
-	r.cfg.Logger.Debug("proposes a truncation", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
+	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncating = true
 	r.appends.proposals = append(r.appends.proposals, &Propose{Payload: t.AppendTo(nil), Reply: truncationEnd{r}})
@@ -127,6 +127,6 @@ type truncationEnd struct{ r *retention }
 func (e truncationEnd) Proposed(res ProposeResult) {
 	e.r.truncating = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.r.cfg.Logger.Error("a truncation was refused", "group", e.r.cfg.Group, "at", res.At.Index)
+		e.r.cfg.Logger.Error("log truncation for retention was rejected", "group", e.r.cfg.Group, "at", res.At.Index)
 	}
 }

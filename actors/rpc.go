@@ -146,7 +146,7 @@ func (r *Replica) snapshotEnded(m *snapshotEnded) {
 		return // given up before
 	}
 	s := r.snapshotsOut.sending[i]
-	r.cfg.Logger.Debug("snapshot: answered", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
+	r.cfg.Logger.Debug("snapshot: follower responded", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
 	s.answered(m)
 	r.noteDamage(m.err)

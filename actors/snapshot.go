@@ -28,19 +28,19 @@ const (
 // How the sending of a snapshot may end without an answer.
 var (
 	// ErrSnapshotCancelled: the leader that announced it does not want it sent any more.
-	ErrSnapshotCancelled = errors.New("the snapshot is not wanted any more")
+	ErrSnapshotCancelled = errors.New("the snapshot transfer was canceled")
 	// ErrNoSnapshots: this node sends none, or does not know where to.
 	ErrNoSnapshots = errors.New("snapshots cannot be sent")
 	// ErrSnapshotTooOld: what the store shows does not contain the member that it is for. A later one will.
-	ErrSnapshotTooOld = errors.New("the stored state is older than the membership of the receiver")
+	ErrSnapshotTooOld = errors.New("the leader's stored state predates the receiver joining the Raft group")
 )
 
 // How the receiving of one may end without an answer.
 var (
 	// ErrSnapshotChecksum: a chunk has changed on its way. It can be sent again.
-	ErrSnapshotChecksum = errors.New("the chunk's checksum is wrong")
+	ErrSnapshotChecksum = errors.New("snapshot chunk checksum mismatch")
 	// ErrSnapshotChunk: a chunk is larger than one may be.
-	ErrSnapshotChunk = errors.New("the chunk is too large")
+	ErrSnapshotChunk = errors.New("snapshot chunk is too large")
 	// ErrNoSpace: the disk is nearly full, and a snapshot is more of it, or keeps what was deleted.
 	ErrNoSpace = errors.New("the disk is nearly full")
 )
@@ -94,7 +94,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, err
 	}
 	if s.content.Replica != s.from {
-		return nil, fmt.Errorf("%w: it is now replica %d's", ErrSnapshotCancelled, s.content.Replica)
+		return nil, fmt.Errorf("%w: the stored data now belongs to replica %d", ErrSnapshotCancelled, s.content.Replica)
 	}
 	if s.content.State.Members[s.to] == 0 {
 		return nil, ErrSnapshotTooOld

@@ -43,7 +43,7 @@ func (s *steering) age(ticks int) {
 	switch {
 	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped): // another turn, another try
 	case err != nil:
-		s.cfg.Logger.Error("membership change impossible", "group", s.cfg.Group, "target", s.target.ID, "err", err)
+		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.target.ID, "err", err)
 	case s.steered.Change != nil:
 		s.cfg.Counters.Changes.Add(1)
 		s.traces.changing(s.steered.Change)

@@ -15,8 +15,8 @@ import (
 // its own, but for what belongs to a move.
 
 var (
-	errNoAnswer   = errors.New("no answer")
-	errLeaderGone = errors.New("leadership has gone elsewhere: whoever leads goes on")
+	errNoAnswer   = errors.New("no response")
+	errLeaderGone = errors.New("leadership changed; the new leader continues the operation")
 )
 
 // rareTraces are those that are under way; nil = none, or not sampled.
@@ -172,7 +172,7 @@ func (t *rareTraces) reached() {
 		m.span.End()
 		t.move = nil
 	} else if m.target != t.steering.target.ID {
-		t.endMove(errors.New("another target has taken its place"))
+		t.endMove(errors.New("superseded by a newer replica move"))
 	}
 }
 

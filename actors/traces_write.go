@@ -21,7 +21,7 @@ const (
 
 var (
 	errNotAcknowledged = errors.New("not acknowledged in time")
-	errTooManyTraced   = errors.New("given up: too many sampled writes at once")
+	errTooManyTraced   = errors.New("trace abandoned: too many sampled writes in flight")
 )
 
 // writeTraces are the sampled writes that go through a replica:

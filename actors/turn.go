@@ -207,6 +207,6 @@ func (r *Replica) noteLeadership() {
 	if leading != 0 {
 		r.candidacy.campaigns = 0
 		r.cfg.Counters.LeaderStarts.Add(1)
-		r.cfg.Logger.Info("leads", r.traces.asWinner("group", r.cfg.Group, "term", leading)...)
+		r.cfg.Logger.Info("became leader", r.traces.asWinner("group", r.cfg.Group, "term", leading)...)
 	}
 }

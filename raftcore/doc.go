@@ -35,7 +35,7 @@
 //
 // # The allow-list
 //
-// etcd/raft trusts its input. admit.go checks every message from the wire (rules 16 to 18 of docs/design.md): who
+// etcd/raft trusts its input. admit.go checks every message from the wire (rules 16 to 18 of docs/invariants.md): who
 // sends it, its shape, its entries, and what it claims about this replica's log. A refused message changes
 // nothing, not even a term, and is counted by its Reason. It goes further than the rules where etcd/raft would
 // panic, adopt a wrong leader or search the whole log: a second leader in one term, TimeoutNow from another

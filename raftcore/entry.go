@@ -91,7 +91,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 		return 0, nil, fmt.Errorf("%w: version", ErrUndecodable)
 	}
 	if Version(number) > VersionKnown {
-		return 0, nil, &NewerError{"an entry of the log", Version(number)}
+		return 0, nil, &NewerError{"a Raft log entry", Version(number)}
 	}
 	return Version(number), data[1+n:], nil
 }

@@ -21,14 +21,14 @@ var (
 	ErrTooLarge = errors.New("raftcore: entry too large")
 	// ErrNoSuccessor says that the replica cannot be handed leadership now: unknown, no voter, or not
 	// heard from lately.
-	ErrNoSuccessor = errors.New("raftcore: not fit to lead")
+	ErrNoSuccessor = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")
 )
 
 // Step, StepLocal and every call after them.
 var (
 	// ErrQuarantine says that this replica's log ends before what it once acknowledged: its disk went back
 	// in time. Nothing was stepped, and nothing ever will be; the replica must be replaced under a new id.
-	ErrQuarantine = errors.New("raftcore: replica quarantined: its log ends before what it acknowledged")
+	ErrQuarantine = errors.New("raftcore: replica quarantined: its log is missing entries that it acknowledged")
 	// ErrNotLocal says that StepLocal was given a message that is no storage response of this replica.
 	ErrNotLocal = errors.New("raftcore: not a local storage response")
 )

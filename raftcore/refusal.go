@@ -76,10 +76,10 @@ func (c *Counters) Refuse(r Reason) { c.refused[r].Add(1) }
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	f("raft_messages_stepped_total", "", "", "Raft messages from peers that were admitted.", c.Stepped.Load())
-	f("raft_quarantines_total", "", "", "Replicas whose disk went back in time.", c.Quarantines.Load())
-	f("raft_commits_learned_from_votes_total", "", "", "Elections in which a vote told a replica that a membership change is committed.", c.CommitsLearned.Load())
+	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
+	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
+	f("raft_commits_learned_from_votes_total", "", "", "Elections in which a replica learned from a vote message that a membership change is committed.", c.CommitsLearned.Load())
 	for r := admitted + 1; r < reasonCount; r++ {
-		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that were refused.", c.Refused(r))
+		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that failed validation and were dropped.", c.Refused(r))
 	}
 }

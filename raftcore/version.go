@@ -43,5 +43,5 @@ type NewerError struct {
 }
 
 func (e *NewerError) Error() string {
-	return fmt.Sprintf("%s is of version %d, and this build knows versions up to %d: a later build is needed", e.What, e.Has, VersionKnown)
+	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.What, e.Has, VersionKnown)
 }

@@ -114,10 +114,10 @@ func (c *Config) FrameBytesMax() int {
 func (c *Config) Validate() error {
 	var faults []error
 	if c.Listener == nil {
-		faults = append(faults, errors.New("no Listener"))
+		faults = append(faults, errors.New("field Listener is required"))
 	}
 	if c.Probe == nil {
-		faults = append(faults, errors.New("no Probe"))
+		faults = append(faults, errors.New("field Probe is required"))
 	}
 	if c.EnvelopeBytesMax < bulkEnvelopeBytesMin || c.EnvelopeBytesMax > math.MaxInt32/2 {
 		faults = append(faults, fmt.Errorf("value of EnvelopeBytesMax is %d, want %d to %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))

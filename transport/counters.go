@@ -47,42 +47,42 @@ func (c *Counters) plain() []namedCounter {
 	return []namedCounter{
 		{"transport_frames_sent_total", "Frames sent to peers.", &c.FramesSent},
 		{"transport_frames_received_total", "Frames received from peers.", &c.FramesReceived},
-		{"transport_envelopes_sent_total", "Raft messages sent in frames, without heartbeats.", &c.EnvelopesSent},
-		{"transport_envelopes_received_total", "Raft messages received in frames, without heartbeats.", &c.EnvelopesReceived},
-		{"transport_heartbeats_sent_total", "Heartbeats and their answers sent in frames.", &c.HeartbeatsSent},
-		{"transport_heartbeats_received_total", "Heartbeats and their answers received in frames.", &c.HeartbeatsReceived},
-		{"transport_heartbeats_folded_total", "Heartbeats that a newer one replaced before they were sent.", &c.HeartbeatsFolded},
-		{"transport_controls_sent_total", "Controls sent in frames.", &c.ControlsSent},
-		{"transport_controls_received_total", "Controls received in frames.", &c.ControlsReceived},
-		{"transport_controls_folded_total", "Controls that a newer one replaced before they were sent.", &c.ControlsFolded},
-		{"transport_reports_sent_total", "Reports on this node sent to the leader of the metadata group.", &c.ReportsSent},
-		{"transport_reports_folded_total", "Reports that a newer one replaced before they were sent.", &c.ReportsFolded},
-		{"transport_losses_reported_total", "Groups told that an append to a peer was, or may have been, lost.", &c.LossesReported},
+		{"transport_envelopes_sent_total", "Raft messages sent to peers, excluding heartbeats.", &c.EnvelopesSent},
+		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.", &c.EnvelopesReceived},
+		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.", &c.HeartbeatsSent},
+		{"transport_heartbeats_received_total", "Raft heartbeats and heartbeat responses received from peers.", &c.HeartbeatsReceived},
+		{"transport_heartbeats_folded_total", "Queued Raft heartbeats that were replaced by a newer heartbeat before being sent.", &c.HeartbeatsFolded},
+		{"transport_controls_sent_total", "Control messages (non-Raft messages between nodes) sent to peers.", &c.ControlsSent},
+		{"transport_controls_received_total", "Control messages (non-Raft messages between nodes) received from peers.", &c.ControlsReceived},
+		{"transport_controls_folded_total", "Queued control messages that were replaced by a newer message before being sent.", &c.ControlsFolded},
+		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.ReportsSent},
+		{"transport_reports_folded_total", "Queued status reports that were replaced by a newer report before being sent.", &c.ReportsFolded},
+		{"transport_losses_reported_total", "Notifications to Raft groups that an append sent to a peer was lost or may have been lost.", &c.LossesReported},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
-		{"transport_connects_total", "Exchanges opened to peers, handshake included.", &c.Connects},
-		{"transport_connections_lost_total", "Exchanges to peers that ended.", &c.ConnectionsLost},
-		{"transport_connect_failures_total", "Attempts to open an Exchange that failed.", &c.ConnectFailures},
-		{"transport_rpcs_total", "Unary AppendEntries and RequestVote calls handed on.", &c.RPCs},
-		{"transport_snapshots_sent_total", "Snapshots begun to be sent.", &c.SnapshotsSent},
-		{"transport_snapshots_broken_total", "Snapshots that ended without an answer of the receiver.", &c.SnapshotsBroken},
-		{"transport_snapshots_refused_total", "Snapshots not sent because of their number, or because the peer is unknown.", &c.SnapshotsRefused},
-		{"transport_snapshot_streams_resumed_total", "Streams of snapshots that were followed by another.", &c.SnapshotStreamsResumed},
-		{"transport_snapshot_chunks_sent_total", "Chunks of snapshots sent.", &c.SnapshotChunksSent},
-		{"transport_snapshot_chunks_received_total", "Chunks of snapshots handed on.", &c.SnapshotChunksReceived},
+		{"transport_connects_total", "Peer connections (Exchange streams) that this node opened and that completed the handshake.", &c.Connects},
+		{"transport_connections_lost_total", "Established peer connections (Exchange streams) that were lost.", &c.ConnectionsLost},
+		{"transport_connect_failures_total", "Failed attempts to connect to a peer.", &c.ConnectFailures},
+		{"transport_rpcs_total", "Unary AppendEntries and RequestVote calls accepted by this node.", &c.RPCs},
+		{"transport_snapshots_sent_total", "Snapshot transfers started by this node.", &c.SnapshotsSent},
+		{"transport_snapshots_broken_total", "Snapshot transfers that ended without a response from the receiver.", &c.SnapshotsBroken},
+		{"transport_snapshots_refused_total", "Snapshots not sent because too many transfers were in progress or the peer's address is unknown.", &c.SnapshotsRefused},
+		{"transport_snapshot_streams_resumed_total", "Snapshot transfers resumed on a new stream.", &c.SnapshotStreamsResumed},
+		{"transport_snapshot_chunks_sent_total", "Snapshot chunks sent to peers.", &c.SnapshotChunksSent},
+		{"transport_snapshot_chunks_received_total", "Snapshot chunks received from peers.", &c.SnapshotChunksReceived},
 	}
 }
 
 // inproc are the faults of an Inproc network: no real one has them.
 func (c *Counters) inproc() []namedCounter {
 	return []namedCounter{
-		{"transport_inproc_chunks_spoilt_total", "Chunks of snapshots in which the in-process network flipped a bit.", &c.SnapshotChunksSpoilt},
-		{"transport_inproc_chunks_lost_total", "Chunks of snapshots, or answers, that the in-process network lost with their stream.", &c.SnapshotChunksLost},
-		{"transport_inproc_frames_lost_total", "Frames that the in-process network lost on purpose.", &c.FramesLost},
-		{"transport_inproc_frames_doubled_total", "Frames that the in-process network delivered twice on purpose.", &c.FramesDoubled},
-		{"transport_inproc_frames_late_total", "Frames that the in-process network kept for a long time on purpose.", &c.FramesLate},
-		{"transport_inproc_frames_overtaken_total", "Frames that the in-process network delivered after one sent later.", &c.FramesOvertaken},
-		{"transport_inproc_frames_cut_total", "Frames on the way when an in-process connection was cut.", &c.FramesCut},
+		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
+		{"transport_inproc_chunks_lost_total", "Snapshot chunks and responses that the in-process test network dropped with their stream.", &c.SnapshotChunksLost},
+		{"transport_inproc_frames_lost_total", "Frames that the in-process test network deliberately dropped.", &c.FramesLost},
+		{"transport_inproc_frames_doubled_total", "Frames that the in-process test network deliberately delivered twice.", &c.FramesDoubled},
+		{"transport_inproc_frames_late_total", "Frames that the in-process test network deliberately delayed.", &c.FramesLate},
+		{"transport_inproc_frames_overtaken_total", "Frames that the in-process test network delivered out of order.", &c.FramesOvertaken},
+		{"transport_inproc_frames_cut_total", "Frames that were in flight when the in-process test network cut a connection.", &c.FramesCut},
 	}
 }
 
@@ -102,20 +102,20 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f("transport_envelopes_dropped_total", "reason", fate.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[fate].Load())
 	}
 	for fate := NotConnected; fate < fates; fate++ {
-		f("transport_controls_dropped_total", "reason", fate.String(), "Controls dropped before they were sent.", c.controlsDropped[fate].Load())
+		f("transport_controls_dropped_total", "reason", fate.String(), "Control messages to peers that were dropped before being sent.", c.controlsDropped[fate].Load())
 	}
 	for fate := NotConnected; fate < fates; fate++ {
-		f("transport_reports_dropped_total", "reason", fate.String(), "Reports dropped before they were sent.", c.reportsDropped[fate].Load())
+		f("transport_reports_dropped_total", "reason", fate.String(), "Node status reports that were dropped before being sent.", c.reportsDropped[fate].Load())
 	}
 	for i := range refusals {
-		f("transport_refused_total", "reason", refusals[i].reason, "Handshakes, frames and unary calls refused.", c.refused[i].Load())
+		f("transport_refused_total", "reason", refusals[i].reason, "Peer handshakes, frames and unary calls that this node rejected.", c.refused[i].Load())
 	}
 	c.Shed.Each("transport", f)
 }
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("transport_frame_envelopes", "", "", "Raft messages, without heartbeats, that shared one frame; frames without any do not count.", c.FrameEnvelopes.Read())
+	f("transport_frame_envelopes", "", "", "Number of Raft messages per frame, excluding heartbeats. Frames with no such message are not counted.", c.FrameEnvelopes.Read())
 }
 
 // EnvelopesDropped returns how many envelopes and heartbeats met the fate.

@@ -116,14 +116,14 @@ func (c *course) answered(resp *raftv1.InstallSnapshotResponse) (over bool, err 
 	case c.whole && to == c.size:
 		i = len(c.offsets)
 	default:
-		return true, fmt.Errorf("%w: at %d, where no chunk begins", ErrSnapshotPosition, to)
+		return true, fmt.Errorf("%w: the receiver requested byte %d, which is not the start of a chunk", ErrSnapshotPosition, to)
 	}
 	c.next = i
 	if to > c.furthest {
 		c.furthest, c.setbacks = to, 0
 	}
 	if c.setBack() {
-		return true, fmt.Errorf("%w: %d streams in a row came no further than %d bytes", ErrSnapshotPosition, snapshotSetbacksMax, c.furthest)
+		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotPosition, snapshotSetbacksMax, c.furthest)
 	}
 	return false, nil
 }

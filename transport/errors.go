@@ -10,33 +10,33 @@ import (
 // Refusals of a handshake or of a unary RPC's header (rules 19 and 20).
 var (
 	ErrMalformed      = errors.New("malformed header or handshake")
-	ErrWrongCluster   = errors.New("header names another cluster")
-	ErrWrongNode      = errors.New("meant for another node")
-	ErrWrongStore     = errors.New("node speaks from another store than the one it is known by")
-	ErrOldIncarnation = errors.New("start number is lower than one seen before")
-	ErrCopiedStore    = errors.New("a copy of the store has been started: it does not come from the starts that are known")
-	ErrWrongCert      = errors.New("certificate does not speak for the node")
-	ErrOtherExchange  = errors.New("another incarnation of the node holds an Exchange")
-	ErrTooManyNodes   = errors.New("too many different nodes have shaken hands")
+	ErrWrongCluster   = errors.New("peer belongs to a different cluster")
+	ErrWrongNode      = errors.New("node ID mismatch")
+	ErrWrongStore     = errors.New("node is using a different data directory than before")
+	ErrOldIncarnation = errors.New("node was started from an outdated copy of its data directory")
+	ErrCopiedStore    = errors.New("node was started from a copy of its data directory")
+	ErrWrongCert      = errors.New("TLS certificate is not valid for this node ID")
+	ErrOtherExchange  = errors.New("another process with the same node ID is already connected")
+	ErrTooManyNodes   = errors.New("too many distinct nodes have connected")
 	ErrOldBuild       = errors.New("a later build is needed")
 	ErrOldDisk        = errors.New("the cluster was recovered without the node's disk")
-	ErrLaterRecovery  = errors.New("the cluster was recovered without the disk here")
+	ErrLaterRecovery  = errors.New("the cluster was recovered without this node's data directory")
 )
 
 // Ends of an Exchange.
 var (
-	ErrSuperseded       = errors.New("the node has opened a newer Exchange")
-	ErrHandshakeTimeout = errors.New("no handshake in time")
-	ErrForeignFrame     = errors.New("frame's header differs from the handshake's")
-	ErrPeerEnded        = errors.New("peer ended the Exchange")
+	ErrSuperseded       = errors.New("the peer replaced this connection with a newer one")
+	ErrHandshakeTimeout = errors.New("peer handshake timed out")
+	ErrForeignFrame     = errors.New("frame header does not match the connection's handshake")
+	ErrPeerEnded        = errors.New("peer closed the stream")
 )
 
 // Ends of a snapshot's sending or receiving.
 var (
-	ErrUnknownNode      = errors.New("no address is known")
-	ErrTooManySnapshots = errors.New("too many snapshots at once")
-	ErrSnapshotStalled  = errors.New("nothing has moved on the snapshot's stream for too long")
-	ErrSnapshotPosition = errors.New("the receiver cannot be followed")
+	ErrUnknownNode      = errors.New("peer address is unknown")
+	ErrTooManySnapshots = errors.New("too many concurrent snapshot transfers")
+	ErrSnapshotStalled  = errors.New("snapshot transfer timed out without progress")
+	ErrSnapshotPosition = errors.New("cannot resume the snapshot transfer")
 )
 
 // States of a Transport.
@@ -46,7 +46,7 @@ var (
 )
 
 // ErrConfig says that a Config was refused; the text names every fault.
-var ErrConfig = errors.New("transport config")
+var ErrConfig = errors.New("invalid transport configuration")
 
 // refusal is how one error shows outside: its gRPC code, and its label in the counters.
 type refusal struct {

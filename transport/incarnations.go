@@ -67,7 +67,7 @@ func (s *incarnations) admit(h *raftv1.Handshake) error {
 	defer s.mu.Unlock()
 	seen, ok := s.seen[node]
 	if !ok && len(s.seen) >= nodesSeenMax && s.stranger(node) {
-		return fmt.Errorf("%w: %d", ErrTooManyNodes, nodesSeenMax)
+		return fmt.Errorf("%w: the limit is %d", ErrTooManyNodes, nodesSeenMax)
 	}
 	// Metadata outranks memory: a store that is registered displaces one that merely came first, and so does a start.
 	if ok && registered != theStart && !(registered == theStore && seen.store != claim.store) {
@@ -123,7 +123,7 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 	case h == nil:
 		return fmt.Errorf("%w: header is missing", ErrMalformed)
 	case h.GetClusterId() != s.self.Cluster:
-		return fmt.Errorf("%w: header.cluster_id is %.40q, this is %q", ErrWrongCluster, h.GetClusterId(), s.self.Cluster)
+		return fmt.Errorf("%w: header.cluster_id is %.40q, but this cluster is %q", ErrWrongCluster, h.GetClusterId(), s.self.Cluster)
 	case h.GetFromNode() == 0:
 		return fmt.Errorf("%w: header.from_node is 0", ErrMalformed)
 	case h.GetStartNumber() == 0:
@@ -131,7 +131,7 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 	case len(h.GetBootId()) != bootIDBytes:
 		return fmt.Errorf("%w: header.boot_id has %d bytes, want %d", ErrMalformed, len(h.GetBootId()), bootIDBytes)
 	case h.GetFromNode() == s.self.Node:
-		return fmt.Errorf("%w: header.from_node is %d, and so is this node", ErrWrongNode, s.self.Node)
+		return fmt.Errorf("%w: header.from_node is %d, which is this node's own ID", ErrWrongNode, s.self.Node)
 	}
 	return s.self.checkRecovery(h.GetFromNode(), h.GetRecovery())
 }
@@ -141,9 +141,9 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 func (id *Identity) checkRecovery(node, recovery uint64) error {
 	switch {
 	case recovery < id.Recovery:
-		return fmt.Errorf("%w: node %d comes from before", ErrOldDisk, node)
+		return fmt.Errorf("%w: the data directory of node %d predates the recovery", ErrOldDisk, node)
 	case recovery > id.Recovery:
-		return fmt.Errorf("%w: node %d comes from after that", ErrLaterRecovery, node)
+		return fmt.Errorf("%w: node %d belongs to the recovered cluster", ErrLaterRecovery, node)
 	}
 	return nil
 }
@@ -178,15 +178,15 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 }
 
 func copied(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: start number %d of node %d was another one than start number %d follows from", ErrCopiedStore, known.Number, node, claim.Number)
+	return fmt.Errorf("%w: the recorded start number %d of node %d is not in the history of its current start number %d", ErrCopiedStore, known.Number, node, claim.Number)
 }
 
 func checkSeen(node uint64, seen, claim incarnation) error {
 	switch {
 	case claim.store != "" && claim.store != seen.store:
-		return fmt.Errorf("%w: node %d spoke from store %s before, now from %.40q", ErrWrongStore, node, seen.store, claim.store)
+		return fmt.Errorf("%w: the store ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
 	case claim.start.Number < seen.start.Number:
-		return fmt.Errorf("%w: node %d has start number %d, not %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
+		return fmt.Errorf("%w: node %d previously sent start number %d and now sends %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):
 		return copied(node, seen.start, claim.start)
 	}

@@ -156,7 +156,7 @@ func (p *peer) admit(h *raftv1.Handshake) error {
 	}
 	p.version = h.GetVersion()
 	if from := h.GetHeader().GetFromNode(); from != p.node {
-		return fmt.Errorf("%w: node %d answers at %s, where node %d should be", ErrWrongNode, from, p.addr, p.node)
+		return fmt.Errorf("%w: found node %d at %s, expected node %d", ErrWrongNode, from, p.addr, p.node)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (t *Transport) complain(node uint64, err error) {
 		t.complained, t.complainedAt, log = text, now, t.cfg.Logger.Warn
 	}
 	t.mu.Unlock()
-	log("handshake refused", "peer", node, "err", err)
+	log("peer handshake rejected", "peer", node, "err", err)
 }
 
 // inbound is the receiving side of one Exchange. gRPC's handler goroutine shakes hands and then sends
@@ -191,7 +191,7 @@ func (x *inbound) install(ctx context.Context) error {
 	if old == nil && x.session.incarnations.stranger(x.node) && x.t.strangers(x.session) >= strangersMax {
 		x.t.mu.Unlock()
 		x.session.incarnations.forget(x.node)
-		return fmt.Errorf("%w: %d that nobody has registered", ErrTooManyNodes, strangersMax)
+		return fmt.Errorf("%w: the limit is %d unregistered nodes", ErrTooManyNodes, strangersMax)
 	}
 	x.t.inbound[x.node] = x
 	x.t.mu.Unlock()

@@ -112,7 +112,7 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 			over, err = o.course.answered(resp)
 		} else {
 			resp = nil
-			o.t.cfg.Logger.Debug("snapshot stream broke", "peer", o.node, "group", o.course.base.GetHeader().GetGroupId(), "at", o.course.at(), "err", err)
+			o.t.cfg.Logger.Debug("snapshot stream interrupted", "peer", o.node, "group", o.course.base.GetHeader().GetGroupId(), "at", o.course.at(), "err", err)
 			over, err = o.course.broke(err)
 		}
 		if over {

@@ -12,7 +12,7 @@ import (
 var (
 	errTooManyCalls       = status.Error(codes.ResourceExhausted, "too many calls on this node's peer address")
 	errTooManyConnections = status.Error(codes.ResourceExhausted, "too many connections to this node's peer address")
-	errTooMuchInflated    = status.Error(codes.ResourceExhausted, "too many compressed requests are under way on this node's peer address")
+	errTooMuchInflated    = status.Error(codes.ResourceExhausted, "too many compressed requests are in progress on this node's peer address")
 )
 
 // guard says what strangers may take of the peer address. Hosts of nodes have room of their own.

@@ -170,7 +170,7 @@ func TestNodesOfOtherCAsClientsAndPlaintextAreKeptOut(t *testing.T) {
 		"a client":      {grpc.WithTransportCredentials(credentials.NewTLS(asClient)), "bad certificate"},
 		"expired":       {grpc.WithTransportCredentials(credentials.NewTLS(expired)), "expired certificate"},
 		"TLS 1.2":       {grpc.WithTransportCredentials(credentials.NewTLS(older)), "protocol version not supported"},
-		"plaintext":     {grpc.WithTransportCredentials((*tlsfiles.Files)(nil).Dial(nil, nil)), "wants TLS"},
+		"plaintext":     {grpc.WithTransportCredentials((*tlsfiles.Files)(nil).Dial(nil, nil)), "requires TLS"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // ends what hangs
@@ -189,7 +189,7 @@ func TestNodesOfOtherCAsClientsAndPlaintextAreKeptOut(t *testing.T) {
 		})
 	}
 	plain := started(t, identity(2, 1, "b"), Config{})
-	if _, err := Probe(t.Context(), plain.Addr().String(), ca.files(1)); err == nil || !strings.Contains(err.Error(), "does not speak TLS") {
+	if _, err := Probe(t.Context(), plain.Addr().String(), ca.files(1)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
 		t.Errorf("who dials plaintext by TLS hears %v", err)
 	}
 }

@@ -62,7 +62,7 @@ func (m *Machine) loadGroup(key, value []byte) error {
 		return err
 	}
 	if g.GetGroup() != string(key) || !validGroup(g.GetGroup()) {
-		return fmt.Errorf("%w: group %q", ErrCorrupt, g.GetGroup())
+		return fmt.Errorf("%w: consumer group %q", ErrCorrupt, g.GetGroup())
 	}
 	m.group(g.GetGroup()).generation = g
 	return nil
@@ -74,7 +74,7 @@ func (m *Machine) loadOffset(key, value []byte) error {
 		return err
 	}
 	if len(key) < 2+1+partitionBytes {
-		return fmt.Errorf("%w: an offset without a group", ErrCorrupt)
+		return fmt.Errorf("%w: a committed offset has no consumer group", ErrCorrupt)
 	}
 	group := string(key[2 : len(key)-partitionBytes])
 	if !validGroup(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
@@ -90,7 +90,7 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 		return err
 	}
 	if len(key) < 2 || len(key)-2 < len(c.GetId()) {
-		return fmt.Errorf("%w: a consumer without a group", ErrCorrupt)
+		return fmt.Errorf("%w: a member has no consumer group", ErrCorrupt)
 	}
 	group := string(key[2 : len(key)-len(c.GetId())])
 	if g := m.groups[group]; g == nil || !g.generation.GetBalanced() || c.GetId() == "" || !slices.Equal(consumerKey(nil, group, c.GetId())[1:], key) {
@@ -102,7 +102,7 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != version {
-		return fmt.Errorf("%w: value of an unknown version", ErrCorrupt)
+		return fmt.Errorf("%w: value has an unknown encoding version", ErrCorrupt)
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
 		return fmt.Errorf("%w: %v", ErrCorrupt, err)

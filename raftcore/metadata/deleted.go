@@ -283,14 +283,14 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 	}
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("deleted topic %d under the key of topic %d", t.GetTopicId(), ids)
+		return corrupt("invalid record for deleted topic %d under key %d", t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
 			return err
 		}
 		if _, _, there := m.state.Partition(raftcore.GroupID(p.GetGroupId())); there {
-			return corrupt("group %d is a deleted topic's and another one's", p.GetGroupId())
+			return corrupt("Raft group %d belongs to both a deleted topic and another topic", p.GetGroupId())
 		}
 	}
 	m.state.deleted = append(m.state.deleted, d)
@@ -300,7 +300,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 func (m *loader) loadSettings(ids []uint64, value []byte) error {
 	m.state.settings = new(metav1.ClusterSettings)
 	if len(ids) > 0 {
-		return corrupt("settings of the cluster under the key %d", ids)
+		return corrupt("invalid cluster settings under key %d", ids)
 	}
 	return decode(value, m.state.settings)
 }

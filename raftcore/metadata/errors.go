@@ -12,13 +12,13 @@ var (
 	// ErrInvalid: a field is not acceptable whatever the state is. See InvalidError.
 	ErrInvalid = errors.New("metadata: invalid argument")
 	// ErrTopicExists: another request has created a topic with this name.
-	ErrTopicExists = errors.New("metadata: topic exists")
+	ErrTopicExists = errors.New("metadata: topic already exists")
 	// ErrNotEnoughNodes: fewer nodes than replicas wanted. See NotEnoughNodesError.
 	ErrNotEnoughNodes = errors.New("metadata: not enough nodes")
 	// ErrLimit: the cluster would have more of something than the machine keeps. See LimitError.
 	ErrLimit = errors.New("metadata: limit reached")
 	// ErrStoreChanged: a node came with another store than it had; a wiped node needs a new id.
-	ErrStoreChanged = errors.New("metadata: node has another store")
+	ErrStoreChanged = errors.New("metadata: node is using a different data directory than it registered with")
 	// ErrUnknownNode: no node of that id is a member.
 	ErrUnknownNode = errors.New("metadata: unknown node")
 	// ErrNodeRemoved: the node, or its store, was a member and has been removed; it never comes back as it was.
@@ -28,25 +28,25 @@ var (
 	// ErrNodeInUse: the node has replicas or votes in the metadata group. See NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: node is in use")
 	// ErrVotersUnknown: the voters of the metadata group are not recorded yet.
-	ErrVotersUnknown = errors.New("metadata: voters of the metadata group are not recorded yet")
+	ErrVotersUnknown = errors.New("metadata: the voters of the metadata Raft group are not recorded yet")
 	// ErrUnknownGroup: no partition has that group.
-	ErrUnknownGroup = errors.New("metadata: unknown group")
+	ErrUnknownGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic: no topic of that id was ever created.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
 	// ErrNotDeleted: no deleted topic of that id can be taken back.
-	ErrNotDeleted = errors.New("metadata: no deleted topic to take back")
+	ErrNotDeleted = errors.New("metadata: no deleted topic with this ID can be undeleted")
 	// ErrTargetOpen: the group is on the way to another target. See TargetOpenError.
-	ErrTargetOpen = errors.New("metadata: group is on the way to another target")
+	ErrTargetOpen = errors.New("metadata: another replica move is in progress")
 	// ErrRemovalPending: the node still has to delete an older replica of the group.
-	ErrRemovalPending = errors.New("metadata: node still deletes an older replica of the group")
+	ErrRemovalPending = errors.New("metadata: node is still deleting an earlier replica of the Raft group")
 	// ErrStaleStart: a node came with a smaller start number than is recorded; an old copy of its disk.
-	ErrStaleStart = errors.New("metadata: start number went back")
+	ErrStaleStart = errors.New("metadata: node was started from an outdated copy of its data directory")
 	// ErrStoreCopied: a node came with a start that does not follow the one recorded; an old copy of its disk, or two.
-	ErrStoreCopied = errors.New("metadata: a copy of the node's store")
+	ErrStoreCopied = errors.New("metadata: node was started from a copy of its data directory")
 	// ErrUnknownUser: no user has that name.
 	ErrUnknownUser = errors.New("metadata: unknown user")
 	// ErrAccessChanged: users or rules have changed since the command was made.
-	ErrAccessChanged = errors.New("metadata: users or rules have changed meanwhile")
+	ErrAccessChanged = errors.New("metadata: users or ACLs were modified concurrently")
 	// ErrOldBuild: a node came with a build that does not know what the cluster uses.
 	ErrOldBuild = errors.New("metadata: a later build is needed")
 )
@@ -68,7 +68,7 @@ func (e *InvalidError) Unwrap() error { return ErrInvalid }
 type NotEnoughNodesError struct{ Have, Want int }
 
 func (e *NotEnoughNodesError) Error() string {
-	return fmt.Sprintf("%v: %d replicas wanted, %d nodes registered", ErrNotEnoughNodes, e.Want, e.Have)
+	return fmt.Sprintf("%v: replication factor is %d, but the number of available nodes is %d", ErrNotEnoughNodes, e.Want, e.Have)
 }
 
 // Unwrap returns ErrNotEnoughNodes.
@@ -84,14 +84,14 @@ type NodeInUseError struct {
 }
 
 func (e *NodeInUseError) Error() string {
-	what := fmt.Sprintf("it has %d replicas", e.Replicas)
+	what := fmt.Sprintf("still hosts %d replicas", e.Replicas)
 	if e.Votes {
-		what += " and votes in the metadata group"
+		what += " and is a voter in the metadata Raft group"
 	}
 	if e.Deleted != "" {
-		what += fmt.Sprintf(", and without it the deleted topic %[1]s could not be taken back any more: mrctl topic delete %[1]s --now gives it up", e.Deleted)
+		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s: run mrctl topic delete %[1]s --now to delete that topic permanently", e.Deleted)
 	}
-	return fmt.Sprintf("%v: node %d: %s", ErrNodeInUse, e.Node, what)
+	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }
 
 // Unwrap returns ErrNodeInUse.
@@ -104,7 +104,7 @@ type TargetOpenError struct {
 }
 
 func (e *TargetOpenError) Error() string {
-	return fmt.Sprintf("%v: group %d moves to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
+	return fmt.Sprintf("%v: Raft group %d is moving to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
 }
 
 // Unwrap returns ErrTargetOpen.

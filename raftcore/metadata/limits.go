@@ -51,7 +51,7 @@ func validateName(name string) error {
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
-			return invalid("name", "%q has a character other than a-z A-Z 0-9 . _ -", name)
+			return invalid("name", "%q contains a character other than a-z A-Z 0-9 . _ -", name)
 		}
 	}
 	return nil

@@ -56,11 +56,11 @@ func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) erro
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
 		// The id recorded is not told: who knows it can register as this node.
-		return fmt.Errorf("%w: node %d came with %s", ErrStoreChanged, id, n.GetStoreId())
+		return fmt.Errorf("%w: node %d sent store ID %s", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: node %d came with %d, it had %d", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: node %d sent start number %d, but %d is recorded", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
 	case !startOf(n, earlier).Follows(startOf(known, nil)):
-		return fmt.Errorf("%w: node %d, start number %d was another one than start number %d follows from", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: node %d: the recorded start number %d is not in the history of the current start number %d", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 	}
 	for _, gone := range m.state.removed {
 		if gone.GetStoreId() == n.GetStoreId() {
-			return refused(fmt.Errorf("%w: its store was node %d's", ErrNodeRemoved, gone.GetNodeId()))
+			return refused(fmt.Errorf("%w: the data directory belonged to node %d", ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
 	switch {
@@ -138,7 +138,7 @@ func (m *nodeCommands) setNodeState(c *metav1.SetNodeState, b *store.Batch) raft
 		return refused(err)
 	}
 	if _, ok := metav1.NodeState_name[int32(c.GetState())]; !ok {
-		return refused(invalid("state", "%d is not known", c.GetState()))
+		return refused(invalid("state", "%d is not a valid node state", c.GetState()))
 	}
 	if known.GetState() == c.GetState() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
@@ -214,7 +214,7 @@ func (m *nodeCommands) mayRemove(c *metav1.RemoveNode) error {
 	case len(m.state.removed) == NodesRemovedMax && !c.GetForget():
 		return &LimitError{"removed nodes", NodesRemovedMax}
 	case votes && len(m.state.voters.GetNodeIds()) == 1:
-		return fmt.Errorf("%w: node %d is the only voter of the metadata group", ErrNodeInUse, id)
+		return fmt.Errorf("%w: node %d is the only voter in the metadata Raft group", ErrNodeInUse, id)
 	case c.GetForce():
 		return nil
 	}

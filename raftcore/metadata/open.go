@@ -42,7 +42,7 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 	})
 	for i := 1; i < len(m.state.byName); i++ {
 		if name := m.state.byName[i].GetName(); name == m.state.byName[i-1].GetName() {
-			return nil, corrupt("two topics are called %s", name)
+			return nil, corrupt("two topics are named %s", name)
 		}
 	}
 	return m, m.countReplicas()
@@ -68,7 +68,7 @@ func (m *loader) loadAllocators(v store.View) error {
 	}
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
 	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.topicIDsFit(next) || next.Producer < firstIDs.Producer {
-		return corrupt("allocators %+v", next)
+		return corrupt("invalid ID allocators %+v", next)
 	}
 	m.state.allocators = next
 	return nil
@@ -84,7 +84,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
 		if bad = add(ids, value); len(rest) > 0 {
-			bad = corrupt("it has %d bytes", len(key))
+			bad = corrupt("unexpected key length of %d bytes", len(key))
 		}
 		if bad != nil {
 			bad = fmt.Errorf("key %x: %w", key, bad)
@@ -99,7 +99,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != version {
-		return corrupt("value of an unknown version")
+		return corrupt("value has an unknown encoding version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
 		return corrupt("%v", err)
@@ -113,7 +113,7 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("node %d under the key of node %d: %v", n.GetNodeId(), ids, err)
+		return corrupt("invalid record for node %d under key %d: %v", n.GetNodeId(), ids, err)
 	} // start number 0: joined, and not started since
 	m.state.nodes = append(m.state.nodes, n)
 	m.hosts.put(n)
@@ -127,10 +127,10 @@ func (m *loader) loadRemoved(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("removed node %d under the key of node %d", n.GetNodeId(), ids)
+		return corrupt("invalid record for removed node %d under key %d", n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
-		return corrupt("node %d is a member and removed", n.GetNodeId())
+		return corrupt("node %d is recorded as both a member and removed", n.GetNodeId())
 	}
 	m.state.removed = append(m.state.removed, n)
 	m.nodeCommands.giveOut(n.GetNodeId())
@@ -143,10 +143,10 @@ func (m *loader) loadVoters(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("voters under the key %d", ids)
+		return corrupt("invalid voter list under key %d", ids)
 	}
 	if len(m.state.voters.GetNodeIds()) == 0 {
-		return corrupt("nobody votes in the metadata group")
+		return corrupt("the metadata Raft group has no voters")
 	}
 	for _, n := range m.state.voters.GetNodeIds() {
 		m.nodeCommands.giveOut(n)
@@ -161,15 +161,15 @@ func (m *loader) loadPartition(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corrupt("group %d under the key of group %d", p.GetGroupId(), ids)
+		return corrupt("invalid record for Raft group %d under key %d", p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
-		return corrupt("group %d has changed but does not exist", p.GetGroupId())
+		return corrupt("Raft group %d has a placement record but does not exist", p.GetGroupId())
 	}
 	for _, r := range placed(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
-			return corrupt("group %d: replica %d was not given out", p.GetGroupId(), r.GetReplicaId())
+			return corrupt("Raft group %d: replica ID %d was never allocated", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
@@ -184,11 +184,11 @@ func (m *loader) loadRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("a removal of replica %d of group %d on node %d under the key %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corrupt("invalid removal record for replica %d of Raft group %d on node %d under key %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
-		return corrupt("node %d has to delete a replica and is no member", node)
+		return corrupt("node %d has a pending replica removal but is not a cluster member", node)
 	}
 	if m.state.removals == nil {
 		m.state.removals = map[raftcore.NodeID][]Removal{}
@@ -205,7 +205,7 @@ func (m *loader) countReplicas() error {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
 				if _, removed := m.state.Removed(id); !member && !removed {
-					return corrupt("group %d has a replica on unknown node %d", p.GetGroupId(), id)
+					return corrupt("Raft group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}
 			m.hosts.count(p, 1)
@@ -220,13 +220,13 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("topic %d under the key of topic %d: %v", t.GetTopicId(), ids, err)
+		return corrupt("invalid record for topic %d under key %d: %v", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
-		return corrupt("topic %d was created by request %x", t.GetTopicId(), t.GetRequestId())
+		return corrupt("topic %d has the invalid request ID %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := inRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
-		return corrupt("topic %d has %d partitions and begins at %d: %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
+		return corrupt("topic %d has %d partitions and the first offsets %d: %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
@@ -245,14 +245,14 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1}
 	}
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("topic %d where %d to %d are possible", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
+		return corrupt("topic ID %d is outside the range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corrupt("topic %d does not begin at group %d or after it", t.GetTopicId(), lowest.Group)
+		return corrupt("the first Raft group of topic %d must have ID %d or higher", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
-			return corrupt("topic %d: partition %d is group %d", t.GetTopicId(), i, p.GetGroupId())
+			return corrupt("topic %d: partition %d has the unexpected Raft group ID %d", t.GetTopicId(), i, p.GetGroupId())
 		}
 		if err := checkReplicas(p); err != nil {
 			return err
@@ -264,14 +264,14 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 // checkReplicas checks that p has replicas, each on a node of its own.
 func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
-		return corrupt("group %d has %d replicas", p.GetGroupId(), n)
+		return corrupt("Raft group %d has an invalid replica count of %d", p.GetGroupId(), n)
 	}
 	for i, r := range p.GetReplicas() {
 		clashes := func(other *metav1.Replica) bool {
 			return other.GetNodeId() == r.GetNodeId() || other.GetReplicaId() == r.GetReplicaId()
 		}
 		if r.GetReplicaId() == 0 || slices.ContainsFunc(p.GetReplicas()[:i], clashes) {
-			return corrupt("group %d has replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
+			return corrupt("Raft group %d lists replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
 		}
 	}
 	return nil

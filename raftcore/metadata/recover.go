@@ -20,7 +20,7 @@ const noWish = math.MaxUint64
 // nodes are there, and the Controller brings the partitions back to the number that their topics should have.
 func (m *Machine) recover(c *metav1.Recover, by raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if by < raftcore.Version6 {
-		return refused(invalid("recover", "an entry of version %d can't have it", by))
+		return refused(invalid("recover", "cluster version %d does not support disaster recovery", by))
 	}
 	if err := m.mayRecover(c); err != nil {
 		return refused(err)

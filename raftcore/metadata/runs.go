@@ -49,10 +49,10 @@ func (m *loader) loadRuns() error {
 	slices.SortFunc(runs, func(a, b run) int { return cmp.Compare(a.first, b.first) })
 	for i, r := range runs {
 		if i > 0 && r.first < runs[i-1].end() {
-			return corrupt("group %d is in topic %d and in topic %d", r.first, runs[i-1].topic, r.topic)
+			return corrupt("Raft group %d belongs to both topic %d and topic %d", r.first, runs[i-1].topic, r.topic)
 		}
 		if r.end() > m.state.allocators.Group {
-			return corrupt("topic %d: group %d was never given out", r.topic, r.end()-1)
+			return corrupt("topic %d: Raft group ID %d was never allocated", r.topic, r.end()-1)
 		}
 	}
 	m.state.runs = runs

@@ -71,25 +71,25 @@ func followRetention(c *metav1.TopicConfig) {
 // maySet keeps settings out of entries that earlier builds read: they would pass over them.
 func maySet(settings []*metav1.TopicSetting, by raftcore.Version) error {
 	if len(settings) > 0 && by < raftcore.Version4 {
-		return invalid("settings", "an entry of version %d can't have them", by)
+		return invalid("settings", "cluster version %d does not support topic settings", by)
 	}
 	return nil
 }
 
 func validateSettings(c *metav1.TopicConfig) error {
 	if n := len(c.GetSettings()); n > SettingsMax {
-		return invalid("settings", "%d of them, must be at most %d", n, SettingsMax)
+		return invalid("settings", "got %d settings, at most %d are allowed", n, SettingsMax)
 	}
 	for i, s := range c.GetSettings() {
 		switch {
 		case s.GetName() == "" || s.Value == nil || len(s.GetName())+len(s.GetValue()) > SettingBytesMax:
-			return invalid("settings", "each has a name and a value, of %d bytes together at most", SettingBytesMax)
+			return invalid("settings", "each setting needs a name and a value, at most %d bytes in total", SettingBytesMax)
 		case i > 0 && s.GetName() <= c.GetSettings()[i-1].GetName():
-			return invalid("settings", "%.80q is not in the order of names", s.GetName())
+			return invalid("settings", "%.80q is duplicated or not sorted by name", s.GetName())
 		}
 	}
 	if policy, _ := SettingOf(c, CleanupPolicy); policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0) {
-		return invalid("settings", "%s=%s keeps all records, and a retention would delete some: have one of them", CleanupPolicy, CompactedPolicy)
+		return invalid("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
 	}
 	return nil
 }

@@ -82,10 +82,10 @@ func validateVoters(nodes []uint64, most int) error {
 	}
 	for i, n := range nodes {
 		if n == 0 {
-			return invalid("voters", "node 0 is none")
+			return invalid("voters", "0 is not a valid node ID")
 		}
 		if slices.Contains(nodes[:i], n) {
-			return invalid("voters", "node %d is named twice", n)
+			return invalid("voters", "node %d is listed twice", n)
 		}
 	}
 	return nil
@@ -113,7 +113,7 @@ func (m *placementCommands) mayTake(p *metav1.Partition, node uint64) error {
 	}
 	for _, r := range m.state.Removals(raftcore.NodeID(node)) {
 		if r.Group == raftcore.GroupID(p.GetGroupId()) {
-			return fmt.Errorf("%w: node %d, group %d", ErrRemovalPending, node, r.Group)
+			return fmt.Errorf("%w: node %d, Raft group %d", ErrRemovalPending, node, r.Group)
 		}
 	}
 	return nil

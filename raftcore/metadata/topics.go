@@ -104,11 +104,11 @@ func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Versi
 
 func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcore.Version) error {
 	if by < raftcore.Version4 {
-		return invalid("partitions", "an entry of version %d can't add any", by)
+		return invalid("partitions", "cluster version %d does not support adding partitions", by)
 	}
 	have := len(t.GetPartitions())
 	if int(partitions) < have {
-		return invalid("partitions", "%d, and the topic has %d: none is ever taken away", partitions, have)
+		return invalid("partitions", "requested %d, but the topic has %d and the partition count cannot be reduced", partitions, have)
 	}
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err

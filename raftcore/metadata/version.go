@@ -50,7 +50,7 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > by:
-		return refused(invalid("version", "%d, in an entry of version %d", v, by))
+		return refused(invalid("version", "cannot raise the cluster version to %d with a log entry of version %d", v, by))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
 		return refused(invalid("first_topic_id", "%d, must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():
@@ -66,7 +66,7 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 // mayMeet refuses a node whose build does not know what the cluster uses.
 func (t *table) mayMeet(n *metav1.Node) error {
 	if known := knownBy(n); known < t.state.Version() {
-		return fmt.Errorf("%w: the cluster is of version %d, and node %d knows versions up to %d", ErrOldBuild, t.state.Version(), n.GetNodeId(), known)
+		return fmt.Errorf("%w: the cluster uses version %d, but node %d supports versions up to %d", ErrOldBuild, t.state.Version(), n.GetNodeId(), known)
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (m *Machine) loadVersion(v store.View) error {
 	}
 	m.state.version = raftcore.Version(c.GetVersion())
 	if m.state.version > raftcore.VersionKnown {
-		return &raftcore.NewerError{What: "the metadata", Has: m.state.version}
+		return &raftcore.NewerError{What: "the cluster metadata", Has: m.state.version}
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ var (
 )
 
 // ErrTooManyProducers refuses the first batch of a producer: more have written lately than a partition remembers. It passes.
-var ErrTooManyProducers = errors.New("partition: more new producers in 15 minutes than it remembers; one producer can append many records")
+var ErrTooManyProducers = errors.New("partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
 
 // OutOfRangeError is an ErrOutOfRange with both ends, from the same view as the failed read.
 type OutOfRangeError struct {
@@ -24,7 +24,7 @@ type OutOfRangeError struct {
 }
 
 func (e *OutOfRangeError) Error() string {
-	return fmt.Sprintf("%v: %d is not within log start %d and high watermark %d", ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
+	return fmt.Sprintf("%v: requested %d, but the log start offset is %d and the high watermark is %d", ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
 }
 
 // Unwrap returns ErrOutOfRange.

@@ -60,7 +60,7 @@ func (m *Machine) checkFirstRow(v store.View) error {
 		return err
 	}
 	if first.startBytes != m.bounds.startBytes || first.index <= m.bounds.discarded {
-		return corrupt("the index begins with entry %d after %d bytes, the machine record says after entry %d and %d bytes",
+		return corrupt("the index starts at entry %d after %d bytes, but the partition state expects it to start after entry %d and %d bytes",
 			first.index, first.startBytes, m.bounds.discarded, m.bounds.startBytes)
 	}
 	return nil
@@ -82,7 +82,7 @@ func (m *Machine) checkLastRow(v store.View) error {
 		return undecodable
 	}
 	if end != m.bounds.next {
-		return corrupt("index ends at offset %d, the machine record says %d", end, m.bounds.next)
+		return corrupt("the index ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (m *Machine) loadSessions(v store.View) error {
 	}
 	end, err := l.inOrder()
 	if err == nil && end > m.bounds.next {
-		err = corrupt("a producer wrote up to offset %d, the machine record says %d", end, m.bounds.next)
+		err = corrupt("a producer session ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotSummedUp: the answer depends on records from before Version4, whose times nobody has looked at. See SumUp.
-var ErrNotSummedUp = errors.New("partition: the times of old records are not known yet")
+var ErrNotSummedUp = errors.New("partition: the timestamps of old records are not indexed yet")
 
 // Timed is a record by its own time, which its client gave it.
 type Timed struct {

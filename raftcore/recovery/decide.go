@@ -19,13 +19,13 @@ const TermStep = 1 << 20
 // Why reports do not go together.
 var (
 	// ErrReports: they are of different clusters, or of different times, or one is missing.
-	ErrReports = errors.New("the reports do not go together")
+	ErrReports = errors.New("invalid set of recovery reports")
 	// ErrNoMetadata: no disk that is left has ever had the metadata.
-	ErrNoMetadata = errors.New("none of the disks that are left has the cluster's metadata")
+	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
 	// ErrStranger: the node is no member by what is left of the metadata: it had joined too late, or was removed.
-	ErrStranger = errors.New("the node is not known to what is left of the cluster's metadata, and can't go on")
+	ErrStranger = errors.New("the node is not a member according to the surviving cluster metadata and cannot be recovered")
 	// ErrTerms: there is no higher term that Kafka's clients could tell from the others.
-	ErrTerms = errors.New("terms have risen too far for another recovery")
+	ErrTerms = errors.New("cannot recover again: the new Raft term would exceed the largest Kafka leader epoch")
 )
 
 // Plan is how the cluster goes on.
@@ -102,7 +102,7 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	}
 	meta := d.reportOf(voter.node).Metadata
 	if d.leaveOut(meta); slices.Contains(d.plan.Strangers, voter.node) {
-		return nil, fmt.Errorf("%w: node %d, which has the newest of them", ErrStranger, voter.node)
+		return nil, fmt.Errorf("%w: node %d, which has the newest metadata replica", ErrStranger, voter.node)
 	}
 	if err := d.account(meta, lost); err != nil {
 		return nil, err
@@ -115,19 +115,19 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 
 func (d *decider) check() error {
 	if len(d.reports) == 0 {
-		return fmt.Errorf("%w: there is none", ErrReports)
+		return fmt.Errorf("%w: no reports were given", ErrReports)
 	}
 	first := d.reports[0]
 	for i, r := range d.reports {
 		switch {
 		case r.Format != reportFormat:
-			return fmt.Errorf("%w: that of node %d has format %d, and this build knows format %d", ErrReports, r.Node, r.Format, reportFormat)
+			return fmt.Errorf("%w: the report of node %d has format %d, but this build supports format %d", ErrReports, r.Node, r.Format, reportFormat)
 		case r.Cluster != first.Cluster:
 			return fmt.Errorf("%w: node %d belongs to cluster %s, node %d to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
 		case r.Recovery != first.Recovery:
-			return fmt.Errorf("%w: node %d knows of recovery %s, node %d of recovery %s: the disk with the lower one is from before, and is lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
+			return fmt.Errorf("%w: node %d has recovery number %s and node %d has %s; the node with the lower number predates that recovery and must be treated as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
 		case i > 0 && r.Node == d.reports[i-1].Node:
-			return fmt.Errorf("%w: there are two of node %d", ErrReports, r.Node)
+			return fmt.Errorf("%w: node %d has two reports", ErrReports, r.Node)
 		}
 	}
 	return nil
@@ -191,7 +191,7 @@ func (d *decider) account(meta *Metadata, lost []raftcore.NodeID) error {
 		named := slices.Contains(lost, n.ID)
 		switch {
 		case left && named:
-			return fmt.Errorf("%w: node %d is named lost, and there is a report of it: one of them is wrong", ErrReports, n.ID)
+			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from the list or remove its report", ErrReports, n.ID)
 		case left:
 			d.plan.Left = append(d.plan.Left, n)
 		case named:
@@ -202,7 +202,7 @@ func (d *decider) account(meta *Metadata, lost []raftcore.NodeID) error {
 	}
 	for _, id := range lost {
 		if !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == id }) {
-			return fmt.Errorf("%w: node %d is named lost, and the cluster has none of that id any more", ErrReports, id)
+			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster", ErrReports, id)
 		}
 	}
 	return nil
@@ -330,7 +330,7 @@ func (d *decider) number(lost []raftcore.NodeID) error {
 		Lost    []raftcore.NodeID
 	}{d.reports, slices.Sorted(slices.Values(lost))})
 	if err != nil {
-		return fmt.Errorf("a report can't be encoded: %w", err)
+		return fmt.Errorf("encode recovery reports: %w", err)
 	}
 	d.plan.Number = Number((d.plan.before.Count()+1)<<digestBits | uint64(uint32(xxhash.Sum64(said))))
 	return nil

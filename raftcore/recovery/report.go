@@ -69,7 +69,7 @@ func (p *Partition) String() string {
 	case p.Group == raftcore.MetadataGroup:
 		return "the metadata"
 	case p.Topic == 0:
-		return fmt.Sprintf("coordinator %d of consumer groups", p.Number)
+		return fmt.Sprintf("consumer group coordinator %d", p.Number)
 	}
 	return fmt.Sprintf("topic %s partition %d", p.Name, p.Number)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNoCluster says that a store belongs to no cluster: there is nothing to recover.
-var ErrNoCluster = errors.New("the store belongs to no cluster")
+var ErrNoCluster = errors.New("the data directory does not belong to a cluster")
 
 // machine is the state machine of any group.
 type machine interface {
@@ -77,7 +77,7 @@ func (s *surveyor) survey() error {
 		if store.Damage(g.Group, err) != nil { // nobody has noticed yet
 			s.report.Damaged = append(s.report.Damaged, Replica{Group: g.Group, Replica: g.Replica})
 		} else if err != nil {
-			return fmt.Errorf("group %d: %w", g.Group, err)
+			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
 		}
 	}
 	s.positions()

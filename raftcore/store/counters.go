@@ -23,7 +23,7 @@ type Counters struct {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("store_fsync_duration_seconds", "", "", "One fsync of the store's log file.", c.Fsync.Read())
+	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the store's log file.", c.Fsync.Read())
 }
 
 // Each calls f for each counter. Names have no prefix; label and value are empty.
@@ -32,15 +32,15 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		name, help string
 		v          *atomic.Uint64
 	}{
-		{"store_commits_total", "Batches committed.", &c.Commits},
-		{"store_syncs_total", "Batches committed with an fsync.", &c.Syncs},
-		{"store_ops_total", "Operations in the committed batches.", &c.Ops},
-		{"store_committed_bytes_total", "Bytes of keys and values in the committed batches.", &c.CommittedBytes},
-		{"store_commit_failures_total", "Commits that failed.", &c.CommitFailures},
-		{"store_views_total", "Views taken.", &c.Views},
-		{"store_write_stalls_total", "Times that the store has held back writes.", &c.WriteStalls},
-		{"store_reclaims_total", "Deleted ranges of keys that were compacted, so that their space comes back.", &c.Reclaims},
-		{"store_written_bytes_total", "Bytes written to the store's files: what was appended, and what the store writes of it again.", &c.Written},
+		{"store_commits_total", "Write batches committed to the store.", &c.Commits},
+		{"store_syncs_total", "Write batches committed to the store with an fsync.", &c.Syncs},
+		{"store_ops_total", "Key operations in the write batches committed to the store.", &c.Ops},
+		{"store_committed_bytes_total", "Bytes of keys and values committed to the store.", &c.CommittedBytes},
+		{"store_commit_failures_total", "Write batches that the store failed to commit.", &c.CommitFailures},
+		{"store_views_total", "Consistent read views opened on the store.", &c.Views},
+		{"store_write_stalls_total", "Write stalls: times the store delayed writes.", &c.WriteStalls},
+		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.Reclaims},
+		{"store_written_bytes_total", "Bytes written to the store's files, including data that the store rewrites.", &c.Written},
 	} {
 		f(m.name, "", "", m.help, m.v.Load())
 	}

@@ -8,11 +8,11 @@ import (
 // Errors of opening a store.
 var (
 	// ErrLocked: another process, or this one, has the directory open.
-	ErrLocked = errors.New("store: in use")
+	ErrLocked = errors.New("store: data directory is already in use")
 	// ErrForeign: the directory holds a store that is not ours. It was not changed.
 	ErrForeign = errors.New("store: not a multiraftd store")
 	// ErrNewerFormat: a newer version of multiraftd wrote the store. The wrapping error names both formats.
-	ErrNewerFormat = errors.New("store: newer format")
+	ErrNewerFormat = errors.New("store: written by a newer multiraftd build")
 )
 
 // Errors of a store in use.
@@ -26,7 +26,7 @@ var (
 // Errors of reading groups.
 var (
 	// ErrNoGroup: the store holds no replica of the group.
-	ErrNoGroup = errors.New("store: no such group")
+	ErrNoGroup = errors.New("store: no such Raft group")
 	// ErrTombstone: the replica was deleted, and only the record of that is left.
 	ErrTombstone = errors.New("store: replica deleted")
 	// ErrDamaged: what is stored contradicts itself or cannot be decoded. The replica must not run.
@@ -39,5 +39,5 @@ var (
 var (
 	// ErrSnapshotContent: what was received cannot be a snapshot, or not the one that was announced. The
 	// wrapping error says why. Nothing of it is in force.
-	ErrSnapshotContent = errors.New("store: not the content of this snapshot")
+	ErrSnapshotContent = errors.New("store: invalid snapshot content")
 )

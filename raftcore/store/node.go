@@ -196,11 +196,11 @@ func loadFormat(v View) (uint32, error) {
 
 func decodeFormat(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
-		return 0, fmt.Errorf("%w: its format record is something else", ErrForeign)
+		return 0, fmt.Errorf("%w: the format record is not recognized", ErrForeign)
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.VersionKnown) {
-		return 0, fmt.Errorf("%w: the store has format %d, this build knows formats up to %d", ErrNewerFormat, format, raftcore.VersionKnown)
+		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d", ErrNewerFormat, format, raftcore.VersionKnown)
 	}
 	return format, nil
 }

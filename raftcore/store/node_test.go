@@ -80,7 +80,7 @@ func TestANewerFormatIsRefusedAndBothAreNamed(t *testing.T) {
 		t.Fatalf("LoadNode: %v", err)
 	}
 	must(t, kv.Close())
-	says := fmt.Sprintf("format %d, this build knows formats up to %d", raftcore.VersionKnown+1, raftcore.VersionKnown)
+	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.VersionKnown+1, raftcore.VersionKnown)
 	for range 2 { // refused, released, and refused again
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {

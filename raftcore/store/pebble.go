@@ -147,7 +147,7 @@ func (k *pebbleKV) checkFormat() error {
 	case format != 0:
 		return nil
 	case !empty:
-		return fmt.Errorf("%w: it has keys, but no format record", ErrForeign)
+		return fmt.Errorf("%w: the database has keys but no format record", ErrForeign)
 	}
 	b := new(Batch)
 	putFormat(b, FormatVersion)

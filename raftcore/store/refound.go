@@ -19,10 +19,10 @@ const refoundedBytes = 16 << 20
 // gone. last is the content of one more entry, or nil. The Log is of no use afterwards.
 func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) error {
 	if l.state.Applied == 0 {
-		return fmt.Errorf("group %d: the replica here was never filled", l.group)
+		return fmt.Errorf("the replica of Raft group %d on this node never received its initial snapshot", l.group)
 	}
 	if term <= l.hard.GetTerm() {
-		return fmt.Errorf("group %d: term %d is not above term %d, which was given out", l.group, term, l.hard.GetTerm())
+		return fmt.Errorf("cannot recover Raft group %d: the new term %d is not higher than the stored term %d", l.group, term, l.hard.GetTerm())
 	}
 	err := l.Committable(func(e *raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal {

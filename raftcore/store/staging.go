@@ -97,7 +97,7 @@ func generationsAfter(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
 // After an error, which wraps ErrSnapshotContent, drop the staging. data is copied where it is kept.
 func (s *Staging) Add(b *Batch, data []byte, last bool) error {
 	if s.complete {
-		return content("something follows the end")
+		return content("unexpected data after the end of the snapshot")
 	}
 	rest := append(s.rest, data...)
 	for {
@@ -151,7 +151,7 @@ func (s *Staging) record(b *Batch, suffix, value []byte) error {
 		return content("key %x follows key %x", suffix, s.lastKey)
 	}
 	if (suffix[0] == kindApplied) != (s.lastKey == nil) {
-		return content("key %x, but the applied state is not the first record, or not the only one", suffix)
+		return content("key %x: the applied state must be the first record and appear once", suffix)
 	}
 	var err error
 	switch suffix[0] {
@@ -162,7 +162,7 @@ func (s *Staging) record(b *Batch, suffix, value []byte) error {
 		err = s.takeEntry(suffix, value)
 	case kindMachine:
 	default:
-		err = content("key %x is of no kind that a snapshot has", suffix)
+		err = content("key %x has a type that is not allowed in a snapshot", suffix)
 	}
 	if err != nil {
 		return err
@@ -179,18 +179,18 @@ func (s *Staging) takeState(suffix, value []byte) error {
 		return content("%v", err)
 	}
 	if len(suffix) != 1 {
-		return content("key %x among the applied state", suffix)
+		return content("invalid applied state key %x", suffix)
 	}
 	if at := (raftcore.Position{Index: state.Applied, Term: state.AppliedTerm}); at != s.at {
-		return content("it is one at %+v, announced was %+v", at, s.at)
+		return content("the snapshot is at position %+v, but %+v was announced", at, s.at)
 	}
 	if err := s.conf.Equivalent(state.ConfState); err != nil {
-		return content("its membership is not the one announced: %v", err)
+		return content("the membership differs from the announced membership: %v", err)
 	}
 	for _, ids := range [...][]uint64{state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing()} {
 		for _, id := range ids {
 			if state.Members[raftcore.ReplicaID(id)] == 0 {
-				return content("it names no node for replica %d", id)
+				return content("no node is listed for replica %d", id)
 			}
 		}
 	}
@@ -200,18 +200,18 @@ func (s *Staging) takeState(suffix, value []byte) error {
 
 func (s *Staging) takeEntry(suffix, value []byte) error {
 	if len(suffix) != entryKeyBytes-dataKeyBytes+1 {
-		return content("key %x among the entries", suffix)
+		return content("invalid entry key %x", suffix)
 	}
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
 	if i != s.expected || i > s.at.Index {
-		return content("entry %d where entry %d of %d is next", i, s.expected, s.at.Index)
+		return content("got entry %d, expected entry %d of %d", i, s.expected, s.at.Index)
 	}
 	_, term, _, err := splitEntryValue(value)
 	if err != nil {
 		return content("entry %d: %v", i, err)
 	}
 	if term < s.lastTerm || term > s.at.Term {
-		return content("entry %d is of term %d, after one of term %d, in a log to term %d", i, term, s.lastTerm, s.at.Term)
+		return content("entry %d has term %d, outside the range %d to %d", i, term, s.lastTerm, s.at.Term)
 	}
 	s.expected, s.lastTerm = i+1, term
 	return nil
@@ -221,13 +221,13 @@ func (s *Staging) takeEntry(suffix, value []byte) error {
 func (s *Staging) end() error {
 	switch {
 	case len(s.rest) > 0:
-		return content("it ends inside a record")
+		return content("the snapshot ends in the middle of a record")
 	case s.expected == 0:
-		return content("it has no applied state")
+		return content("the snapshot has no applied state")
 	case s.expected != s.at.Index+1:
-		return content("its entries end before %d, it was applied to %d", s.expected, s.at.Index)
+		return content("the entries end before index %d, but the applied index is %d", s.expected, s.at.Index)
 	case s.lastTerm != s.at.Term:
-		return content("its last entry is of term %d, announced was %d", s.lastTerm, s.at.Term)
+		return content("the last entry has term %d, but term %d was announced", s.lastTerm, s.at.Term)
 	}
 	s.complete = true
 	return nil

@@ -101,7 +101,7 @@ func decodeState(value []byte) (State, error) {
 	if !d.bad && len(d.rest) > 0 {
 		s.Version = raftcore.Version(d.upTo(math.MaxUint32))
 		if s.Version > raftcore.VersionKnown {
-			return State{}, &raftcore.NewerError{What: "the applied state of a group", Has: s.Version}
+			return State{}, &raftcore.NewerError{What: "the stored state of a Raft group", Has: s.Version}
 		}
 		s.MachineHash = d.uint64()
 		d.bad = d.bad || s.Version < raftcore.Version3 // absent then

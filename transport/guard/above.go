@@ -144,7 +144,7 @@ func (l *Listener) complain(c *conn) {
 	theirs, why := 0, status.Convert(l.above.Refusal).Message()
 	if h := l.hosts[c.host]; h != nil {
 		if theirs = h.conns; h.resets.left < 0 || h.offences.left < 0 {
-			why = "this host has broken off too many calls, or sent too much that is none"
+			why = "this host canceled too many calls or sent too much invalid traffic"
 		}
 	}
 	due := now.Sub(l.complainedAt) >= complaintInterval

@@ -97,7 +97,7 @@ func (l *Listener) inflated(c *conn, n int) bool {
 	return true
 }
 
-var errNoRoom, errTooLong = errors.New("there is no room for what it inflates to"), errors.New("it inflates to too much")
+var errNoRoom, errTooLong = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
 
 // unpack returns the message that b is, inflated if need be. With a.refusal it has not.
 func (a *arrival) unpack(b []byte) ([]byte, error) {
@@ -113,7 +113,7 @@ func (a *arrival) unpack(b []byte) ([]byte, error) {
 	case errors.Is(err, errNoRoom):
 		a.refusal, err = l.noRoom, nil
 	case errors.Is(err, errTooLong):
-		a.refusal, err = status.Errorf(codes.ResourceExhausted, "a message that inflates to more than %d bytes", l.limits.MessageBytes), nil
+		a.refusal, err = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytes), nil
 	}
 	if a.refusal != nil {
 		l.counters.Inflated.Add(1)

@@ -75,7 +75,7 @@ func TestWhatMessagesInflateToIsBounded(t *testing.T) {
 		return squeezed(t, b)
 	}
 	c := s.dial()
-	if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Call", message(2<<20), true)); how != "8 a message that inflates to more than 1048576 bytes" {
+	if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Call", message(2<<20), true)); how != "8 decompressed message exceeds the limit of 1048576 bytes" {
 		t.Errorf("a message above the limit: %q", how)
 	}
 	held := func(want int) {

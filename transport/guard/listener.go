@@ -99,7 +99,7 @@ type Counters struct {
 
 // Each calls f for every counter, under names that begin with prefix.
 func (c *Counters) Each(prefix string, f func(name, label, value, help string, v uint64)) {
-	const help = "Connections refused or closed, and calls refused, to keep memory bounded."
+	const help = "Connections and calls that this listener rejected or closed to limit memory use."
 	f(prefix+"_shed_total", "what", "connection", help, c.Connections.Load())
 	f(prefix+"_shed_total", "what", "call", help, c.Calls.Load())
 	f(prefix+"_shed_total", "what", "resets", help, c.Resets.Load())

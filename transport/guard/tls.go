@@ -38,9 +38,9 @@ type opening struct {
 }
 
 var (
-	errForeign       = errors.New("guard: the connection is not one of the Listener's")
+	errForeign       = errors.New("guard: the connection was not accepted by this Listener")
 	errNoHTTP2       = errors.New("the client does not offer HTTP/2 (ALPN h2)")
-	errLongHandshake = fmt.Errorf("a handshake of more than %d bytes", handshakeBytesMax)
+	errLongHandshake = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
 )
 
 // ServerHandshake is part of credentials.TransportCredentials.
@@ -89,10 +89,10 @@ const (
 	frameSettings          = 0x4
 	flagEndHeaders         = 0x4
 	codeInadequateSecurity = 0xc
-	wantsTLS               = "this address wants TLS and the client speaks plaintext: give it the CA of the cluster"
+	wantsTLS               = "this address requires TLS, but the client connected in plaintext; configure the client with the cluster's CA certificate"
 )
 
-var errPlaintext = errors.New("the client speaks plaintext HTTP/2")
+var errPlaintext = errors.New("the client sent plaintext HTTP/2 to a TLS listener")
 
 // answerPlaintext answers the client's first call, as a gRPC server does, and ends the connection by GOAWAY. Errors show
 // again when what the client still sends is read.

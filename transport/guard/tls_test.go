@@ -163,7 +163,7 @@ func TestAHandshakeThatFailsEndsTheConnectionAndIsCounted(t *testing.T) {
 		"no_TLS":                {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
 		"half_a_hello" + stalls: {hello[:len(hello)/2], "i/o timeout", 1},
 		"nothing" + stalls:      {nil, "i/o timeout", 1},
-		"an_endless_hello":      {endlessHello(), "handshake of more than", 1},
+		"an_endless_hello":      {endlessHello(), "TLS handshake exceeds", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := serve(t, loose())

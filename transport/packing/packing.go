@@ -65,7 +65,7 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("packing: %T is no protobuf message", v)
+		return nil, fmt.Errorf("packing: %T is not a protobuf message", v)
 	}
 	size := proto.Size(m)
 	if mem.IsBelowBufferPoolingThreshold(size) {
@@ -74,7 +74,7 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	buf := packed.Get(size)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buf)[:0], m)
 	if err == nil && len(b) != size { // what was in the buffer before would be sent
-		err = fmt.Errorf("packing: a %T of %d bytes has taken %d: it was changed meanwhile", v, size, len(b))
+		err = fmt.Errorf("packing: %T was modified during encoding: expected %d bytes, wrote %d", v, size, len(b))
 	}
 	if err != nil {
 		packed.Put(buf)

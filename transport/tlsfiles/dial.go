@@ -85,7 +85,7 @@ func plaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInf
 func explain(err error) error {
 	var garbage tls.RecordHeaderError
 	if errors.As(err, &garbage) {
-		return fmt.Errorf("what answers there does not speak TLS: %w", err)
+		return fmt.Errorf("the server does not use TLS on this address: %w", err)
 	}
 	return err
 }
@@ -107,5 +107,5 @@ func (d *dialing) Clone() credentials.TransportCredentials {
 
 // OverrideServerName is part of credentials.TransportCredentials.
 func (d *dialing) OverrideServerName(string) error {
-	return errors.New("tlsfiles: the server's name is that in its address")
+	return errors.New("tlsfiles: the server name is taken from the address and cannot be overridden")
 }

@@ -55,8 +55,8 @@ type Counters struct{ Reloads, ReloadFailures atomic.Uint64 }
 
 // Each calls f for every counter; address says which of a node's it is about.
 func (c *Counters) Each(address string, f func(name, label, value, help string, v uint64)) {
-	f("tls_reloads_total", "address", address, "Certificate files that changed and are in use since.", c.Reloads.Load())
-	f("tls_reload_failures_total", "address", address, "Certificate files that changed and can't be used: those before are in use still.", c.ReloadFailures.Load())
+	f("tls_reloads_total", "address", address, "Successful reloads of changed TLS certificate files.", c.Reloads.Load())
+	f("tls_reload_failures_total", "address", address, "Failed reloads of changed TLS certificate files. The previous certificates stay in use.", c.ReloadFailures.Load())
 }
 
 // Files are certificates as the files have them now. It is safe for concurrent use.
@@ -147,13 +147,13 @@ func (f *Files) current() *material {
 	if f.fault = strings.Join(faults, "; "); f.fault != "" {
 		if changed || f.fault != before {
 			f.cfg.Counters.ReloadFailures.Add(1)
-			f.cfg.Logger.Warn("certificate files have changed and can't be used: those before stay in use", "why", faults)
+			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", faults)
 		}
 		return f.use
 	}
 	f.use = next
 	f.cfg.Counters.Reloads.Add(1)
-	f.cfg.Logger.Info("certificate files have changed", "cert", f.cfg.Cert, "serial", next.pair.Leaf.SerialNumber.Text(16), "until", next.pair.Leaf.NotAfter)
+	f.cfg.Logger.Info("reloaded TLS certificate files", "cert", f.cfg.Cert, "serial", next.pair.Leaf.SerialNumber.Text(16), "until", next.pair.Leaf.NotAfter)
 	return f.use
 }
 
@@ -196,14 +196,14 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	switch {
 	case p.Cert == "" && p.Key == "":
 	case p.Cert == "":
-		f.missing("cert", "the certificate that belongs to the key")
+		f.missing("cert", "a private key requires its certificate")
 	case p.Key == "":
-		f.missing("key", "the private key that belongs to the certificate")
+		f.missing("key", "a certificate requires its private key")
 	default:
 		m := new(material)
 		if chain := c.readPair(m, f); len(f.all) == 0 {
 			if c.valid(chain[0], f) && !usable(chain[0], x509.ExtKeyUsageClientAuth) {
-				f.add("cert", p.Cert, "the certificate is not one for clients")
+				f.add("cert", p.Cert, "the certificate is not valid for client authentication")
 			}
 		}
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.pair, nil }

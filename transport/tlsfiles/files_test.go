@@ -91,14 +91,14 @@ func TestWhatCannotBeUsedIsNamedWithItsSettingAndFile(t *testing.T) {
 		"a CA alone":       {tlsfiles.Paths{CA: d.file("ca.crt")}, []string{"--peer-tls-cert is missing: "}},
 		"no CA":            {change(func(p *tlsfiles.Paths) { p.CA = "" }), []string{"--peer-tls-ca is missing: "}},
 		"no such files":    {tlsfiles.Paths{Cert: "/no/c", Key: "/no/k", CA: "/no/ca"}, []string{"--peer-tls-ca /no/ca: no such file", "--peer-tls-cert /no/c: no such file", "--peer-tls-key /no/k: no such file"}},
-		"a directory":      {change(func(p *tlsfiles.Paths) { p.Key = d.dir }), []string{"--peer-tls-key " + d.dir + ": it is not a file"}},
-		"no PEM":           {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }), []string{"good.key: no certificate is in it"}},
+		"a directory":      {change(func(p *tlsfiles.Paths) { p.Key = d.dir }), []string{"--peer-tls-key " + d.dir + ": not a regular file"}},
+		"no PEM":           {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }), []string{"good.key: the file contains no certificate"}},
 		"a broken one":     {change(func(p *tlsfiles.Paths) { p.CA = garbage }), []string{"--peer-tls-ca " + garbage + ": x509: "}},
-		"a large one":      {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": it is larger than"}},
-		"another's key":    {change(func(p *tlsfiles.Paths) { p.Key = d.file("old.key") }), []string{"--peer-tls-key " + d.file("old.key") + ": it is not the key of the certificate in " + d.file("good.crt")}},
-		"expired":          {d.paths("old"), []string{"--peer-tls-cert " + d.file("old.crt") + ": the certificate has expired at "}},
-		"of another CA":    {change(func(p *tlsfiles.Paths) { *p = other.paths("foreign"); p.CA = d.file("ca.crt") }), []string{"foreign.crt: it does not lead to a certificate in --peer-tls-ca " + d.file("ca.crt")}},
-		"a client's":       {d.paths("client"), []string{"client.crt: the certificate names no host", "client.crt: the certificate is not one for servers"}},
+		"a large one":      {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": the file is larger than"}},
+		"another's key":    {change(func(p *tlsfiles.Paths) { p.Key = d.file("old.key") }), []string{"--peer-tls-key " + d.file("old.key") + ": the private key does not match the certificate in " + d.file("good.crt")}},
+		"expired":          {d.paths("old"), []string{"--peer-tls-cert " + d.file("old.crt") + ": the certificate expired at "}},
+		"of another CA":    {change(func(p *tlsfiles.Paths) { *p = other.paths("foreign"); p.CA = d.file("ca.crt") }), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca " + d.file("ca.crt")}},
+		"a client's":       {d.paths("client"), []string{"client.crt: the certificate has no subject alternative name", "client.crt: the certificate is not valid for server authentication"}},
 		"all that is good": {d.paths("good"), nil},
 		"none":             {tlsfiles.Paths{}, nil},
 	} {
@@ -293,7 +293,7 @@ func TestClientsNeedAsLittleAsServersAllow(t *testing.T) {
 		"half a pair":      {paths: tlsfiles.Paths{Cert: all.Cert}, want: "--tls-key is missing: "},
 		"the other half":   {paths: tlsfiles.Paths{Key: all.Key}, want: "--tls-cert is missing: "},
 		"no such CA":       {paths: tlsfiles.Paths{CA: "/no/ca"}, want: "--tls-ca /no/ca: no such file"},
-		"the CA's own key": {paths: tlsfiles.Paths{Cert: all.Cert, Key: d.file("ca.key")}, want: "--tls-key " + d.file("ca.key") + ": it is not the key"},
+		"the CA's own key": {paths: tlsfiles.Paths{Cert: all.Cert, Key: d.file("ca.key")}, want: "--tls-key " + d.file("ca.key") + ": the private key does not match"},
 	} {
 		cfg, faults := tlsfiles.ForClient(tc.paths, tc.serverName)
 		got := strings.Join(faults, "; ")

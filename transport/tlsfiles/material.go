@@ -36,14 +36,14 @@ func (c *Config) read() (*material, []string) {
 	f := &faults{name: c.Name}
 	switch {
 	case c.Cert == "" && c.Key == "":
-		f.missing("cert", "a CA alone makes no TLS; give certificate and key too")
+		f.missing("cert", "TLS requires a certificate and a private key in addition to the CA")
 	case c.Cert == "":
-		f.missing("cert", "the certificate that belongs to the key")
+		f.missing("cert", "a private key requires its certificate")
 	case c.Key == "":
-		f.missing("key", "the private key that belongs to the certificate")
+		f.missing("key", "a certificate requires its private key")
 	}
 	if c.CA == "" && c.Mutual {
-		f.missing("ca", "nodes verify each other's certificates by it")
+		f.missing("ca", "nodes need the CA to verify each other's certificates")
 	}
 	if len(f.all) > 0 {
 		return nil, f.all
@@ -103,7 +103,7 @@ func (c *Config) readPair(m *material, f *faults) []*x509.Certificate {
 		return nil
 	}
 	if m.pair, err = tls.X509KeyPair(cert, key); err != nil {
-		f.add("key", c.Key, "it is not the key of the certificate in %s: %v", c.Cert, err)
+		f.add("key", c.Key, "the private key does not match the certificate in %s: %v", c.Cert, err)
 	}
 	return chain
 }
@@ -116,13 +116,13 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 		return
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
-		bad("the certificate names no host: want the name or IP address that others dial as a subject alternative name")
+		bad("the certificate has no subject alternative name; add the host name or IP address used to connect to this node")
 	}
 	if !usable(leaf, x509.ExtKeyUsageServerAuth) {
-		bad("the certificate is not one for servers")
+		bad("the certificate is not valid for server authentication")
 	}
 	if roots != nil && !usable(leaf, x509.ExtKeyUsageClientAuth) {
-		bad("the certificate is not one for clients: nodes show it to each other")
+		bad("the certificate is not valid for client authentication, which nodes need to connect to each other")
 	}
 	if _, err := NodeIDs(leaf); err != nil {
 		bad("%v", err)
@@ -131,7 +131,7 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 		return
 	}
 	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: pool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		bad("it does not lead to a certificate in --%s-ca %s: %v", c.Name, c.CA, err)
+		bad("the certificate does not chain to a CA in --%s-ca %s: %v", c.Name, c.CA, err)
 	}
 }
 
@@ -139,9 +139,9 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 func (c *Config) valid(leaf *x509.Certificate, f *faults) bool {
 	switch now := time.Now(); {
 	case now.After(leaf.NotAfter):
-		f.add("cert", c.Cert, "the certificate has expired at %s", leaf.NotAfter.Format(time.RFC3339))
+		f.add("cert", c.Cert, "the certificate expired at %s", leaf.NotAfter.Format(time.RFC3339))
 	case now.Before(leaf.NotBefore):
-		f.add("cert", c.Cert, "the certificate is valid from %s only", leaf.NotBefore.Format(time.RFC3339))
+		f.add("cert", c.Cert, "the certificate is not valid until %s", leaf.NotBefore.Format(time.RFC3339))
 	default:
 		return true
 	}
@@ -176,7 +176,7 @@ func verifyNode(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	}
 }
 
-var errNoNode = errors.New("the certificate is not one for servers and clients, so it is no node's")
+var errNoNode = errors.New("not a node certificate: the certificate must be valid for both server and client authentication")
 
 func usable(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
@@ -197,7 +197,7 @@ func readFile(name string) ([]byte, error) {
 		return nil, reason(err)
 	}
 	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a file")
+		return nil, errors.New("not a regular file")
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -208,7 +208,7 @@ func readFile(name string) ([]byte, error) {
 		return nil, reason(err)
 	}
 	if len(b) > fileBytesMax {
-		return nil, fmt.Errorf("it is larger than %d bytes: want PEM", fileBytesMax)
+		return nil, fmt.Errorf("the file is larger than %d bytes; expected a PEM file", fileBytesMax)
 	}
 	return asText(b)
 }

@@ -46,7 +46,7 @@ func CheckNode(c *x509.Certificate, node uint64) error {
 	}
 	ids, err := NodeIDs(c)
 	if err == nil && len(ids) > 0 && !slices.Contains(ids, node) {
-		err = fmt.Errorf("%w: it is for %v, not for %d", ErrOtherNode, ids, node)
+		err = fmt.Errorf("%w: issued for node IDs %v, not for node %d", ErrOtherNode, ids, node)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func parse(b []byte) (certs []*x509.Certificate, err error) {
 		certs = append(certs, c)
 	}
 	if len(certs) == 0 {
-		return nil, fmt.Errorf("no certificate is in it%s: want PEM, -----BEGIN CERTIFICATE-----", instead(b))
+		return nil, fmt.Errorf("the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----", instead(b))
 	}
 	return certs, nil
 }
@@ -50,20 +50,20 @@ func parse(b []byte) (certs []*x509.Certificate, err error) {
 // instead says what a file has in place of what was wanted, where that can be told.
 func instead(b []byte) string {
 	if all := blocks(b); len(all) > 0 {
-		return ", but a block called " + all[0].Type
+		return ", only a PEM block of type " + all[0].Type
 	}
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
-		return ", but a block of PEM that is damaged: -----BEGIN and -----END must stand at the beginning of lines, and nothing but base64 between them"
+		return ", only a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
 	case len(b) > 0 && b[0] == 0x30: // an ASN.1 sequence
-		return ", but binary data, such as DER or PKCS #12, which openssl x509 and openssl pkcs12 turn into PEM"
+		return ", only binary data such as DER or PKCS #12 (convert it with openssl x509 or openssl pkcs12)"
 	}
 	return ""
 }
 
 var (
-	errEncrypted = errors.New("the key is encrypted, and there is nobody to ask for its passphrase: openssl pkey -in FILE -out NEWFILE writes it without one")
-	errSSHKey    = errors.New("it is a key for SSH: want one for TLS, -----BEGIN PRIVATE KEY-----")
+	errEncrypted = errors.New("encrypted private keys are not supported; remove the passphrase with openssl pkey -in FILE -out NEWFILE")
+	errSSHKey    = errors.New("the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
 )
 
 // checkKey finds a private key in PEM that can be used without a passphrase.
@@ -79,7 +79,7 @@ func checkKey(b []byte) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("no private key is in it%s: want PEM, -----BEGIN PRIVATE KEY-----", instead(b))
+	return fmt.Errorf("the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----", instead(b))
 }
 
 // ReadPair reads a certificate and its private key.

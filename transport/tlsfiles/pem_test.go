@@ -65,13 +65,13 @@ func TestAKeyThatCannotBeUsedIsCalledWhatItIs(t *testing.T) {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: block.Bytes}))
 	}
 	for name, tt := range map[string]struct{ key, want string }{
-		"encrypted":         {as("ENCRYPTED PRIVATE KEY"), "the key is encrypted"},
-		"encrypted, of old": {string(pem.EncodeToMemory(legacy)), "the key is encrypted"},
-		"for SSH":           {as("OPENSSH PRIVATE KEY"), "it is a key for SSH"},
-		"a certificate":     {string(d.read("n.crt")), "no private key is in it, but a block called CERTIFICATE"},
-		"binary":            {string(block.Bytes), "no private key is in it, but binary data"},
-		"indented":          {"  " + strings.ReplaceAll(string(d.read("n.key")), "\n", "\n  "), "no private key is in it, but a block of PEM that is damaged"},
-		"empty":             {"", "no private key is in it: want PEM"},
+		"encrypted":         {as("ENCRYPTED PRIVATE KEY"), "encrypted private keys are not supported"},
+		"encrypted, of old": {string(pem.EncodeToMemory(legacy)), "encrypted private keys are not supported"},
+		"for SSH":           {as("OPENSSH PRIVATE KEY"), "the file contains an SSH key"},
+		"a certificate":     {string(d.read("n.crt")), "the file contains no private key, only a PEM block of type CERTIFICATE"},
+		"binary":            {string(block.Bytes), "the file contains no private key, only binary data"},
+		"indented":          {"  " + strings.ReplaceAll(string(d.read("n.key")), "\n", "\n  "), "the file contains no private key, only a malformed PEM block"},
+		"empty":             {"", "the file contains no private key; expected a PEM block"},
 	} {
 		p := d.paths("n")
 		p.Key = d.put("other.key", tt.key)

@@ -58,7 +58,7 @@ func (s *segments) find() ([]uint32, error) {
 		digits, ok := strings.CutSuffix(name, ".seg")
 		id, err := strconv.ParseUint(digits, 10, 32)
 		if !ok || err != nil || Name(uint32(id)) != name {
-			return nil, fmt.Errorf("%w: it has a file %q", ErrForeign, name)
+			return nil, fmt.Errorf("%w: the directory contains the unexpected file %q", ErrForeign, name)
 		}
 		found := &segment{id: uint32(id)}
 		found.bytes.Store(bytes)

@@ -48,10 +48,10 @@ func NewAuthority(until time.Time) (*Authority, Pair, error) {
 func OpenAuthority(cert, key string) (*Authority, error) {
 	pair, err := tlsfiles.ReadPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("the CA in %s and %s: %w", cert, key, err)
+		return nil, fmt.Errorf("load the CA from %s and %s: %w", cert, key, err)
 	}
 	if !pair.Leaf.IsCA {
-		return nil, fmt.Errorf("%s is not the certificate of a CA", cert)
+		return nil, fmt.Errorf("%s is not a CA certificate", cert)
 	}
 	return &Authority{pair.Leaf, pair.PrivateKey}, nil
 }
@@ -69,14 +69,14 @@ func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, erro
 		t.URIs = []*url.URL{tlsfiles.NodeURI(id)}
 	}
 	if len(hosts) == 0 {
-		return Pair{}, errors.New("a node's certificate needs the names and IP addresses by which others reach it")
+		return Pair{}, errors.New("a node certificate requires at least one host name or IP address of the node")
 	}
 	for _, h := range hosts {
 		switch ip := net.ParseIP(h); {
 		case ip != nil:
 			t.IPAddresses = append(t.IPAddresses, ip)
 		case h == "" || strings.ContainsAny(h, ":/, \t"):
-			return Pair{}, fmt.Errorf("%q is neither a host name nor an IP address; it has no port", h)
+			return Pair{}, fmt.Errorf("%q is not a host name or IP address; specify the host without a port", h)
 		default:
 			t.DNSNames = append(t.DNSNames, h)
 		}
@@ -93,7 +93,7 @@ func (a *Authority) Client(name string, until time.Time) (Pair, error) {
 
 func (a *Authority) sign(t *x509.Certificate) (Pair, error) {
 	if t.NotAfter.After(a.cert.NotAfter) {
-		return Pair{}, fmt.Errorf("the CA ends at %s, before the certificate would", a.cert.NotAfter.Format(time.RFC3339))
+		return Pair{}, fmt.Errorf("the CA expires at %s, before the new certificate would; choose a shorter validity period", a.cert.NotAfter.Format(time.RFC3339))
 	}
 	p, _, _, err := sign(t, a)
 	return p, err
@@ -156,7 +156,7 @@ func (p Pair) Write(cert, key string) error {
 func create(name string, content []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("%s is there already, and is not overwritten: move it away, or name another directory", name)
+		return fmt.Errorf("%s already exists and will not be overwritten; move the file or choose another directory", name)
 	}
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := next.Write(cert, key); err == nil || !strings.Contains(err.Error(), "is there already") {
+		if err := next.Write(cert, key); err == nil || !strings.Contains(err.Error(), "already exists") {
 			t.Errorf("got %v", err)
 		}
 		if after, err := os.ReadFile(key); gone == "" && string(after) != string(before) || gone != "" && !os.IsNotExist(err) {
@@ -59,12 +59,12 @@ func TestWhatCannotBeSignedIsRefused(t *testing.T) {
 	if err != nil || !again.Until().Equal(ca.Until()) {
 		t.Fatalf("it comes back as %v: %v", again, err)
 	}
-	for want, hosts := range map[string][]string{"needs the names": nil, `"a:7081" is neither`: {"b", "a:7081"}, `"" is neither`: {""}} {
+	for want, hosts := range map[string][]string{"requires at least one host name": nil, `"a:7081" is not a host name`: {"b", "a:7081"}, `"" is not a host name`: {""}} {
 		if _, err := ca.Node(1, hosts, ca.Until()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("hosts %q: %v", hosts, err)
 		}
 	}
-	if _, err := ca.Client("x", ca.Until().Add(time.Minute)); err == nil || !strings.Contains(err.Error(), "the CA ends at") {
+	if _, err := ca.Client("x", ca.Until().Add(time.Minute)); err == nil || !strings.Contains(err.Error(), "the CA expires at") {
 		t.Errorf("after the CA's end: %v", err)
 	}
 	leaf, err := ca.Client("x", ca.Until())
@@ -74,7 +74,7 @@ func TestWhatCannotBeSignedIsRefused(t *testing.T) {
 	if err := leaf.Write(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := issue.OpenAuthority(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err == nil || !strings.Contains(err.Error(), "not the certificate of a CA") {
+	if _, err := issue.OpenAuthority(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
 		t.Errorf("a client as a CA: %v", err)
 	}
 }
