@@ -28,7 +28,7 @@
 // # Who checks what
 //
 //	watch.go      after every mailbox run: terms, commit, watermark, leaders, hash chains of the node that ran
-//	promise.go    each vote and acknowledgement that leaves a node, against what is synced on its disk
+//	watch.go      also each vote and acknowledgement that leaves a node, against what is synced on its disk
 //	overload.go   what a busy node does for elections: its log does not keep them waiting
 //	clocks.go     the time in each entry, against the clocks that its leader has heard
 //	promises.go   each record that goes, against what the topic promised its clients, by true time
@@ -36,8 +36,8 @@
 //	rotting.go    that corrupt entries are repaired or their replicas replaced, and that no last intact copy is deleted
 //	responses.go  that a valid offset is never out of range, and that an acknowledged duplicate is really stored
 //	beginnings.go that partitions begin at the offsets that their client wanted
-//	clients.go    each answer to a client, against what is synced on a majority
-//	calm.go       that everything pending ends, and that all replicas are alike to the last byte
+//	producer.go   each answer to a client, against what is synced on a majority
+//	run.go        that everything pending ends, and that all replicas are alike to the last byte
 //	consumers.go  who reads what in a consumer group, and from where on: a member assigns, or the coordinator (sharer.go, rollover.go)
 //	access.go     what nodes show of users and rules, and what changes of them are answered
 //	guests.go     what nodes decide when somebody calls, against the rules that they have applied, and those that others have
