@@ -166,12 +166,12 @@ func (l *leadersPlan) explain() {
 		s := l.stuck[n]
 		f := Finding{
 			Node: n,
-			What: fmt.Sprintf("%d replicas cannot leave node %d, among them %s", s.replicas, n, s.example),
-			Why:  fmt.Sprintf("node %d %s, and no other node that is alive, not draining and has disk space is without a replica of the same group", n, s.reason),
-			Try:  "multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join " + l.someAddr(n),
+			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including %s", s.replicas, n, s.example),
+			Why:  fmt.Sprintf("node %d %s, but every other node is down, draining, low on disk space or already holds a replica of the same Raft group", n, s.reason),
+			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join " + l.someAddr(n),
 		}
 		if l.draining(n) {
-			f.Try += fmt.Sprintf(", or mrctl node drain %d --cancel", n)
+			f.Try += fmt.Sprintf(". To cancel the drain instead: mrctl node drain %d --cancel", n)
 		}
 		l.find(f)
 	}
@@ -213,11 +213,11 @@ func (l *leadersPlan) explainLag(news *groupNews) {
 		if _, member := l.meta.Node(n); !member || !l.c.alive(n) || l.c.now-news.laggingSince[r] < lagPatience*l.c.cfg.ElectionTicks {
 			continue
 		}
-		why := "the leader on node %d has waited for it for more than %d election timeouts"
+		why := "the replica has been behind the leader on node %d for more than %d election timeouts"
 		l.find(Finding{
-			What: fmt.Sprintf("the replica of group %d on node %d lags behind", id, n),
+			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
 			Why:  fmt.Sprintf(why, news.node, lagPatience),
-			Try:  fmt.Sprintf("mrctl group describe %d, and look at node %d's disk and load; it catches up by itself when they allow", id, n),
+			Try:  fmt.Sprintf("check the lag: mrctl group describe %d. If the lag is not shrinking, check the disk and load of node %d; the replica catches up automatically once the node is fast enough", id, n),
 		})
 	}
 }

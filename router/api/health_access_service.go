@@ -15,9 +15,9 @@ func (c *census) unproven() []*multiraftv1.HealthReason {
 		if answer := c.answers[id]; answer == nil || answer.GetProven() || len(c.nodes) == 1 {
 			continue
 		}
-		nodes.add(fmt.Sprintf("node %d can't prove which node it is", id),
-			"authorization is on, and its certificate for clients is bound to no node: the others refuse what it passes on for its clients",
-			fmt.Sprintf("mrctl cert node DIR %d HOST, and put the files in the place of those that it has (--client-tls-cert and -key): it takes them without a restart", id))
+		nodes.add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
+			"authorization is enabled, but the TLS certificate on the node's client address is not bound to a node ID, so the other nodes reject the requests that it forwards",
+			fmt.Sprintf("issue a node certificate: mrctl cert node DIR %d HOST. Copy the new files over the node's --client-tls-cert and --client-tls-key files; no restart is needed", id))
 	}
 	return nodes.all()
 }
@@ -27,8 +27,9 @@ func (c *census) changingOver() []*multiraftv1.HealthReason {
 	var nodes reasonList
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); c.answers[id].GetTakesPlaintext() {
-			nodes.add(fmt.Sprintf("node %d takes plaintext beside TLS", id), "it was started with --tls-optional, so nothing keeps clients and nodes from speaking plaintext to it",
-				"when all nodes have certificates, and all clients speak TLS: start it again without --tls-optional")
+			nodes.add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
+				"the node was started with --tls-optional, so clients and other nodes can connect without TLS",
+				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
 		}
 	}
 	return nodes.all()

@@ -15,23 +15,23 @@ import (
 // so by altering the topic, which takes a cluster of Version3. Until then it is a note, so that a rolling upgrade that waits
 // for a healthy cluster comes to its end.
 
-// These are what notYet says can't be done yet.
+// These name the features that notYet rejects. Each is the subject of "requires cluster version N".
 const (
-	replicasAltered = "the number of a topic's replicas can be altered"
-	settingsKept    = "topics have Kafka's settings"
-	partitionsAdded = "topics can be given more partitions"
-	beginningKept   = "topics can begin at another offset than 0"
-	deletedKept     = "deleted topics can be taken back"
-	usersKept       = "there are users, and rules for who may do what,"
+	replicasAltered = "changing a topic's replication factor"
+	settingsKept    = "setting Kafka topic configs"
+	partitionsAdded = "adding partitions to a topic"
+	beginningKept   = "creating a topic with a nonzero start offset"
+	deletedKept     = "keeping and undeleting deleted topics"
+	usersKept       = "managing users and ACLs"
 )
 
 // notYet refuses what takes a cluster of a version, with what makes it one.
 func (s *seam) notYet(what string, v raftcore.Version) error {
 	meta := s.core.Table().Meta
 	if known, behind := meta.KnownByAll(); known < v {
-		return fail(refusal.UpgradeIncomplete, "%s from version %d of the cluster on, and nodes %v run an earlier build: upgrade them, then type mrctl cluster finalize", what, v, behind)
+		return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
 	}
-	return fail(refusal.UpgradeIncomplete, "%s from version %d of the cluster on, and it has version %d: type mrctl cluster finalize, after which no node can go back to an earlier build", what, v, meta.Version())
+	return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize; after that, nodes cannot be rolled back to an earlier build", what, v, meta.Version())
 }
 
 // mayResize keeps a wish for replicas away from a leader that might be of a build that passes over it. One that is not judges
@@ -70,8 +70,8 @@ func (c *census) fewCopies() []*multiraftv1.HealthReason {
 	}
 	for _, g := range c.groups {
 		if want := meant(&g); g.leader != 0 && !g.joint && len(g.voters) < want {
-			few.add(fmt.Sprintf("%s has %d of %d replicas", g.what, len(g.voters), want),
-				fmt.Sprintf("its topic is meant to have %d, and it was placed on nodes %v alone", want, g.voters), c.fewTry(&g, most[g.placed.Topic]))
+			few.add(fmt.Sprintf("%s has only %d of %d replicas", g.what, len(g.voters), want),
+				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v", want, g.voters), c.fewTry(&g, most[g.placed.Topic]))
 		}
 	}
 	return few.all()
@@ -94,15 +94,15 @@ func (c *census) fewTry(g *groupState, most int) string {
 	missing := want - len(g.voters)
 	switch {
 	case len(free) < missing:
-		return fmt.Sprintf("add a node, which %s then needs: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", g.topic, c.someAddr(0))
+		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", g.topic, c.someAddr(0))
 	case g.placed.Moving || g.placed.Copies() == want:
-		return "wait: the others are being placed"
+		return "wait: the controller is placing the missing replicas"
 	case !c.mayResize():
 		return fmt.Sprintf("mrctl partition move %s %d --to %s", g.topic, g.partition, commas(append(slices.Clone(g.voters), free[:missing]...)))
 	}
-	try := fmt.Sprintf("mrctl topic alter %s --replicas %d", g.topic, want)
+	try := fmt.Sprintf("restore the missing replicas: mrctl topic alter %s --replicas %d", g.topic, want)
 	if most < want {
-		try += fmt.Sprintf(", or, if no more than that are meant: mrctl topic alter %s --replicas %d", g.topic, most)
+		try += fmt.Sprintf(". If fewer replicas are intended, lower the replication factor instead: mrctl topic alter %s --replicas %d", g.topic, most)
 	}
 	return try
 }
@@ -126,8 +126,8 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 	if c.groups[0].leader == 0 || len(votes) > 2 || len(c.nodes) < 2 {
 		return nil, nil
 	}
-	few.add(fmt.Sprintf("the metadata group has votes on nodes %v alone", votes),
-		"while one of them is away, no topic, node or partition can be changed", c.votesTry())
+	few.add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", votes),
+		"with fewer than three voters, one voter going down blocks all changes to topics, nodes and partitions", c.votesTry())
 	if len(votes) == 1 && len(c.nodes) > 2 {
 		return few.all(), nil
 	}
@@ -137,8 +137,8 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 func (c *census) votesTry() string {
 	for _, n := range c.nodes {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			return fmt.Sprintf("mrctl node drain %d --cancel, or, if that node is to go, add another one", n.GetNodeId())
+			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. If you intend to remove that node, add another node instead", n.GetNodeId())
 		}
 	}
-	return fmt.Sprintf("have three nodes that run: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", c.someAddr(0))
+	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", c.someAddr(0))
 }

@@ -33,7 +33,7 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 		_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1}})
 		return err
 	})
-	const what = "group 2 (topic t, partition 0) has 1 of 3 replicas"
+	const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
 	var health *multiraftv1.ClusterHealthResponse
 	says := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
 		t.Helper()
@@ -49,14 +49,14 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 	says(true, func() []*multiraftv1.HealthReason { return health.GetNotes() }, "mrctl partition move t 0 --to 1,2,3")
 	err := n.alterReplicas(ctx, "t", 3)
 	wantReason(t, err, refusal.UpgradeIncomplete)
-	if !strings.Contains(err.Error(), "type mrctl cluster finalize") {
+	if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
 		t.Errorf("the refusal does not say what to type: %v", err)
 	}
 	retry(t, func() error {
 		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	})
-	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "mrctl topic alter t --replicas 3, or, if no more than that are meant: mrctl topic alter t --replicas 1")
+	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If fewer replicas are intended, lower the replication factor instead: mrctl topic alter t --replicas 1")
 	for _, replicas := range []uint32{1, 3} {
 		retry(t, func() error { return n.alterReplicas(ctx, "t", replicas) })
 		testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
@@ -86,7 +86,7 @@ func TestAnEarlierBuildThatMayLeadIsNotAskedForWhatItWouldPassOver(t *testing.T)
 
 // TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions: that fewer are meant can be said of a topic only as a whole.
 func TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions(t *testing.T) {
-	const more, add = "mrctl topic alter t --replicas 3", "add a node"
+	const more, add = "restore the missing replicas: mrctl topic alter t --replicas 3", "add a node"
 	for _, c := range []struct {
 		name   string
 		voters [][]raftcore.NodeID
@@ -94,7 +94,7 @@ func TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions(t *testing.T) {
 		want   string
 	}{
 		{"another partition has all", [][]raftcore.NodeID{{1}, {1, 2, 3}}, 3, more},
-		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ", or, if no more than that are meant: mrctl topic alter t --replicas 2"},
+		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If fewer replicas are intended, lower the replication factor instead: mrctl topic alter t --replicas 2"},
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
 		s := census{raised: raftcore.Version3, meta: metadata.Empty(), answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}

@@ -14,16 +14,17 @@ func (c *census) damageReasons() []*multiraftv1.HealthReason {
 		g := &c.groups[i]
 		n, replaced := g.placed.Replaces()
 		if replaced {
-			damaged.add(fmt.Sprintf("the replica of %s on node %d is damaged: %s", g.what, n, g.placed.Open.Damage), "something that it had stored can't be read",
-				"wait: a new replica is being filled from the others, on the same node")
+			damaged.add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.what, n, g.placed.Open.Damage),
+				"some of the replica's stored data cannot be read",
+				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
 		for _, st := range g.damaged {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
 				if why == "" {
-					why = "some of its stored data is corrupt. It keeps running and serves the rest"
+					why = "some of the replica's stored data is corrupt; the replica keeps running and serves its intact data"
 				}
-				damaged.add(fmt.Sprintf("the replica of %s on node %d is damaged: %s", g.what, on, st.GetDamage()), why, c.damagedTry(g, st))
+				damaged.add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.what, on, st.GetDamage()), why, c.damagedTry(g, st))
 			}
 		}
 	}
@@ -34,15 +35,15 @@ func (c *census) damageReasons() []*multiraftv1.HealthReason {
 func (c *census) damagedTry(g *groupState, st *multiraftv1.ReplicaStatus) string {
 	switch {
 	case g.id == raftcore.MetadataGroup:
-		return fmt.Sprintf("wait: corrupt entries are fetched from the other nodes. If this reason remains, stop the node and replace it: %s", c.anew(raftcore.NodeID(st.GetNodeId())))
+		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.anew(raftcore.NodeID(st.GetNodeId())))
 	case len(g.members) < 2:
-		return fmt.Sprintf("there is no other copy. Read out what is left, mrctl topic delete %s, and restore it from a backup if there is one", g.topic)
+		return fmt.Sprintf("the partition has no other replica to repair from. Export the records that are still readable, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
 	case g.leader == 0:
-		return "start the nodes that are not alive: the replica is repaired from their copies"
+		return "start the nodes that are not alive; the corrupt replica is then repaired from their replicas"
 	case max(c.meta.Version(), c.raised) < raftcore.Version4:
-		return "upgrade all nodes, then type mrctl cluster finalize: a new replica is filled from then on. Or: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "to have corrupt replicas rebuilt automatically, upgrade all nodes and run mrctl cluster finalize. To replace the replica by hand: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
-		return "wait: corrupt entries are fetched from the other replica. If this reason remains: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	}
-	return "wait: corrupt entries are fetched from the other replicas. If that fails, a new replica is filled from the others once a majority is intact and caught up"
+	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the replica is rebuilt automatically once a majority of the replicas is intact and caught up"
 }

@@ -21,17 +21,17 @@ func TestHealthSaysWhatBecomesOfADamagedReplica(t *testing.T) {
 		raised raftcore.Version
 		try    string
 	}{
-		{groupState{placed: filling}, raftcore.Version4, "a new replica is being filled"},
-		{groupState{placed: filling, damaged: damaged}, raftcore.Version4, "a new replica is being filled"},
-		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version4, "a new replica is filled from the others"},
+		{groupState{placed: filling}, raftcore.Version4, "the replica is being rebuilt"},
+		{groupState{placed: filling, damaged: damaged}, raftcore.Version4, "the replica is being rebuilt"},
+		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version4, "the replica is rebuilt automatically"},
 		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version3, "mrctl cluster finalize"},
 		{groupState{damaged: damaged, members: members}, raftcore.Version4, "start the nodes that are not alive"},
-		{groupState{damaged: damaged, leader: 3, members: members[2:]}, raftcore.Version4, "no other copy"},
+		{groupState{damaged: damaged, leader: 3, members: members[2:]}, raftcore.Version4, "no other replica"},
 	} {
 		row.group.id, row.group.what, row.group.topic = 5, "group 5 (topic t, partition 0)", "t"
 		c := &census{meta: metadata.Empty(), raised: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, groups: []groupState{row.group}}
 		reasons := c.damageReasons()
-		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is damaged: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {
+		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {
 			t.Errorf("it says %v, want %q", reasons, row.try)
 		}
 	}

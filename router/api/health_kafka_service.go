@@ -23,12 +23,12 @@ func (c *census) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
 		if like == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
-		list, why := &idle, "it leads nothing that they need now, and may after the next election"
+		list, why := &idle, "the node leads no partitions now, but Kafka clients could not reach a partition that it leads after a leader election"
 		if led := c.ledBy(n); led > 0 {
-			list, why = &leading, fmt.Sprintf("of what it leads they can't reach %d partitions or coordinators of consumer groups: they go to the leader themselves", led)
+			list, why = &leading, fmt.Sprintf("Kafka clients connect directly to leaders, so they cannot reach %d partitions or consumer group coordinators that this node leads", led)
 		}
-		list.add(fmt.Sprintf("node %d has no address for Kafka's clients", n.GetNodeId()), why,
-			fmt.Sprintf("start it with --kafka-addr, as the node that has %s; where nobody uses Kafka's clients, start all nodes without it", like))
+		list.add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
+			fmt.Sprintf("restart the node with --kafka-addr, like the node at %s. If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
 	}
 	return leading.all(), idle.all()
 }
@@ -38,9 +38,9 @@ func (c *census) kafkaClosed() []*multiraftv1.HealthReason {
 	var closed reasonList
 	for _, n := range c.nodes {
 		if c.answers[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
-			closed.add(fmt.Sprintf("node %d does not serve Kafka's clients yet", n.GetNodeId()),
-				"it has just started, or the cluster's version was just raised: the others have to know its address for them first",
-				"wait a moment. If it stays, look at what the node logs")
+			closed.add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
+				"the node has just started or the cluster version was just raised, and the other nodes must learn its Kafka address first",
+				"wait a moment. If the problem persists, check the node's log")
 		}
 	}
 	return closed.all()
@@ -70,11 +70,11 @@ func (c *census) kafkaWaits() []*multiraftv1.HealthReason {
 	known, behind := c.meta.KnownByAll()
 	try := "mrctl cluster finalize"
 	if known < raftcore.Version4 {
-		try = fmt.Sprintf("upgrade nodes %v, then type mrctl cluster finalize", behind)
+		try = fmt.Sprintf("upgrade nodes %v, then run mrctl cluster finalize", behind)
 	}
 	return []*multiraftv1.HealthReason{{
-		What: "Kafka's clients are refused until the upgrade is finalized",
-		Why:  fmt.Sprintf("nodes %v have an address for them, which takes version %d of the cluster, and it has version %d", waiting, raftcore.Version4, c.meta.Version()),
+		What: "Kafka clients are rejected until the upgrade is finalized",
+		Why:  fmt.Sprintf("nodes %v have a Kafka address, but serving Kafka clients requires cluster version %d and the cluster is at version %d", waiting, raftcore.Version4, c.meta.Version()),
 		Try:  try,
 	}}
 }

@@ -45,9 +45,9 @@ func (c *census) minority() []*multiraftv1.HealthReason {
 			break
 		}
 	}
-	alone.add(fmt.Sprintf("node %d does not reach a majority of the nodes", c.self),
-		fmt.Sprintf("of nodes %v, which vote in the metadata group, it reaches %v: what it says of the others is only what it sees", c.votes(), c.reached(c.votes())),
-		fmt.Sprintf("ask another node: mrctl %s cluster health. If that answers, look at the network of node %d; if none does, start the nodes that do not run", others, c.self))
+	alone.add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
+		fmt.Sprintf("the metadata Raft group's voters are nodes %v, but this node reaches only %v, so its report on the other nodes may be wrong", c.votes(), c.reached(c.votes())),
+		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
 	return alone.all()
 }
 
@@ -67,17 +67,17 @@ func (c *census) nodeReasons() []*multiraftv1.HealthReason {
 			continue
 		}
 		if by := heard[id]; by != 0 {
-			nodes.add(fmt.Sprintf("node %d does not answer", id),
-				fmt.Sprintf("node %d has just heard of it, and nothing comes from its client address, %s", by, n.GetClientAddr()),
-				"wait a moment, and ask again: it may be starting or stopping. If it stays, look at what the node logs, and at the way to that address")
+			nodes.add(fmt.Sprintf("node %d does not respond on its client address", id),
+				fmt.Sprintf("node %d still receives peer traffic from the node, but requests to its client address %s get no response", by, n.GetClientAddr()),
+				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}
-		try := "start it again with its own command line, on its own data directory. If that is lost: " + c.anew(id)
+		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.anew(id)
 		if c.isMinority() {
-			try = "start it again, if it does not run"
+			try = "start the node if it is not running"
 		}
 		nodes.add(fmt.Sprintf("node %d is not alive", id),
-			fmt.Sprintf("it was not heard of lately, or does not answer at %s", n.GetClientAddr()), try)
+			fmt.Sprintf("the node has sent no recent heartbeats or does not respond at %s", n.GetClientAddr()), try)
 	}
 	return nodes.all()
 }
@@ -101,9 +101,9 @@ func (c *census) linkReasons() []*multiraftv1.HealthReason {
 	}
 	var links reasonList
 	for _, l := range cut {
-		links.add(fmt.Sprintf("the link between nodes %d and %d is cut", l.a, l.b),
-			fmt.Sprintf("both run, and nodes %v hear nothing of the other one", deaf[l]),
-			fmt.Sprintf("look at the network between %s and %s, the peer addresses. Remove neither node: what has a majority without the link goes on", c.peerAddr(l.a), c.peerAddr(l.b)))
+		links.add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
+			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over the link", deaf[l]),
+			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node; Raft groups that have a majority without this link stay available", c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
 	return links.all()
 }

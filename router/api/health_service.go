@@ -44,17 +44,17 @@ func (s *statusService) ClusterHealth(ctx context.Context, req *multiraftv1.Clus
 func (c *census) reasons() []*multiraftv1.HealthReason {
 	if len(c.nodes) == 0 { // all else follows from it
 		return []*multiraftv1.HealthReason{{
-			What: "the cluster has just been founded: no node is registered yet",
-			Why:  fmt.Sprintf("they register when the metadata group has a leader, which takes a majority of its first nodes, %v", c.groups[0].members),
-			Try:  "wait a moment. If it stays: start those of them that do not run, and look at what they log",
+			What: "the cluster is still bootstrapping: no node is registered yet",
+			Why:  fmt.Sprintf("nodes register once the metadata Raft group has elected a leader, which requires a majority of the bootstrap nodes %v", c.groups[0].members),
+			Try:  "wait a moment. If the problem persists, start the bootstrap nodes that are down and check their logs",
 		}}
 	}
 	var unregistered, failed, lost, leaderless, missing, differing reasonList
 	for _, n := range c.groups[0].members {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.add(fmt.Sprintf("node %d is not registered", n),
-				"it is a member of the metadata group but has not recorded its addresses yet",
-				"start it, or wait a moment if it is starting or has just been removed")
+				"the node is a member of the metadata Raft group but has not registered its addresses yet",
+				"start the node, or wait a moment if it is already starting or has just been removed")
 		}
 	}
 	for _, g := range c.groups {
@@ -62,20 +62,21 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 			failed.add(fmt.Sprintf("the replica of %s on node %d has failed", g.what, st.GetNodeId()), st.GetFailure(), c.failedTry(&g, raftcore.NodeID(st.GetNodeId())))
 		}
 		if g.lost { // all else follows from it
-			lost.add(g.what+" is lost", fmt.Sprintf("it has no majority without nodes %v, which were removed and cannot come back", g.removed),
+			lost.add(g.what+" has permanently lost its quorum",
+				fmt.Sprintf("the Raft group has no majority without nodes %v, which were removed and cannot rejoin", g.removed),
 				g.lostTry())
 			continue
 		}
 		if g.leader == 0 {
-			leaderless.add(g.what+" has no leader", fmt.Sprintf("no replica that answered leads it; it needs a majority of nodes %v, and %s", g.members, c.deadOf(g.members)),
-				"start the nodes that are not alive; if they are, wait for the election")
+			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader; a leader election requires a majority of nodes %v, and %s", g.members, c.deadOf(g.members)),
+				"start the nodes that are not alive. If all nodes are running, wait for the leader election")
 		}
 		for _, n := range g.differ {
-			differing.add(fmt.Sprintf("the replica of %s on node %d differs from the leader's", g.what, n),
-				"both have applied the same entries, and have made different states of them: one of them is wrong", c.differTry(&g, n))
+			differing.add(fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.what, n),
+				"the replica and the leader applied the same log entries but have different state, so one of them is wrong", c.differTry(&g, n))
 		}
 		if len(g.missing) > 0 {
-			missing.add(g.what+" is under-replicated", fmt.Sprintf("no running replica on nodes %v of %v", g.missing, g.members),
+			missing.add(g.what+" is under-replicated", fmt.Sprintf("no replica is running on nodes %v; the Raft group's members are nodes %v", g.missing, g.members),
 				c.missingTry(&g))
 		}
 	}
@@ -85,15 +86,15 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 // lostTry names the end of what is left: without a leader nobody knows another one, and reads up to "end" or past what is
 // there get nothing at all.
 func (g *groupState) lostTry() string {
-	const goOn = "stop all nodes, and have it go on from its newest copy, or empty if there is none: multiraftd recover --data-dir DIR"
+	const goOn = "stop all nodes and recover the partition from its most recent replica (it restarts empty if none is left): multiraftd recover --data-dir DIR"
 	if g.placed.Coordinates() {
 		return goOn
 	}
-	left := "none of its records are left"
+	left := "none of the partition's records can be exported"
 	if start, end := g.fullest.GetLogStart(), g.fullest.GetHighWatermark(); end > start {
-		left = fmt.Sprintf("read out what is left of it: mrctl read %s --partition %d --to %d", g.topic, g.partition, end)
+		left = fmt.Sprintf("export the partition's remaining records: mrctl read %s --partition %d --to %d", g.topic, g.partition, end)
 	}
-	return fmt.Sprintf("%s. If the cluster can't stop, %s. Read out what you need of the topic's other partitions too. Then mrctl topic delete %s, and restore it from a backup if there is one", goOn, left, g.topic)
+	return fmt.Sprintf("%s. If you cannot stop the cluster, %s. Export what you need from the topic's other partitions, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", goOn, left, g.topic)
 }
 
 // anew is what to type to have another node in the place of one.
@@ -120,25 +121,25 @@ func (c *census) deadOf(members []raftcore.NodeID) string {
 		}
 	}
 	if len(dead) == 0 {
-		return "all of them answer"
+		return "all of them respond"
 	}
-	return fmt.Sprintf("nodes %v do not answer", dead)
+	return fmt.Sprintf("nodes %v do not respond", dead)
 }
 
 // failedTry is what helps a failed replica: another start, or another replica. A new one comes by a move away and
 // back, of which a node hears by its replica of the metadata group: where that has failed, another node has to come.
 func (c *census) failedTry(g *groupState, n raftcore.NodeID) string {
-	restart := fmt.Sprintf("restart node %d, and keep its log for a report", n)
+	restart := fmt.Sprintf("restart node %d and keep its log for a bug report", n)
 	if c.groups[0].hasFailedOn(n) {
 		if len(c.nodes) < 2 {
 			return restart
 		}
-		return fmt.Sprintf("%s. If it fails again, stop it, and replace it: %s", restart, c.anew(n))
+		return fmt.Sprintf("%s. If the replica fails again, stop the node and replace it: %s", restart, c.anew(n))
 	}
 	if len(g.members) < 2 {
 		return restart
 	}
-	return fmt.Sprintf("%s. If it fails again, replace it: %s", restart, moveAwayAndBack(g, n))
+	return fmt.Sprintf("%s. If the replica fails again, replace it: %s", restart, moveAwayAndBack(g, n))
 }
 
 // moveAwayAndBack gives a node a new replica in the place of the one that it has.
@@ -155,14 +156,14 @@ func (g *groupState) hasFailedOn(n raftcore.NodeID) bool {
 func (c *census) missingTry(g *groupState) string {
 	for _, n := range g.missing {
 		if c.answers[n] == nil && !slices.Contains(g.removed, n) {
-			return fmt.Sprintf("start node %d again: the replica catches up by itself", n)
+			return fmt.Sprintf("start node %d again; its replica catches up automatically", n)
 		}
 	}
 	if len(g.removed) > 0 {
-		return fmt.Sprintf("wait: other nodes take the place of nodes %v, which were removed. If none is free, add one: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
+		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold them, add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
 			g.removed, c.someAddr(0))
 	}
-	return "wait: the replicas are being filled, or restart their nodes if they have failed"
+	return "wait while the missing replicas are built. If a replica has failed, restart its node"
 }
 
 func commas(nodes []raftcore.NodeID) string {

@@ -14,8 +14,8 @@ import (
 
 func TestAClusterThatIsBeingFoundedHasOneIllness(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
-	c := census{groups: []groupState{{id: raftcore.MetadataGroup, what: "the metadata group", members: members, missing: members[:2]}}}
-	if r := c.reasons(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "just been founded") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
+	c := census{groups: []groupState{{id: raftcore.MetadataGroup, what: "the metadata Raft group", members: members, missing: members[:2]}}}
+	if r := c.reasons(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
 		t.Errorf("health says %v", r)
 	}
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
@@ -23,7 +23,7 @@ func TestAClusterThatIsBeingFoundedHasOneIllness(t *testing.T) {
 	for _, r := range c.reasons() {
 		all = append(all, r.GetWhat())
 	}
-	if said := strings.Join(all, "; "); !strings.Contains(said, "node 2 is not registered; node 3 is not registered; the metadata group has no leader") {
+	if said := strings.Join(all, "; "); !strings.Contains(said, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
 		t.Errorf("when one is registered health says %s", said)
 	}
 }
@@ -38,15 +38,15 @@ func TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt(t *testing.T) {
 	}
 	members := []raftcore.NodeID{1, 2, 3}
 	c.groups = []groupState{
-		{id: raftcore.MetadataGroup, what: "the metadata group", leader: 2, members: members, failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
+		{id: raftcore.MetadataGroup, what: "the metadata Raft group", leader: 2, members: members, failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
 		{id: 7, what: "group 7", topic: "t", partition: 3, leader: 2, members: members,
 			failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
 	const anew = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join bbb:1"
 	want := map[string]string{
-		"the replica of the metadata group on node 1 has failed": anew,
-		"the replica of group 7 on node 1 has failed":            anew,
-		"the replica of group 7 on node 3 has failed":            "mrctl partition move t 3 --to 1,2 --fewer-copies && mrctl partition move t 3 --to 1,2,3",
+		"the replica of the metadata Raft group on node 1 has failed": anew,
+		"the replica of group 7 on node 1 has failed":                 anew,
+		"the replica of group 7 on node 3 has failed":                 "mrctl partition move t 3 --to 1,2 --fewer-copies && mrctl partition move t 3 --to 1,2,3",
 	}
 	for _, r := range c.reasons() {
 		try, ok := want[r.GetWhat()]
@@ -75,7 +75,7 @@ func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
 	gone := d.GetPartitions()[0].GetReplicas()[0]
 	c.kill(raftcore.NodeID(gone))
 	asked := c.nodes[raftcore.NodeID(gone%3+1)]
-	const partition = "group 2 (topic t, partition 0)"
+	const partition = "Raft group 2 (topic t, partition 0)"
 	var said map[string]*multiraftv1.HealthReason
 	says := func(what string) func() bool {
 		return func() bool {
@@ -95,11 +95,11 @@ func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
 		_, err := asked.admin.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
 		return err
 	})
-	testkit.Eventually(t, "the partition is lost", says(partition+" is lost"))
-	if try := said[partition+" is lost"].GetTry(); !strings.Contains(try, "mrctl topic delete t,") {
+	testkit.Eventually(t, "the partition is lost", says(partition+" has permanently lost its quorum"))
+	if try := said[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
 		t.Errorf("when node %d is removed: %s", gone, try)
 	}
-	if try := said["group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("take the place of nodes [%d]", gone)) {
+	if try := said["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
 		t.Errorf("of a group that goes on without node %d: %s", gone, try)
 	}
 }
@@ -142,9 +142,9 @@ func TestHealthSaysHowFarALostPartitionCanBeRead(t *testing.T) {
 		want     string
 	}{
 		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7}, {NodeId: 2, HighWatermark: 9}, {NodeId: 3, HighWatermark: 11, Failure: "x"}},
-			"read out what is left of it: mrctl read t --partition 4 --to 9. "},
-		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "none of its records are left. "},
-		{nil, "none of its records are left. "},
+			"export the partition's remaining records: mrctl read t --partition 4 --to 9. "},
+		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "none of the partition's records can be exported. "},
+		{nil, "none of the partition's records can be exported. "},
 	} {
 		g := judge(groupState{topic: "t", partition: 4}, c.replicas)
 		if got := g.lostTry(); !strings.Contains(got, c.want) {

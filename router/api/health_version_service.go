@@ -14,14 +14,14 @@ func (c *census) versionNotes() []*multiraftv1.HealthReason {
 	switch {
 	case len(behind) > 0:
 		return []*multiraftv1.HealthReason{{
-			What: fmt.Sprintf("an upgrade is under way: nodes %v run an earlier build than the others", behind),
-			Why:  fmt.Sprintf("the cluster uses what all its nodes know, which is version %d", known),
-			Try:  "upgrade them too. A node that is gone for good counts until mrctl node remove ID --force",
+			What: fmt.Sprintf("an upgrade is in progress: nodes %v run an earlier build than the others", behind),
+			Why:  fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support", known),
+			Try:  "upgrade the remaining nodes. A node that is permanently lost blocks the upgrade until you remove it: mrctl node remove ID --force",
 		}}
 	case known > max(c.meta.Version(), c.raised):
 		return []*multiraftv1.HealthReason{{
-			What: "an upgrade can be finalized: until then it can be taken back",
-			Why:  fmt.Sprintf("all nodes know version %d, and the cluster uses version %d. It rises by itself when they have all been up for a day", known, c.meta.Version()),
+			What: "an upgrade is ready to be finalized",
+			Why:  fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d, so the upgrade can be rolled back. The upgrade is finalized automatically once all nodes have been up for a day", known, c.meta.Version()),
 			Try:  "mrctl cluster finalize",
 		}}
 	}
@@ -45,9 +45,9 @@ func differing(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Replic
 
 // differTry is how to have one state again: that of the leader.
 func (c *census) differTry(g *groupState, n raftcore.NodeID) string {
-	keep := fmt.Sprintf("copy the data directories of nodes %d and %d for a report. ", n, g.leader)
+	keep := fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. ", n, g.leader)
 	if g.topic == "" {
-		return keep + "Then stop the node, and replace it: " + c.anew(n)
+		return keep + "Then stop the node that has diverged and replace it: " + c.anew(n)
 	}
 	return keep + "Then replace the replica: " + moveAwayAndBack(g, n)
 }

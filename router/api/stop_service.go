@@ -29,7 +29,7 @@ func (s *statusService) CanStop(ctx context.Context, req *multiraftv1.CanStopReq
 		if _, removed := meta.Removed(n); removed {
 			return nil, fail(refusal.NodeRemoved, "node %d was removed", n)
 		}
-		return nil, fail(refusal.UnknownNode, "no node with id %d", n)
+		return nil, fail(refusal.UnknownNode, "no node with ID %d", n)
 	}
 	reasons := s.census(ctx).needs(n)
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
@@ -45,12 +45,14 @@ func (c *census) needs(n raftcore.NodeID) []*multiraftv1.HealthReason {
 		}
 		switch left, needed := g.without(n); {
 		case g.leader == 0:
-			needs.add(g.what+" has no leader", "whether it goes on without the node is not known", "mrctl cluster health")
+			needs.add(g.what+" has no leader", "without a leader, the check cannot determine whether the Raft group would stay available",
+				"find out why there is no leader: mrctl cluster health")
 		case g.joint:
-			needs.add(g.what+" is between two memberships", "both need a majority until it is through", "wait a moment, and ask again")
+			needs.add(g.what+" has a membership change in progress",
+				"both the old and the new set of voters need a majority until the change completes", "wait a moment and check again")
 		case len(left) < needed:
-			needs.add(fmt.Sprintf("%s needs node %d", g.what, n),
-				fmt.Sprintf("without it nodes %v are left that run and are caught up, and %d of %d voters are needed", left, needed, len(g.voters)),
+			needs.add(fmt.Sprintf("%s would lose its quorum without node %d", g.what, n),
+				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(g.voters)),
 				c.stopTry(&g, n, room))
 		}
 	}
@@ -63,17 +65,16 @@ func (c *census) stopTry(g *groupState, n raftcore.NodeID, room func() bool) str
 	others := func(nodes []raftcore.NodeID) []raftcore.NodeID {
 		return slices.DeleteFunc(slices.Clone(nodes), func(m raftcore.NodeID) bool { return m == n || !slices.Contains(g.voters, m) })
 	}
-	const healthy = "until mrctl cluster health says that the cluster is healthy"
 	if away := others(g.missing); len(away) > 0 {
-		return fmt.Sprintf("bring nodes %v back first: mrctl cluster health says how", away)
+		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", away)
 	}
 	if behind := others(g.lagging); len(behind) > 0 {
-		return fmt.Sprintf("wait for nodes %v to catch up, %s", behind, healthy)
+		return fmt.Sprintf("wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health", behind)
 	}
 	if room() {
-		return fmt.Sprintf("mrctl node drain %d", n)
+		return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
 	}
-	return fmt.Sprintf("add a node, since what this one has can go nowhere else: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s. Then mrctl node drain %d", c.someAddr(n), n)
+	return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s. Then run mrctl node drain %d", c.someAddr(n), n)
 }
 
 // canLeave says whether there is a node for each replica of n, and for its vote in the metadata group.

@@ -22,7 +22,7 @@ func censusOf(nodes uint64, votes []raftcore.NodeID, away ...raftcore.NodeID) *c
 	}
 	three := []raftcore.NodeID{1, 2, 3}
 	c.groups = []groupState{
-		{id: raftcore.MetadataGroup, what: "the metadata group", leader: 1, voters: votes, members: votes},
+		{id: raftcore.MetadataGroup, what: "the metadata Raft group", leader: 1, voters: votes, members: votes},
 		{id: 2, what: "group 2", leader: 1, voters: three, members: three, missing: away},
 	}
 	return c
@@ -42,10 +42,10 @@ func TestADrainIsAdvisedOnlyWhereItHasSomewhereToGo(t *testing.T) {
 		c    *census
 		try  string
 	}{
-		{"another one is down", censusOf(3, three, 3), "bring nodes [3] back first"},
+		{"another one is down", censusOf(3, three, 3), "bring nodes [3] back up first"},
 		{"another one is behind", behind, "wait for nodes [3] to catch up"},
-		{"there is room", roomy, "mrctl node drain 2"},
-		{"there is none", crowded, "add a node, since what this one has can go nowhere else"},
+		{"there is room", roomy, "move the node's replicas to other nodes: mrctl node drain 2"},
+		{"there is none", crowded, "add a node, because no existing node can take over"},
 	} {
 		needs := want.c.needs(2)
 		if len(needs) == 0 || !strings.HasPrefix(needs[len(needs)-1].GetTry(), want.try) {
@@ -75,7 +75,7 @@ func TestHealthSaysWhenTheMetadataHangOnOneNode(t *testing.T) {
 	}
 	drained := censusOf(3, []raftcore.NodeID{1})
 	drained.nodes[2].State = metav1.NodeState_NODE_STATE_DRAINING
-	if reasons, _ := drained.fewVotes(); !strings.HasPrefix(reasons[0].GetTry(), "mrctl node drain 3 --cancel") {
+	if reasons, _ := drained.fewVotes(); !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
 		t.Errorf("%v", reasons)
 	}
 }

@@ -78,7 +78,7 @@ func remedies(ctx context.Context, st *stage) (figures string, err error) {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 	}
-	return fmt.Sprintf("caused, named with exit 10, remedy typed in, exit 0, %d lines as appended: %s", w.lines, strings.Join(all, ", ")), nil
+	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, and all %d appended lines are intact: %s", w.lines, strings.Join(all, ", ")), nil
 }
 
 func (w *ward) admit(ctx context.Context) error {
@@ -120,13 +120,13 @@ func (w *ward) deadNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
-	for _, what := range []string{"^node 3 is not alive", `^group \d+ .*under-replicated`} {
+	for _, what := range []string{"^node 3 is not alive", `^Raft group \d+ .*under-replicated`} {
 		r, err := w.ill(ctx, what)
 		if err != nil {
 			return err
 		}
 		if !strings.Contains(r.Try, "start") {
-			return fmt.Errorf("the remedy does not say to start the node: %q", r.Try)
+			return fmt.Errorf("the suggested fix does not include starting the node: %q", r.Try)
 		}
 	}
 	return w.Start(3)
@@ -138,12 +138,12 @@ func (w *ward) noQuorum(ctx context.Context) error {
 			return err
 		}
 	}
-	r, err := w.ill(ctx, `^group \d+ .*has no leader`)
+	r, err := w.ill(ctx, `^Raft group \d+ .*has no leader`)
 	if err != nil {
 		return err
 	}
-	if !strings.Contains(r.Try, "start the nodes that are not alive") || !strings.Contains(r.Why, "nodes [1 3] do not answer") {
-		return fmt.Errorf("health says %+v", r)
+	if !strings.Contains(r.Try, "start the nodes that are not alive") || !strings.Contains(r.Why, "nodes [1 3] do not respond") {
+		return fmt.Errorf("unexpected health finding %+v", r)
 	}
 	return errors.Join(w.Start(1), w.Start(3))
 }
@@ -173,7 +173,7 @@ func (w *ward) fullDisk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !strings.Contains(r.Try, "delete what else is on that disk") {
+	if !strings.Contains(r.Try, "delete files outside the data directory") {
 		return fmt.Errorf("the remedy is %q", r.Try)
 	}
 	if err := os.Remove(file); err != nil {
@@ -223,7 +223,7 @@ func (w *ward) lagging(ctx context.Context) error {
 	if err := w.Start(3); err != nil {
 		return err
 	}
-	r, err := w.ill(ctx, `^the replica of group \d+ .*on node 3 lags behind`)
+	r, err := w.ill(ctx, `^the replica of Raft group \d+ .*on node 3 lags behind`)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (w *ward) stuckDrain(ctx context.Context) error {
 	if _, err := w.ctlCode(ctx, 1, "node", "drain", "3", "--timeout", "3s"); err != nil {
 		return err
 	}
-	r, err := w.ill(ctx, `replicas cannot leave node 3`)
+	r, err := w.ill(ctx, `replicas cannot be moved off node 3`)
 	if err != nil {
 		return err
 	}

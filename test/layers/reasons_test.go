@@ -71,10 +71,15 @@ func patternOf(e ast.Expr) (pattern string, ok bool) {
 	return "", true
 }
 
-// quoted is what the page has in quotes for code.
-var quoted = regexp.MustCompile("`([^`]+)`")
+var (
+	// findingLine matches a health finding as a section of docs/troubleshooting.md lists it.
+	findingLine = regexp.MustCompile("(?m)^- Finding: `([^`]+)`")
+	causeAndFix = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
+)
 
-func TestEveryHealthReasonIsExplainedToOperatorsAndEveryExplanationHasAReason(t *testing.T) {
+// TestHealthFindingsAreDocumented checks that docs/troubleshooting.md gives a cause and a fix for
+// every health finding in the code, and lists no finding that the code cannot report.
+func TestHealthFindingsAreDocumented(t *testing.T) {
 	tree, err := load(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
@@ -84,16 +89,16 @@ func TestEveryHealthReasonIsExplainedToOperatorsAndEveryExplanationHasAReason(t 
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	for line := range strings.Lines(string(page)) {
-		cells := strings.Split(strings.TrimSpace(line), " | ")
-		for _, seen := range quoted.FindAllStringSubmatch(cells[0], -1) {
-			if !strings.HasPrefix(line, "| ") || !strings.Contains(seen[1], " ") { // an alert, or an error of the API
-				continue
+	for section := range strings.SplitSeq(string(page), "\n#") {
+		findings := findingLine.FindAllStringSubmatch(section, -1)
+		if len(findings) != strings.Count(section, "Finding:") {
+			t.Errorf("malformed Finding line in section %.60q", section)
+		}
+		for _, finding := range findings {
+			if !causeAndFix.MatchString(section) {
+				t.Errorf("the section for %q has no cause or no fix", finding[1])
 			}
-			if len(cells) != 3 || len(cells[1]) < 20 || len(cells[2]) < 20 {
-				t.Errorf("%s: not explained", line)
-			}
-			explained[seen[1]] = false
+			explained[finding[1]] = false
 		}
 	}
 	patterns := healthReasons(t, tree)
@@ -113,7 +118,7 @@ func TestEveryHealthReasonIsExplainedToOperatorsAndEveryExplanationHasAReason(t 
 	}
 	for reason, known := range explained {
 		if !known {
-			t.Errorf("docs/troubleshooting.md explains %q, which nothing says", reason)
+			t.Errorf("docs/troubleshooting.md explains %q, which is not a health finding", reason)
 		}
 	}
 }
