@@ -1,6 +1,8 @@
-# Alerts on what multiraftd's /metrics say, for Prometheus 2.42 and later. The scrape job must be named multiraftd.
-# Each has its paragraph in docs/troubleshooting.md. "critical": clients wait, or will before long. "warning": the cluster
-# goes on, but not through one more fault, or slower than it should.
+# Alerting rules for multiraftd, for Prometheus 2.42 and later. The scrape job must be named
+# multiraftd. docs/troubleshooting.md gives the cause and fix for each alert.
+#
+#   critical: client requests are blocked, or soon will be.
+#   warning:  the cluster is available, but it is slow or may not survive one more failure.
 groups:
   - name: multiraftd
     rules:
@@ -9,40 +11,40 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Groups with a replica there go on while a majority of their replicas is up. mrctl cluster health says which node it is and what to type."
+          summary: "Node {{ $labels.instance }} is down or unreachable"
+          description: "Prometheus cannot scrape the node. Partitions stay available while a majority of their replicas is up. Run mrctl cluster health for the node ID and a suggested fix."
 
       - alert: MultiraftdNodeNotReady
         expr: multiraft_node_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is not ready"
-          description: "The process runs, but knows no leader of the metadata group, or its replicas have not started. Ask its /readyz."
+          summary: "Node {{ $labels.instance }} is not ready"
+          description: "The node is running, but it knows no metadata leader or has not started its replicas. The node's /readyz endpoint returns the reason."
 
       - alert: MultiraftdNodeNotScraped
         expr: max(multiraft_nodes) > count(up{job="multiraftd"})
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The cluster has {{ $value }} nodes, and Prometheus knows fewer"
-          description: "Add the missing nodes to the scrape job, or remove from the cluster those that are gone for good (mrctl node remove)."
+          summary: "The cluster has {{ $value }} nodes, but Prometheus scrapes fewer"
+          description: "Add the missing nodes to the scrape job. If a node is permanently lost, remove it from the cluster with mrctl node remove."
 
       - alert: MultiraftdNoLeader
         expr: sum(multiraft_replicas_without_leader) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} replicas know no leader"
-          description: "Elections take a few seconds. For longer, a majority of the replicas is down or out of reach, or disks are too slow: mrctl cluster health names the groups."
+          summary: "{{ $value }} replicas have no leader"
+          description: "A leader election normally takes a few seconds. A longer outage means that a majority of the replicas is down or unreachable, or that disks are too slow. Run mrctl cluster health to list the affected Raft groups."
 
       - alert: MultiraftdUnderReplicated
         expr: sum(multiraft_groups_under_replicated) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} groups are under-replicated"
-          description: "A member is down or lacks committed entries. Appends go on with a majority; one more fault may stop them. mrctl cluster health names nodes and groups."
+          summary: "{{ $value }} Raft groups are under-replicated"
+          description: "A replica is down or is missing committed entries. Appends succeed while a majority of the replicas is up, but one more failure may block them. Run mrctl cluster health to list the affected nodes and Raft groups."
 
       - alert: MultiraftdReplicaFailed
         expr: multiraft_replicas_failed > 0
@@ -50,83 +52,83 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have failed"
-          description: "A broken invariant stopped them, or their disk went back in time. mrctl group describe shows why; keep the log and the data directory."
+          description: "The replicas stopped because an internal invariant was violated or the disk lost acknowledged writes. Run mrctl group describe for the cause, and keep the node's log and data directory for a bug report."
 
       - alert: MultiraftdLeadersUnbalanced
         expr: max(multiraft_replicas_leading) - min(multiraft_replicas_leading) > clamp_min(0.5 * avg(multiraft_replicas_leading), 3)
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "One node leads {{ $value }} groups more than another"
-          description: "The controller evens leaders out within minutes. It can't where a node is down or draining, its disk is full, or its replicas lag: mrctl cluster status, mrctl cluster health."
+          summary: "One node leads {{ $value }} more Raft groups than another node"
+          description: "The controller normally balances leaders within minutes. It cannot move leadership to a node that is down, draining, low on disk space or lagging. Run mrctl cluster status and mrctl cluster health."
 
       - alert: MultiraftdManyElections
         expr: sum(increase(multiraft_replica_elections_total[1h])) / clamp_min(sum(multiraft_replicas_leading), 1) > 5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value | printf "%.1f" }} elections per group in the last hour'
-          description: "Each stops the group's appends for a moment. Restarts cause one per group. More come from nodes that pause (memory, processors), from slow disks, or from an --election-timeout that is too short for the network."
+          summary: '{{ $value | printf "%.1f" }} leader elections per Raft group in the last hour'
+          description: "Each leader election briefly blocks appends to its partition. A restart causes one election per Raft group. Frequent elections point to process pauses (memory or CPU pressure), slow disks, or an --election-timeout that is too short for the network."
 
       - alert: MultiraftdCommitSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(multiraft_append_stage_duration_seconds_bucket{stage="commit"}[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'On {{ $labels.instance }} one append in a hundred waits {{ $value | printf "%.2f" }} s for a majority'
-          description: "Compare with the fsync and replication times of all nodes: the second fastest disk of a group and the way to it set its pace."
+          summary: 'p99 commit latency on {{ $labels.instance }} is {{ $value | printf "%.2f" }} s'
+          description: "Compare the fsync and replication latency of all nodes. With three replicas, commit latency depends on the second-fastest disk and the network path to it."
 
       - alert: MultiraftdFsyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(multiraft_store_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'On {{ $labels.instance }} one fsync in a hundred takes {{ $value | printf "%.2f" }} s'
-          description: "The disk is slow or busy with other things: iostat -x. Elections begin when it stalls for an election timeout."
+          summary: 'p99 fsync latency on {{ $labels.instance }} is {{ $value | printf "%.2f" }} s'
+          description: "The disk is slow or is busy with other work. Check the disk with iostat -x. A stall that lasts for an election timeout causes leader elections."
 
       - alert: MultiraftdDiskStalled
         expr: increase(multiraft_replica_stall_handovers_total[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has stalled"
-          description: "A write was not synced for an election timeout, and the node gave leaderships away. Look at the disk (iostat -x, dmesg); if it does not recover, stop the node."
+          description: "A write waited longer than an election timeout for fsync, so the node transferred leadership to other nodes. Check the disk (iostat -x, dmesg). If the disk does not recover, stop the node."
 
       - alert: MultiraftdDiskFull
         expr: multiraft_disk_space_level > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full: appends are refused"
-          description: "Make room, enlarge the disk, or keep less (mrctl topic alter --retention-bytes, mrctl topic delete). Appends go on by themselves. Delete nothing in the data directory."
+          summary: "The disk of {{ $labels.instance }} is nearly full and the node rejects appends"
+          description: "Free disk space, enlarge the disk, or store less data (mrctl topic alter --retention-bytes, mrctl topic delete). Appends resume automatically. Never delete files in the data directory."
 
       - alert: MultiraftdDiskFillsUp
         expr: multiraft_disk_free_bytes / multiraft_disk_bytes < 0.15 or (predict_linear(multiraft_disk_free_bytes[6h], 24 * 3600) < 0 and multiraft_disk_free_bytes / multiraft_disk_bytes < 0.5)
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} fills up"
-          description: "Less than 15 % is free, or less than half and none in a day if it goes on like this. Appends are refused below 512 MiB."
+          summary: "The disk of {{ $labels.instance }} is filling up"
+          description: "Less than 15% of the disk is free, or less than 50% is free and the disk will be full within 24 hours at the current rate. The node rejects appends when less than 512 MiB is free."
 
       - alert: MultiraftdAppendsRefused
         expr: sum by (instance, reason) (rate(multiraft_router_appends_failed_total{reason=~"overloaded|no_leader|outcome_unknown|replica_failed|corrupt_batch"}[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} answers {{ $value | printf "%.0f" }} appends per second with {{ $labels.reason }}'
-          description: "docs/errors.md says what each reason means and whether clients try again."
+          summary: '{{ $value | printf "%.0f" }} appends per second fail on {{ $labels.instance }} with reason {{ $labels.reason }}'
+          description: "See docs/errors.md for the meaning of each error reason and whether clients retry."
 
       - alert: MultiraftdConsumersBehind
         expr: max by (consumer_group, topic) (multiraft_consumer_lag_seconds > 900 and deriv(multiraft_consumer_lag_seconds[10m]) > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Consumer group {{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}, and falls further behind"
-          description: "mrctl consumer describe {{ $labels.consumer_group }} says whose fault it is and what to do. Who reads only now and then is behind in between: leave such groups out of this rule by their names."
+          summary: "Consumer group {{ $labels.consumer_group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}, and the lag is growing"
+          description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
       - alert: MultiraftdCertificateExpires
         expr: multiraft_tls_certificate_expires_timestamp_seconds > 0 and multiraft_tls_certificate_expires_timestamp_seconds < time() + 14 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} for its {{ $labels.address }} address ends in {{ with printf `multiraft_tls_certificate_expires_timestamp_seconds{instance='%s',address='%s'} - time()` $labels.instance $labels.address | query }}{{ . | first | value | humanizeDuration }}{{ end }}"
-          description: "Put a new one in its place: nothing restarts. When it has ended, new connections to the node fail. docs/security.md has more."
+          summary: "The TLS certificate of {{ $labels.instance }} for its {{ $labels.address }} address expires in {{ with printf `multiraft_tls_certificate_expires_timestamp_seconds{instance='%s',address='%s'} - time()` $labels.instance $labels.address | query }}{{ . | first | value | humanizeDuration }}{{ end }}"
+          description: "Replace the certificate files; the node reloads them without a restart. New connections to the node fail once the certificate has expired. See docs/tls.md."

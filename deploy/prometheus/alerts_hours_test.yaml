@@ -1,9 +1,9 @@
-# Unit tests of the alerts that take hours. A file has one evaluation_interval: with that of alerts_test.yaml these would
-# take promtool long.
+# Unit tests for the alerts that need hours of input. A test file has a single evaluation_interval,
+# and these tests would be slow with the short interval of alerts_test.yaml.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: A fourth node that joined is missed when nobody scrapes it.
+  - name: NodeNotScraped fires when a fourth node joins and is not scraped.
     interval: 1m
     input_series:
       - {series: 'up{job="multiraftd", instance="node1:7090"}', values: "1x60"}
@@ -18,10 +18,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: The cluster has 4 nodes, and Prometheus knows fewer
-              description: Add the missing nodes to the scrape job, or remove from the cluster those that are gone for good (mrctl node remove).
+              summary: The cluster has 4 nodes, but Prometheus scrapes fewer
+              description: "Add the missing nodes to the scrape job. If a node is permanently lost, remove it from the cluster with mrctl node remove."
 
-  - name: Leaders may differ by three, or by half of what a node leads.
+  - name: LeadersUnbalanced tolerates a difference of three leaders, or half the average per node.
     interval: 1m
     input_series:
       - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node1:7090"}', values: "2x50 48x50"}
@@ -34,10 +34,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: One node leads 48 groups more than another
-              description: "The controller evens leaders out within minutes. It can't where a node is down or draining, its disk is full, or its replicas lag: mrctl cluster status, mrctl cluster health."
+              summary: One node leads 48 more Raft groups than another node
+              description: "The controller normally balances leaders within minutes. It cannot move leadership to a node that is down, draining, low on disk space or lagging. Run mrctl cluster status and mrctl cluster health."
 
-  - name: A restart of all nodes elects each group a few times, a cluster that flaps many times.
+  - name: ManyElections ignores a restart of all nodes and fires for flapping leaders.
     interval: 1m
     input_series:
       - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node1:7090"}', values: "10x200"}
@@ -49,10 +49,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: 12.0 elections per group in the last hour
-              description: Each stops the group's appends for a moment. Restarts cause one per group. More come from nodes that pause (memory, processors), from slow disks, or from an --election-timeout that is too short for the network.
+              summary: 12.0 leader elections per Raft group in the last hour
+              description: "Each leader election briefly blocks appends to its partition. A restart causes one election per Raft group. Frequent elections point to process pauses (memory or CPU pressure), slow disks, or an --election-timeout that is too short for the network."
 
-  - name: The slowest hundredth of the appends counts, of one node, and only while it lasts.
+  - name: CommitSlow fires only for the node whose p99 commit latency is high.
     interval: 1m
     input_series:
       - {series: 'multiraft_append_stage_duration_seconds_bucket{job="multiraftd", instance="node1:7090", stage="commit", le="0.1"}', values: "0+100x60"}
@@ -70,10 +70,10 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "node2:7090", severity: warning}
             exp_annotations:
-              summary: On node2:7090 one append in a hundred waits 0.55 s for a majority
-              description: "Compare with the fsync and replication times of all nodes: the second fastest disk of a group and the way to it set its pace."
+              summary: p99 commit latency on node2:7090 is 0.55 s
+              description: "Compare the fsync and replication latency of all nodes. With three replicas, commit latency depends on the second-fastest disk and the network path to it."
 
-  - name: One slow fsync is none of the slowest hundredth, every tenth is.
+  - name: FsyncSlow ignores one slow fsync and fires when every tenth fsync is slow.
     interval: 1m
     input_series:
       - {series: 'multiraft_store_fsync_duration_seconds_bucket{job="multiraftd", instance="node1:7090", le="0.01"}', values: "0+1000x20 20000+900x40"}
@@ -86,10 +86,10 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "node1:7090", severity: warning}
             exp_annotations:
-              summary: On node1:7090 one fsync in a hundred takes 0.27 s
-              description: "The disk is slow or busy with other things: iostat -x. Elections begin when it stalls for an election timeout."
+              summary: p99 fsync latency on node1:7090 is 0.27 s
+              description: "The disk is slow or is busy with other work. Check the disk with iostat -x. A stall that lasts for an election timeout causes leader elections."
 
-  - name: Of two disks one grows slowly, one will be full within the day.
+  - name: DiskFillsUp ignores slow growth and fires for a disk that is below 15% or will be full within a day.
     interval: 1m
     input_series:
       - {series: 'multiraft_disk_bytes{job="multiraftd", instance="node1:7090"}', values: "1000x600"}
@@ -105,14 +105,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: multiraftd, instance: "node2:7090", severity: warning}
             exp_annotations:
-              summary: The disk of node2:7090 fills up
-              description: Less than 15 % is free, or less than half and none in a day if it goes on like this. Appends are refused below 512 MiB.
+              summary: The disk of node2:7090 is filling up
+              description: "Less than 15% of the disk is free, or less than 50% is free and the disk will be full within 24 hours at the current rate. The node rejects appends when less than 512 MiB is free."
           - exp_labels: {job: multiraftd, instance: "node3:7090", severity: warning}
             exp_annotations:
-              summary: The disk of node3:7090 fills up
-              description: Less than 15 % is free, or less than half and none in a day if it goes on like this. Appends are refused below 512 MiB.
+              summary: The disk of node3:7090 is filling up
+              description: "Less than 15% of the disk is free, or less than 50% is free and the disk will be full within 24 hours at the current rate. The node rejects appends when less than 512 MiB is free."
 
-  - name: Refusals that clients cause are none of the operator's business, overload is.
+  - name: AppendsRefused fires for overload and ignores errors caused by clients.
     interval: 1m
     input_series:
       - {series: 'multiraft_router_appends_failed_total{job="multiraftd", instance="node1:7090", reason="overloaded"}', values: "0x20 0+600x40"}
@@ -124,10 +124,10 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "node1:7090", reason: overloaded, severity: warning}
             exp_annotations:
-              summary: node1:7090 answers 10 appends per second with overloaded
-              description: docs/errors.md says what each reason means and whether clients try again.
+              summary: 10 appends per second fail on node1:7090 with reason overloaded
+              description: "See docs/errors.md for the meaning of each error reason and whether clients retry."
 
-  - name: A group that has stopped, one that catches up, and one that is seconds behind.
+  - name: ConsumersBehind fires for a stopped consumer group, but not for shrinking or small lag.
     interval: 1m
     input_series:
       - {series: 'multiraft_consumer_lag_seconds{job="multiraftd", instance="node1:7090", consumer_group="billing", topic="orders"}', values: "0x10 0+60x60"}
@@ -140,10 +140,10 @@ tests:
         exp_alerts:
           - exp_labels: {consumer_group: billing, topic: orders, severity: warning}
             exp_annotations:
-              summary: "Consumer group billing is 34m 0s behind in topic orders, and falls further behind"
-              description: "mrctl consumer describe billing says whose fault it is and what to do. Who reads only now and then is behind in between: leave such groups out of this rule by their names."
+              summary: "Consumer group billing lags by 34m 0s on topic orders, and the lag is growing"
+              description: "Run mrctl consumer describe billing for the likely cause and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
-  - name: A certificate that ends in less than 14 days, and addresses without TLS.
+  - name: CertificateExpires fires 14 days before expiry and ignores addresses without TLS.
     interval: 1m
     input_series:
       - {series: 'multiraft_tls_certificate_expires_timestamp_seconds{job="multiraftd", instance="node1:7090", address="peer"}', values: "1211400x120"}
@@ -155,5 +155,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: multiraftd, instance: "node1:7090", address: peer}
             exp_annotations:
-              summary: "The certificate of node1:7090 for its peer address ends in 13d 23h 30m 0s"
-              description: "Put a new one in its place: nothing restarts. When it has ended, new connections to the node fail. docs/security.md has more."
+              summary: "The TLS certificate of node1:7090 for its peer address expires in 13d 23h 30m 0s"
+              description: "Replace the certificate files; the node reloads them without a restart. New connections to the node fail once the certificate has expired. See docs/tls.md."

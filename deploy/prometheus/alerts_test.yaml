@@ -1,9 +1,9 @@
-# Unit tests of the alerts: promtool test rules alerts_*test.yaml. Each alert fires in one of them, and is quiet where it
-# must be.
+# Unit tests for alerts.yaml. Run them with: promtool test rules alerts_*test.yaml
+# Each alert has one check in which it fires and one in which it must not fire.
 rule_files: [alerts.yaml]
 evaluation_interval: 15s
 tests:
-  - name: A node that answers again within a minute raises no alarm, one that stays away does, until it is back.
+  - name: NodeDown ignores an outage shorter than a minute, fires for a longer one, and resolves when the node returns.
     interval: 15s
     input_series:
       - {series: 'up{job="multiraftd", instance="node1:7090"}', values: "1x80"}
@@ -17,11 +17,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: multiraftd, instance: "node2:7090", severity: warning}
             exp_annotations:
-              summary: node2:7090 does not answer
-              description: Groups with a replica there go on while a majority of their replicas is up. mrctl cluster health says which node it is and what to type.
+              summary: Node node2:7090 is down or unreachable
+              description: "Prometheus cannot scrape the node. Partitions stay available while a majority of their replicas is up. Run mrctl cluster health for the node ID and a suggested fix."
       - {eval_time: 12m, alertname: MultiraftdNodeDown, exp_alerts: []}
 
-  - name: A node that runs and has no metadata leader for five minutes is reported, one that starts is not.
+  - name: NodeNotReady fires after five minutes without a metadata leader, but not during startup.
     interval: 15s
     input_series:
       - {series: 'multiraft_node_ready{job="multiraftd", instance="node1:7090"}', values: "0x4 1x60"}
@@ -33,10 +33,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: multiraftd, instance: "node2:7090", severity: warning}
             exp_annotations:
-              summary: node2:7090 is not ready
-              description: The process runs, but knows no leader of the metadata group, or its replicas have not started. Ask its /readyz.
+              summary: Node node2:7090 is not ready
+              description: "The node is running, but it knows no metadata leader or has not started its replicas. The node's /readyz endpoint returns the reason."
 
-  - name: An election is no alarm, a group without a leader for a minute is.
+  - name: NoLeader ignores a normal election and fires after a minute without a leader.
     interval: 15s
     input_series:
       - {series: 'multiraft_replicas_without_leader{job="multiraftd", instance="node1:7090"}', values: "0x4 7 7 0x10 2x10"}
@@ -48,10 +48,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: 4 replicas know no leader
-              description: "Elections take a few seconds. For longer, a majority of the replicas is down or out of reach, or disks are too slow: mrctl cluster health names the groups."
+              summary: 4 replicas have no leader
+              description: "A leader election normally takes a few seconds. A longer outage means that a majority of the replicas is down or unreachable, or that disks are too slow. Run mrctl cluster health to list the affected Raft groups."
 
-  - name: A restart leaves groups under-replicated for a while, a lost node for longer.
+  - name: UnderReplicated ignores a restart and fires for a lost node.
     interval: 15s
     input_series:
       - {series: 'multiraft_groups_under_replicated{job="multiraftd", instance="node1:7090"}', values: "0x4 16x8 0x10 16x60"}
@@ -63,10 +63,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: 31 groups are under-replicated
-              description: A member is down or lacks committed entries. Appends go on with a majority; one more fault may stop them. mrctl cluster health names nodes and groups.
+              summary: 31 Raft groups are under-replicated
+              description: "A replica is down or is missing committed entries. Appends succeed while a majority of the replicas is up, but one more failure may block them. Run mrctl cluster health to list the affected nodes and Raft groups."
 
-  - name: One failed replica is enough.
+  - name: ReplicaFailed fires for a single failed replica.
     interval: 15s
     input_series:
       - {series: 'multiraft_replicas_failed{job="multiraftd", instance="node3:7090"}', values: "0x8 1x20"}
@@ -78,9 +78,9 @@ tests:
           - exp_labels: {job: multiraftd, instance: "node3:7090", severity: critical}
             exp_annotations:
               summary: 1 replicas on node3:7090 have failed
-              description: A broken invariant stopped them, or their disk went back in time. mrctl group describe shows why; keep the log and the data directory.
+              description: "The replicas stopped because an internal invariant was violated or the disk lost acknowledged writes. Run mrctl group describe for the cause, and keep the node's log and data directory for a bug report."
 
-  - name: A stall is reported at once and forgotten after ten minutes.
+  - name: DiskStalled fires immediately and resolves after ten minutes.
     interval: 15s
     input_series:
       - {series: 'multiraft_replica_stall_handovers_total{job="multiraftd", instance="node2:7090"}', values: "0x20 4x100"}
@@ -92,10 +92,10 @@ tests:
           - exp_labels: {job: multiraftd, instance: "node2:7090", severity: critical}
             exp_annotations:
               summary: The disk of node2:7090 has stalled
-              description: A write was not synced for an election timeout, and the node gave leaderships away. Look at the disk (iostat -x, dmesg); if it does not recover, stop the node.
+              description: "A write waited longer than an election timeout for fsync, so the node transferred leadership to other nodes. Check the disk (iostat -x, dmesg). If the disk does not recover, stop the node."
       - {eval_time: 20m, alertname: MultiraftdDiskStalled, exp_alerts: []}
 
-  - name: A disk without room is reported while it lasts.
+  - name: DiskFull fires while the disk is low on space.
     interval: 15s
     input_series:
       - {series: 'multiraft_disk_space_level{job="multiraftd", instance="node1:7090"}', values: "0x20 1x10 2x10 0x20"}
@@ -106,6 +106,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: multiraftd, instance: "node1:7090", severity: critical}
             exp_annotations:
-              summary: "The disk of node1:7090 is nearly full: appends are refused"
-              description: Make room, enlarge the disk, or keep less (mrctl topic alter --retention-bytes, mrctl topic delete). Appends go on by themselves. Delete nothing in the data directory.
+              summary: "The disk of node1:7090 is nearly full and the node rejects appends"
+              description: "Free disk space, enlarge the disk, or store less data (mrctl topic alter --retention-bytes, mrctl topic delete). Appends resume automatically. Never delete files in the data directory."
       - {eval_time: 12m, alertname: MultiraftdDiskFull, exp_alerts: []}

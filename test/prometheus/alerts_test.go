@@ -2,10 +2,12 @@ package prometheus
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -120,26 +122,53 @@ func TestEachAlertFiresInAUnitTestAndIsQuietInAnother(t *testing.T) {
 	}
 }
 
-func TestEachAlertIsExplainedToOperatorsAndNoOther(t *testing.T) {
+var (
+	alertName = regexp.MustCompile(`\bMultiraftd\w+`)
+	// alertLine matches an alert as a section of docs/troubleshooting.md lists it.
+	alertLine   = regexp.MustCompile("(?m)^- Alert: `(\\w+)`")
+	causeAndFix = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
+)
+
+// TestAlertsAreExplained checks that docs/troubleshooting.md gives a cause and a fix for each alert.
+func TestAlertsAreExplained(t *testing.T) {
 	explained := map[string]bool{}
-	for line := range strings.Lines(string(read(t, "../../docs/troubleshooting.md"))) {
-		seen, _, _ := strings.Cut(line, " | ")
-		for _, name := range alertName.FindAllString(seen, -1) {
-			explained[name] = true
+	for section := range strings.SplitSeq(string(read(t, "../../docs/troubleshooting.md")), "\n#") {
+		for _, alert := range alertLine.FindAllStringSubmatch(section, -1) {
+			explained[alert[1]] = causeAndFix.MatchString(section)
 		}
 	}
 	for _, name := range alerts(t) {
 		if !explained[name] {
-			t.Errorf("docs/troubleshooting.md has no row for %s", name)
+			t.Errorf("docs/troubleshooting.md has no section with a cause and a fix for %s", name)
 		}
 		delete(explained, name)
 	}
 	for name := range explained { // each is a finding: the order does not matter
-		t.Errorf("docs/troubleshooting.md has a row for %s, which is no alert", name)
+		t.Errorf("docs/troubleshooting.md has a section for %s, which is not an alert", name)
 	}
 }
 
-var alertName = regexp.MustCompile(`\bMultiraftd\w+`)
+// TestAlertTableMatchesRules checks that docs/monitoring.md lists each alert with its severity and
+// duration, and that neither page on alerts names an alert that does not exist.
+func TestAlertTableMatchesRules(t *testing.T) {
+	page := read(t, "../../docs/monitoring.md")
+	var r rules
+	strictly(t, "alerts.yaml", &r)
+	for _, rule := range r.Groups[0].Rules {
+		row := fmt.Sprintf("(?m)^\\| `%s` \\| %s \\| [^|]+ \\| %s ?\\|$", rule.Alert, rule.Labels["severity"], rule.For)
+		if !regexp.MustCompile(row).Match(page) {
+			t.Errorf("docs/monitoring.md has no row that matches %s", row)
+		}
+	}
+	names := alerts(t)
+	for _, file := range []string{"monitoring.md", "troubleshooting.md"} {
+		for _, name := range alertName.FindAllString(string(read(t, "../../docs/"+file)), -1) {
+			if !slices.Contains(names, name) {
+				t.Errorf("docs/%s names %s, which is not an alert", file, name)
+			}
+		}
+	}
+}
 
 func promtool(args ...string) (string, error) {
 	out, err := exec.Command("promtool", args...).CombinedOutput()
