@@ -27,7 +27,7 @@ func read[T any](e *environment, parse func(string) (T, error), names ...string)
 		if err == nil {
 			return got, true
 		}
-		e.ignored = append(e.ignored, fmt.Errorf("%s=%q counts as not set: %w", name, text, err))
+		e.ignored = append(e.ignored, fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
 	}
 	return v, false
 }
@@ -67,7 +67,7 @@ func (e *environment) number(least, most, otherwise int, names ...string) int {
 	v, ok := read(e, func(s string) (int, error) {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < least || n > most {
-			return 0, fmt.Errorf("want a whole number from %d to %d", least, most)
+			return 0, fmt.Errorf("want an integer from %d to %d", least, most)
 		}
 		return n, nil
 	}, names...)

@@ -47,7 +47,7 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 		}
 		var err error
 		if to, err = e.exporter(ctx, at); err != nil {
-			return nil, fmt.Errorf("exporting traces: %w", err)
+			return nil, fmt.Errorf("create OTLP trace exporter: %w", err)
 		}
 	}
 	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(identity(c)...), resource.WithFromEnv())
@@ -104,7 +104,7 @@ func LogErrors(l *slog.Logger) {
 		if before := last.Swap(&text); before == nil || *before != text {
 			level = slog.LevelWarn
 		}
-		l.Log(context.Background(), level, "traces", "err", err)
+		l.Log(context.Background(), level, "OpenTelemetry tracing error", "err", err)
 	}))
 }
 

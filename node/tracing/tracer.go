@@ -58,10 +58,10 @@ type Tracer struct {
 // New returns a tracer. It connects to nobody yet.
 func New(ctx context.Context, c Config) (*Tracer, error) {
 	if c.Ratio < 0 || c.Ratio > 1 || c.Ratio != c.Ratio {
-		return nil, fmt.Errorf("sampling ratio %v is not between 0 and 1", c.Ratio)
+		return nil, fmt.Errorf("trace sampling ratio %v is not between 0 and 1", c.Ratio)
 	}
 	if err := CheckEndpoint(c.Endpoint); err != nil {
-		return nil, fmt.Errorf("endpoint %q: %w", c.Endpoint, err)
+		return nil, fmt.Errorf("invalid OTLP endpoint %q: %w", c.Endpoint, err)
 	}
 	t := &Tracer{always: c.Ratio == 1, headers: c.Headers}
 	if !t.always {

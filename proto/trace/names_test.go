@@ -16,7 +16,7 @@ func TestEverySpanAndAttributeHasItsRowInTheDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, tables, found := strings.Cut(string(doc), "\n| span |") // the table before it is of variables
+	_, tables, found := strings.Cut(string(doc), "\n| Span |") // the table before it is of variables
 	if !found {
 		t.Fatal("docs/traces.md has no table of spans")
 	}
