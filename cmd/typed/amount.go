@@ -27,13 +27,13 @@ func Size(s string) (int64, error) {
 	number, unit := amount(s)
 	if strings.Contains("kKmMgGtT", unit) && len(unit) == 1 {
 		unit = strings.ToUpper(unit)
-		return 0, fmt.Errorf("%s can be %sB, of 1000, or %siB, of 1024: say which", unit, unit, unit)
+		return 0, fmt.Errorf("ambiguous unit %s: use %sB (powers of 1000) or %siB (powers of 1024)", unit, unit, unit)
 	}
 	factor, known := sizeUnits[strings.ToLower(unit)]
 	if n, whole := product(number, factor); known && whole && n > 0 {
 		return n, nil
 	}
-	return 0, errors.New("want a size of at least 1 byte such as 10GiB, 500MB or 1000")
+	return 0, errors.New("want a size of at least 1 byte, such as 10GiB, 500MB or 1000")
 }
 
 var longUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour}
@@ -56,7 +56,7 @@ func Duration(s string) (time.Duration, error) {
 		}
 		unit := more[:end]
 		if unit == "M" {
-			return 0, errors.New("an M can be minutes, which are m, or months, which differ: say how many days")
+			return 0, errors.New("ambiguous unit M: use m for minutes, or give months as days, such as 30d")
 		}
 		d, err := one(number, strings.ToLower(unit))
 		if err != nil || d > math.MaxInt64-sum {

@@ -78,15 +78,15 @@ func readPaths(names, args []string) error {
 }
 
 func tooMany(cmd *cobra.Command, names []string, first string) error {
-	takes := "no argument"
+	takes := "no arguments"
 	if len(names) > 0 {
-		takes = listed(names, "and") + " only"
+		takes = "only " + listed(names, "and")
 	}
 	where := cmd.Annotations[besides]
 	if where != "" {
-		where = ": " + where
+		where = "; " + where
 	}
-	return fmt.Errorf("%s takes %s, and %q is one too many%s", cmd.CommandPath(), takes, first, where)
+	return fmt.Errorf("unexpected argument %q: %s takes %s%s", first, cmd.CommandPath(), takes, where)
 }
 
 // argsOf are the arguments that a command's usage names before flags and what is optional.

@@ -21,15 +21,15 @@ type Login struct {
 
 // Bind adds the flags.
 func (l *Login) Bind(f *pflag.FlagSet) {
-	f.StringVar(&l.User, "user", os.Getenv(userEnv), "`name` to log in with, where the cluster asks who may do what (environment "+userEnv+")")
-	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` with the password of --user in one line (environment "+passwordFileEnv+", or "+passwordEnv+" with the password itself)")
+	f.StringVar(&l.User, "user", os.Getenv(userEnv), "user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
+	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password of --user (environment "+passwordFileEnv+", or put the password itself in "+passwordEnv+")")
 }
 
 // Password returns the user's password; empty = nobody has said it, or nobody logs in. The one in the environment is that of the user there.
 func (l *Login) Password() (string, error) {
 	switch {
 	case l.User == "" && l.PasswordFile != "":
-		return "", errors.New("--password-file is given, and --user is not: whose password is it?")
+		return "", errors.New("--password-file requires --user")
 	case l.User == "":
 		return "", nil
 	case l.PasswordFile != "":

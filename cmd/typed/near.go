@@ -121,7 +121,7 @@ func names(group *cobra.Command) (all []string) {
 }
 
 func known(c *cobra.Command, name string) bool {
-	return c.Name() == name || slices.Contains(c.SuggestFor, name)
+	return c.Name() == name || c.HasAlias(name) || slices.Contains(c.SuggestFor, name)
 }
 
 func visit(c *cobra.Command, f func(*cobra.Command)) {

@@ -31,7 +31,7 @@ func Password(file string) (string, error) {
 		return "", err
 	}
 	if len(b) > passwordBytesMax {
-		return "", fmt.Errorf("%s has more than %d bytes: want the password alone", file, passwordBytesMax)
+		return "", fmt.Errorf("password file %s has more than %d bytes: the file must contain only the password", file, passwordBytesMax)
 	}
 	return passwordIn(file, b)
 }
@@ -39,14 +39,14 @@ func Password(file string) (string, error) {
 func passwordIn(file string, b []byte) (string, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
 	if err != nil || !utf8.Valid(text) {
-		return "", fmt.Errorf("%s is not UTF-8", file)
+		return "", fmt.Errorf("password file %s is not UTF-8 text", file)
 	}
 	password := strings.TrimRight(string(text), "\r\n")
 	switch {
 	case password == "":
-		return "", fmt.Errorf("%s is empty: want the password", file)
+		return "", fmt.Errorf("password file %s is empty", file)
 	case strings.ContainsAny(password, "\r\n\x00"):
-		return "", fmt.Errorf("%s has more than one line: want the password alone", file)
+		return "", fmt.Errorf("password file %s has more than one line: the file must contain only the password", file)
 	}
 	return password, nil
 }

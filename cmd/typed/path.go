@@ -34,7 +34,7 @@ func homeOf(name string) (string, error) {
 	if name == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return "", fmt.Errorf("~ is the home directory, and %w: write the whole path", err)
+			return "", fmt.Errorf("cannot expand ~ to the home directory: %w; use an absolute path", err)
 		}
 		return home, nil
 	}

@@ -23,7 +23,7 @@ func program() *cobra.Command {
 	Besides(create, "the rest comes from stdin")
 	cluster := &cobra.Command{Use: "cluster", RunE: run, Args: Args(cobra.NoArgs)}
 	cluster.AddCommand(&cobra.Command{Use: "status", RunE: run, Args: Args(cobra.NoArgs)})
-	topic.AddCommand(create, &cobra.Command{Use: "list", RunE: run, Args: Args(cobra.NoArgs), SuggestFor: []string{"ls"}})
+	topic.AddCommand(create, &cobra.Command{Use: "list", RunE: run, Args: Args(cobra.NoArgs), SuggestFor: []string{"ls"}, Aliases: []string{"all"}})
 	root.AddCommand(topic, cluster)
 	return root
 }
@@ -33,14 +33,15 @@ func TestWhatIsMissingOrWrongIsNamed(t *testing.T) {
 		"topic create":                  "prog topic create needs NAME, DIR, --partitions and --replicas",
 		"topic create a":                "prog topic create needs DIR, --partitions and --replicas",
 		"topic create a b --replicas 1": "prog topic create needs --partitions",
-		"topic create a b c --partitions 1 --replicas 1": `prog topic create takes NAME and DIR only, and "c" is one too many: the rest comes from stdin`,
+		"topic create a b c --partitions 1 --replicas 1": `unexpected argument "c": prog topic create takes only NAME and DIR; the rest comes from stdin`,
 		"topic create a b --partition 1":                 "unknown flag: --partition: did you mean --partitions?",
 		"topic lits":                                     "did you mean prog topic list?",
 		"topic create a b --factor 1":                    "did you mean --replication-factor?",
 		"topic create a b -partitions 1":                 "did you mean --partitions?",
 		"topic create a b --nothing-like-it":             "unknown flag: --nothing-like-it",
-		"topic list x":                                   `prog topic list takes no argument, and "x" is one too many`,
+		"topic list x":                                   `unexpected argument "x": prog topic list takes no arguments`,
 		"topic ls":                                       `unknown command "ls" for "prog topic": did you mean prog topic list?`,
+		"all":                                            "did you mean prog topic list?",
 		"topic new":                                      "did you mean prog topic create?",
 		"topics list":                                    "did you mean prog topic?",
 		"status":                                         "did you mean prog cluster status?",
@@ -83,7 +84,7 @@ func TestATildeWithoutAHomeDirectoryIsRefused(t *testing.T) {
 	t.Setenv("USERPROFILE", "")
 	t.Chdir(t.TempDir())
 	path := "~/x"
-	if err := Paths(&path); err == nil || !strings.Contains(err.Error(), "write the whole path") {
+	if err := Paths(&path); err == nil || !strings.Contains(err.Error(), "use an absolute path") {
 		t.Errorf("%q, %v", path, err)
 	}
 }
