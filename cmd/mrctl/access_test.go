@@ -75,12 +75,12 @@ func TestAUserMayWhatItWasMadeFor(t *testing.T) {
 		{"shipping", shipping, exitNotAllowed, "mrctl acl allow User:shipping read topic:orders.eu", "read orders.eu"},
 		{"billing", billing, exitDone, "", "read orders.eu --group billing.eu"},
 		{"billing", billing, exitNotAllowed, "mrctl acl allow User:billing write topic:NAME", "append orders.eu"},
-		{"billing", billing, exitNotAllowed, "User:billing may not read group:other", "read orders.eu --group other"},
+		{"billing", billing, exitNotAllowed, "User:billing is not authorized to read group:other", "read orders.eu --group other"},
 		{"billing", billing, exitNotAllowed, "mrctl acl allow User:billing describe cluster", "cluster health"},
 		{"billing", shipping, exitNotAllowed, "user or password is wrong", "topic list"},
-		{"", "", exitNotAllowed, "has not logged in: give --user", "cluster health"},
-		{"", "", exitDone, "shows nothing to who has not logged in", "topic list"},
-		{"", "", exitDone, "shows nothing to who has not logged in", "consumer list"},
+		{"", "", exitNotAllowed, "--user and --password-file", "cluster health"},
+		{"", "", exitDone, "you are not authenticated; use --user", "topic list"},
+		{"", "", exitDone, "you are not authenticated; use --user", "consumer list"},
 	} {
 		if r := g.as(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.code != tt.code || !strings.Contains(r.stderr, tt.said) {
 			t.Errorf("%s: mrctl %s: %+v, want %d and %q", tt.user, tt.args, r, tt.code, tt.said)
@@ -127,7 +127,7 @@ func TestRulesAreListedAsWhatMakesThem(t *testing.T) {
 	if left := g.asRoot("acl", "list"); left != "" {
 		t.Errorf("left:\n%s", left)
 	}
-	if r := g.as("root", g.root, "", "acl", "remove", "billing", "read", "topic:x"); r.code != exitFailed || !strings.Contains(r.stderr, "no such rule") {
+	if r := g.as("root", g.root, "", "acl", "remove", "billing", "read", "topic:x"); r.code != exitFailed || !strings.Contains(r.stderr, "no matching ACL") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -163,10 +163,10 @@ func TestExplainNamesTheRuleThatDecides(t *testing.T) {
 		code       int
 		args, said string
 	}{
-		{exitDone, "billing read topic:orders.eu", "User:billing may read topic:orders.eu: mrctl acl allow User:billing read 'topic:orders.*'"},
-		{exitNo, "User:billing read topic:orders.secret", "may not read topic:orders.secret: mrctl acl deny 'User:*' read topic:orders.secret"},
-		{exitNo, "billing write topic:orders.eu", "This one would: mrctl acl allow User:billing write topic:orders.eu"},
-		{exitDone, "root alter cluster", "it is one of --admins"},
+		{exitDone, "billing read topic:orders.eu", "User:billing may read topic:orders.eu: allowed by the ACL [allow User:billing read 'topic:orders.*']"},
+		{exitNo, "User:billing read topic:orders.secret", "may not read topic:orders.secret: denied by the ACL [deny 'User:*' read topic:orders.secret]"},
+		{exitNo, "billing write topic:orders.eu", "To allow it, run: mrctl acl allow User:billing write topic:orders.eu"},
+		{exitDone, "root alter cluster", "super user (--admins)"},
 	} {
 		r := g.as("root", g.root, "", append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
 		if r.code != tt.code || !strings.Contains(r.stdout, tt.said) {
@@ -182,10 +182,10 @@ func TestExplainNamesTheRuleThatDecides(t *testing.T) {
 func TestAuthorizationSaysWhatWasChecked(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
-	if said := g.asRoot("cluster", "authorization", "off"); !strings.Contains(said, "go on asking") {
+	if said := g.asRoot("cluster", "authorization", "off"); !strings.Contains(said, "still enforce ACLs") {
 		t.Errorf("off, on a node that insists: %s", said)
 	}
-	if said := g.asRoot("cluster", "authorization", "on"); !strings.Contains(said, "Authorization is on. Checked before") {
+	if said := g.asRoot("cluster", "authorization", "on"); !strings.Contains(said, "Authorization is enabled. Verified") {
 		t.Errorf("on: %s", said)
 	}
 	if r := g.as("root", g.root, "", "cluster", "authorization", "maybe"); r.code != exitUsage {
@@ -194,17 +194,17 @@ func TestAuthorizationSaysWhatWasChecked(t *testing.T) {
 }
 
 func TestAPasswordIsAskedForWhereNobodyHasSaidIt(t *testing.T) {
-	answers := map[string]string{"New password of ada (none: a random one is made): ": "x", "The same again: ": "x", "Password of ada: ": "y"}
+	answers := map[string]string{"New password for ada (leave empty to generate one): ": "x", "Repeat the password: ": "x", "Password for ada: ": "y"}
 	o := &options{output: "text", ask: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
 	from := &newPassword{o: o}
 	if password, made, err := from.get(t.Context(), "ada"); password != "x" || made || err != nil {
 		t.Errorf("%q, %v, %v", password, made, err)
 	}
-	answers["The same again: "] = "other"
+	answers["Repeat the password: "] = "other"
 	if _, _, err := from.get(t.Context(), "ada"); err == nil {
 		t.Error("two passwords that differ are taken")
 	}
-	answers["New password of ada (none: a random one is made): "] = ""
+	answers["New password for ada (leave empty to generate one): "] = ""
 	if password, made, err := from.get(t.Context(), "ada"); len(password) < 20 || !made || err != nil {
 		t.Errorf("%q, %v, %v", password, made, err)
 	}

@@ -14,15 +14,33 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const aboutRules = "PRINCIPAL is User:NAME, or User:* for everybody. RESOURCE is topic:NAME, group:NAME (of consumers) or cluster; a last *\n" +
-	"means all whose names begin so: 'topic:orders.*'. OPERATION is one of read, write, create, delete, alter, describe,\n" +
-	"describe-configs, alter-configs, cluster-action, idempotent-write and all, as in Kafka. What may be read, written, altered\n" +
-	"or deleted may be described, too."
+const aboutRules = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
+
+OPERATION is read, write, create, delete, alter, describe, describe-configs,
+alter-configs, cluster-action, idempotent-write or all, as in Kafka. Allowing read,
+write, alter or delete also allows describe.
+
+RESOURCE is topic:NAME, group:NAME (a consumer group) or cluster. A trailing * matches
+every name with that prefix, as in 'topic:orders.*'.`
 
 func newACL(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "acl", Short: "Say who may do what, and why", Long: "Say who may do what, and why.\n\n" + aboutRules, Args: cobra.NoArgs, RunE: needCommand}
-	cmd.AddCommand(newACLList(o), newACLAdd(o, "allow", "Allow somebody an operation", client.Allow),
-		newACLAdd(o, "deny", "Deny somebody an operation, whatever else allows it", client.Deny), newACLRemove(o), newACLExplain(o))
+	cmd := &cobra.Command{
+		Use:   "acl",
+		Short: "Manage access control lists (ACLs)",
+		Long: `Manage access control lists (ACLs). An ACL allows or denies a principal an operation on
+a resource.
+
+` + aboutRules,
+		Example: examples(
+			"mrctl acl allow User:billing read 'topic:orders.*'",
+			"mrctl acl list",
+			"mrctl acl explain User:billing read topic:orders.eu",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
+	cmd.AddCommand(newACLList(o), newACLAdd(o, "allow", "Add an ACL that allows an operation", client.Allow),
+		newACLAdd(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow", client.Deny), newACLRemove(o), newACLExplain(o))
 	return cmd
 }
 
@@ -45,7 +63,7 @@ func completeRule(_ *cobra.Command, args []string, _ string) ([]string, cobra.Sh
 // parseRule reads PRINCIPAL OPERATION RESOURCE.
 func parseRule(args []string, from string, as func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
-		return nil, usage(fmt.Errorf("%q is no resource: want topic:NAME, group:NAME or cluster", args[2]))
+		return nil, usage(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
 	}
 	r := as(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
 	r.Host = from
@@ -105,8 +123,12 @@ func lineOf(r *multiraftv1.AccessRule) *ruleLine {
 func newACLList(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PRINCIPAL]",
-		Short: "List rules, each as the command that makes it",
-		Args:  cobra.MaximumNArgs(1),
+		Short: "List ACLs, each as the command that creates it",
+		Example: examples(
+			"mrctl acl list",
+			"mrctl acl list User:billing",
+		),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			principal := ""
 			if len(args) > 0 {
@@ -135,7 +157,7 @@ func newACLAdd(o *options, verb, short string, as func(user, operation, resource
 	var from string
 	cmd := &cobra.Command{
 		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aboutRules,
-		Example: "  mrctl acl " + verb + " User:billing read 'topic:orders.*'",
+		Example: examples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
 		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeRule,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rule, err := parseRule(args, from, as)
@@ -155,7 +177,7 @@ func newACLAdd(o *options, verb, short string, as func(user, operation, resource
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "`IP` address from which the rule holds; otherwise from any")
+	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address (default: any address)")
 	return cmd
 }
 
@@ -169,10 +191,18 @@ func (o *options) sayRule(cmd *cobra.Command, rule string, changed uint32, statu
 func newACLRemove(o *options) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
-		Use: "remove PRINCIPAL OPERATION RESOURCE [--from IP]", Short: "Remove a rule, whether it allows or denies",
-		Long:    "Remove a rule, whether it allows or denies; with allow or deny before PRINCIPAL, as in mrctl acl list, only such a one.\n\n" + aboutRules,
-		Example: "  mrctl acl remove User:billing read 'topic:orders.*'",
-		Args:    func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, withoutVerb(args)) }, ValidArgsFunction: completeRule,
+		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Short: "Remove an ACL",
+		Long: `Remove the allow and deny ACLs that match the arguments. To remove only one of the two,
+put "allow" or "deny" before PRINCIPAL, as "mrctl acl list" prints it.
+
+` + aboutRules,
+		Example: examples(
+			"mrctl acl remove User:billing read 'topic:orders.*'",
+			"mrctl acl remove deny User:billing read topic:orders.secret",
+		),
+		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, withoutVerb(args)) },
+		ValidArgsFunction: completeRule,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var rules []*multiraftv1.AccessRule
 			for verb, as := range map[string]func(user, operation, resource string) *multiraftv1.AccessRule{"allow": client.Allow, "deny": client.Deny} { // in any order: they go together
@@ -188,7 +218,7 @@ func newACLRemove(o *options) *cobra.Command {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, nil, rules)
 				if err == nil && resp.GetRemoved() == 0 {
-					err = errors.New("there is no such rule: see mrctl acl list")
+					err = errors.New("no matching ACL to remove; see mrctl acl list")
 				}
 				if err != nil {
 					return err
@@ -197,7 +227,7 @@ func newACLRemove(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "`IP` address that the rule names")
+	cmd.Flags().StringVar(&from, "from", "", "`IP` address that the ACL was created with")
 	return cmd
 }
 
@@ -219,10 +249,16 @@ type explained struct {
 func newACLExplain(o *options) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
-		Use: "explain PRINCIPAL OPERATION RESOURCE [--from IP]", Short: "Say whether somebody may do something, and which rule decides; exits with 10 for no",
-		Long:    "Say whether somebody may do something, and which rule decides; exits with 10 for no. It asks as if authorization were on.\n\n" + aboutRules,
-		Example: "  mrctl acl explain User:billing read topic:orders.eu",
-		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeRule,
+		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Short: "Check whether an operation is allowed and by which ACL; exit with 10 if denied",
+		Long: `Check whether a principal is allowed an operation, and show the ACL that decides. The
+command exits with 10 if the operation is denied. The ACLs are evaluated as if
+authorization were enabled.
+
+` + aboutRules,
+		Example:           examples("mrctl acl explain User:billing read topic:orders.eu"),
+		Args:              cobra.ExactArgs(3),
+		ValidArgsFunction: completeRule,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			asked, err := parseRule(args, from, client.Allow)
 			if err != nil {
@@ -239,7 +275,7 @@ func newACLExplain(o *options) *cobra.Command {
 					return err
 				}
 				if !resp.GetAuthorization() {
-					fmt.Fprintln(o.stderr, "mrctl: authorization is off, so everybody may do everything until it is on")
+					fmt.Fprintln(o.stderr, "mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
 				}
 				if !resp.GetAllowed() {
 					return errNo
@@ -248,21 +284,21 @@ func newACLExplain(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "`IP` address from which it would come; otherwise one that no rule names")
+	cmd.Flags().StringVar(&from, "from", "", "evaluate the request as coming from this `IP` address (default: an address that no ACL names)")
 	return cmd
 }
 
 func whyAllowed(asked *multiraftv1.AccessRule, resp *multiraftv1.ExplainAccessResponse) string {
-	may := "may"
+	may, decided := "may", "allowed"
 	if !resp.GetAllowed() {
-		may = "may not"
+		may, decided = "may not", "denied"
 	}
 	said := fmt.Sprintf("%s %s %s %s: ", asked.GetPrincipal(), may, asked.GetOperation(), resourceText(asked))
 	switch {
 	case resp.GetAdmin():
-		return said + "it is one of --admins, who need no rule"
+		return said + "the user is a super user (--admins) and needs no ACL"
 	case resp.GetRule() != nil:
-		return said + "mrctl acl " + ruleText(resp.GetRule())
+		return said + decided + " by the ACL [" + ruleText(resp.GetRule()) + "]"
 	}
-	return said + "no rule allows it. This one would: mrctl acl " + ruleText(asked)
+	return said + "no ACL allows the operation. To allow it, run: mrctl acl " + ruleText(asked)
 }

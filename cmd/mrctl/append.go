@@ -42,20 +42,35 @@ type appendOptions struct {
 	hasKey       bool
 }
 
+const appendHelp = `Produce each line of stdin as one record. Records are stored exactly once, and in order
+within each partition. The command succeeds when every record is fsynced on a majority
+of its partition's replicas.
+
+A newline ends a record and is not stored. An empty line is an empty record, and a last
+line without a newline is also a record. All other bytes are stored unchanged, with a
+warning on stderr for bytes that are probably unintended, such as Windows line endings.
+
+With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. Records are
+then stored as UTF-8, without the byte-order mark and without a trailing carriage
+return.
+
+Without --partition, a record with a key goes to the partition chosen by the hash of the
+key (murmur2, as in Kafka). Records without a key go to each partition in turn, one
+batch at a time.`
+
 func newAppend(o *options) *cobra.Command {
 	a := &appendOptions{options: o}
 	cmd := &cobra.Command{
-		Use:   "append TOPIC",
-		Short: "Append the lines of stdin, each as one record",
-		Long: `Append the lines of stdin, each as one record, in order per partition and exactly once.
-
-"\n" ends a record and is not part of it; a last line without it counts; an empty line is an empty record. All other bytes
-are stored as they are; what is seldom meant, such as the CR of Windows, is told on stderr. With --input text, stdin is text
-in UTF-8, or in UTF-16 with a byte-order mark: records get it as UTF-8, without the mark and without a CR at a line's end.
-Without --partition a record goes where its key's hash says (murmur2, as in Kafka), without a key to one
-partition after the other, a batch at a time. Done when all is fsynced on a majority of the replicas.`,
-		Args:    cobra.ExactArgs(1),
-		Example: "  mrctl append orders < orders.txt\n  printf 'user1\\thello\\n' | mrctl append orders --key-separator '\\t'",
+		Use:     "append TOPIC",
+		Aliases: []string{"produce"},
+		Short:   "Produce each line of stdin as a record (alias: produce)",
+		Long:    appendHelp,
+		Example: examples(
+			"mrctl append orders < orders.txt",
+			"echo hello | mrctl produce orders",
+			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
+		),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.topic, a.hasKey = args[0], cmd.Flags().Changed("key")
 			if err := a.validate(cmd); err != nil {
@@ -65,17 +80,17 @@ partition after the other, a batch at a time. Done when all is fsynced on a majo
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&a.partition, "partition", client.AnyPartition, "append to this partition only")
-	f.StringVar(&a.key, "key", "", "key of every record")
-	f.StringVar(&a.keySeparator, "key-separator", "", "a line is key, separator, value; without the separator it has no key. \\t is a tab, \\x1f the byte 31")
-	f.StringVar(&a.input, "input", "", "bytes: stdin is stored as it is, without remarks; text: as UTF-8, without byte-order mark and CR")
-	f.Float64Var(&a.rate, "rate", 0, "records per second; 0 = as fast as acknowledgements allow")
-	f.IntVar(&a.batchBytes, "batch-bytes", 0, "close a batch at this size (default 256 KiB)")
-	f.StringVar(&a.compress, "compress", "none", "store the records compressed: gzip, snappy, lz4 or zstd")
-	f.BoolVar(&a.receipt, "receipt", false, "print a line per batch: partition offset count term index fsynced_replicas")
-	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches, and print their trace ids on stderr", tracesMax))
-	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export this command's own spans here; else where the OTEL_* variables say, if they do")
-	typed.Besides(cmd, "records come from stdin, as in mrctl append TOPIC < FILE")
+	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
+	f.StringVar(&a.key, "key", "", "use this key for every record")
+	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator` (\\t is a tab, \\x1f is byte 31); a line without the separator has no key")
+	f.StringVar(&a.input, "input", "", "`format` of stdin: bytes (store unchanged, without warnings) or text (convert to UTF-8, strip the byte-order mark and trailing CR)")
+	f.Float64Var(&a.rate, "rate", 0, "maximum records per second; 0 means no limit")
+	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
+	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
+	f.BoolVar(&a.receipt, "receipt", false, "print a line for each acknowledged batch: partition, first offset, record count, Raft term, Raft index, fsynced replicas")
+	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", tracesMax))
+	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
+	typed.Besides(cmd, "records are read from stdin, as in mrctl append TOPIC < FILE")
 	return cmd
 }
 
@@ -87,17 +102,17 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	case f.Changed("partition") && a.partition < 0:
 		return usage(errors.New("--partition must not be negative"))
 	case a.hasKey && f.Changed("key-separator"):
-		return usage(errors.New("--key and --key-separator exclude each other"))
+		return usage(errors.New("--key and --key-separator cannot be used together"))
 	case f.Changed("input") && a.input != inputBytes && a.input != inputText:
-		return usage(fmt.Errorf("--input is bytes or text, not %q", a.input))
+		return usage(fmt.Errorf("--input must be bytes or text, not %q", a.input))
 	case f.Changed("otlp-endpoint") && !a.trace:
-		return usage(errors.New("--otlp-endpoint says where the spans of --trace go"))
+		return usage(errors.New("--otlp-endpoint requires --trace"))
 	case a.rate < 0 || a.batchBytes < 0:
 		return usage(errors.New("--rate and --batch-bytes must not be negative"))
 	}
 	var err error
 	if a.compression, err = recordbatch.ParseCodec(a.compress); err != nil {
-		return usage(fmt.Errorf("--compress is gzip, snappy, lz4, zstd or none, not %q", a.compress))
+		return usage(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compress))
 	}
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
@@ -136,7 +151,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 		return err
 	}
 	if a.compression != client.NoCompression && !p.Compresses() {
-		fmt.Fprintln(t.stderr, "mrctl: the cluster takes no compressed records before its upgrade is finalized (mrctl cluster finalize): they are stored without")
+		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
 	}
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -145,7 +160,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	}
 	report := t.report
 	if atTerminal(stdin) {
-		fmt.Fprintln(t.stderr, "type records, one a line; Ctrl-D ends")
+		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
 		report = t.flush // a line a second would stand between those that are typed
 	}
 	stopProgress := repeat(progressInterval, report)

@@ -13,11 +13,18 @@ import (
 func newClusterAuthorization(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "authorization on|off",
-		Short: "Have the whole cluster ask who may do what, or no more",
-		Long: "Have the whole cluster ask who may do what, or no more. It holds at once, for open connections too: with it on, who has\n" +
-			"not logged in, or is allowed nothing, is refused. Make users and rules before; mrctl acl explain says what they will do.\n\n" +
-			"It stays off where a node could not prove to the others that it is one, and where you could not turn it off again.",
-		Args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs), ValidArgs: []string{"on", "off"},
+		Short: "Enable or disable authorization for the cluster",
+		Long: `Enable or disable authorization for the cluster.
+
+With authorization enabled, a request is denied unless an ACL allows it. The change
+applies immediately, also to open connections. Create users and ACLs first, and check
+them with "mrctl acl explain".
+
+The cluster refuses to enable authorization unless every node can authenticate to the
+other nodes and you have permission to disable authorization again.`,
+		Example:   examples("mrctl --user admin --password-file admin.password cluster authorization on"),
+		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
+		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			on := args[0] == "on"
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
@@ -27,7 +34,7 @@ func newClusterAuthorization(o *options) *cobra.Command {
 				v := struct {
 					Authorization bool `json:"authorization"`
 				}{on}
-				said := "Authorization is on. Checked before: each node can prove to the others which one it is, and you may turn it off again."
+				said := "Authorization is enabled. Verified: every node can authenticate to the other nodes, and you have permission to disable authorization again."
 				if !on {
 					said = howOff(ctx, c)
 				}
@@ -40,7 +47,7 @@ func newClusterAuthorization(o *options) *cobra.Command {
 // howOff says what became of it: a node may go on asking, whatever the cluster says.
 func howOff(ctx context.Context, c *client.Client) string {
 	if users, err := c.ListUsers(ctx); err == nil && users.GetAuthorization() {
-		return "Authorization is off for the cluster, but nodes that were started with --authorization on go on asking: start them without it."
+		return "Authorization is disabled for the cluster, but nodes started with --authorization on still enforce ACLs. Restart those nodes without the flag."
 	}
-	return "Authorization is off: whoever reaches a client address may do everything."
+	return "Authorization is disabled. Any client that can connect to a node has full access."
 }

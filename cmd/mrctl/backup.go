@@ -22,30 +22,43 @@ type backupOptions struct {
 	keep  string
 }
 
+const backupHelp = `Back up topics with their records and settings, the committed offsets of consumer
+groups, and users with their ACLs. The destination is a directory or an S3-compatible
+object store. The cluster stays online during the backup.
+
+--keep 48 adds the new records to an existing backup and keeps the last 48 backups as
+restore points. --every 1h runs a backup every hour until you stop the command, and
+retries a backup that fails.
+
+Without --keep or --every, the destination must be empty or not exist yet. With
+--incremental, the destination can hold an earlier backup of the same cluster, and only
+new records are added.
+
+Each partition is copied up to the end offset that it has when its copy starts. If a
+backup fails or is interrupted, mrctl removes the partial files and leaves any earlier
+backup unchanged.`
+
 func newBackup(o *options) *cobra.Command {
 	b := &backupOptions{options: o}
 	cmd := &cobra.Command{
 		Use:   "backup " + whereBackupsAre + " [--every 1h] [--keep 48] [--topic NAME]... [--incremental]",
-		Short: "Copy topics, users and rules into a folder or an object store, once or again and again",
-		Long: `Copy topics, with all their records and settings, how far consumer groups have come in them, and users with their
-rules, into a folder or an object store. The cluster works on meanwhile.
-
---keep 48 adds what is new, and keeps the last 48 backups as points in time, each of which can be restored. --every 1h
-does so each hour, until it is stopped; when one fails, it is tried again.
-
-Without them the place must be empty, or not there. With --incremental it may hold a backup of the same cluster: what is
-new is added. Each partition is copied up to the end that it has when its turn comes. When a backup fails or is
-interrupted, what it wrote is removed, and an older backup there stays what it was.`,
+		Short: "Back up topics, committed offsets, users and ACLs to a directory or S3",
+		Long:  backupHelp,
+		Example: examples(
+			"mrctl backup /var/backups/multiraftd",
+			"mrctl backup /var/backups/multiraftd --incremental",
+			"mrctl backup s3://backups/prod --every 1h --keep 48",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&b.every, "every", "", "make one each `interval`, such as 1h, until it is stopped; keeps all points without --keep")
-	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as points in time that can be restored, or all")
-	f.StringArrayVar(&b.Topics, "topic", nil, "only this topic; may be given several times (default: all)")
-	f.BoolVar(&b.Incremental, "incremental", false, "add what is new to the backup that is there, if there is one")
-	f.BoolVar(&b.NoConsumers, "no-consumers", false, "leave out how far consumer groups have come")
-	f.BoolVar(&b.NoUsers, "no-users", false, "leave out users, rules and quotas")
+	f.StringVar(&b.every, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
+	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as restore points, or \"all\"")
+	f.StringArrayVar(&b.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
+	f.BoolVar(&b.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
+	f.BoolVar(&b.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
+	f.BoolVar(&b.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
 	b.at.bind(cmd.PersistentFlags())
 	cmd.AddCommand(newBackupVerify(o, &b.at), newBackupShow(o, &b.at), newBackupRehearse(o, &b.at))
 	return cmd
@@ -92,7 +105,7 @@ func parseKeep(s string) (int, error) {
 			return int(n), nil
 		}
 	}
-	return 0, errors.New("want how many backups are kept, such as 48, or all")
+	return 0, errors.New("want the number of backups to keep, such as 48, or all")
 }
 
 // backupView is a backup for those who asked; the lists are of what is in DIR now.
@@ -160,13 +173,13 @@ func printBackup(o *options, cmd *cobra.Command, dir string, res *backup.Result)
 		fmt.Fprintln(cmd.ErrOrStderr(), n)
 	}
 	if v.ConsumerGroups > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "consumer groups whose positions are in it: %d\n", v.ConsumerGroups)
+		fmt.Fprintf(cmd.ErrOrStderr(), "consumer groups in the backup: %d\n", v.ConsumerGroups)
 	}
 	if v.Users > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "users in it: %d\n", v.Users)
+		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "points in time that can be restored: %d, from %s on\n", v.Points, stamp(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d, oldest %s\n", v.Points, stamp(res.Manifest.Points[0].Ended))
 	}
 	return o.print(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
@@ -179,8 +192,11 @@ func printBackup(o *options, cmd *cobra.Command, dir string, res *backup.Result)
 func newBackupVerify(o *options, at *placeFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify " + whereBackupsAre,
-		Short: "Check every file of a backup, without a cluster; exit 1 when something is wrong",
-		Args:  cobra.ExactArgs(1),
+		Short: "Check every file of a backup for corruption; exit with 1 if there are problems",
+		Long: `Check every file of a backup for corruption, and exit with 1 if there are problems. This
+command does not contact a cluster.`,
+		Example: examples("mrctl backup verify /var/backups/multiraftd"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.validate(); err != nil {
 				return err
@@ -216,7 +232,7 @@ func newBackupVerify(o *options, at *placeFlags) *cobra.Command {
 				}
 			})
 			if err == nil && !v.OK {
-				err = fmt.Errorf("%s: %w: problems: %d", args[0], backup.ErrDamaged, len(problems))
+				err = fmt.Errorf("verify %s: %w (problems: %d)", args[0], backup.ErrDamaged, len(problems))
 			}
 			return err
 		},
@@ -226,9 +242,10 @@ func newBackupVerify(o *options, at *placeFlags) *cobra.Command {
 func newBackupShow(o *options, at *placeFlags) *cobra.Command {
 	var maxAge string
 	cmd := &cobra.Command{
-		Use:   "show " + whereBackupsAre + " [--max-age 2h]",
-		Short: "Show what a backup has in it, and which points in time can be restored, without checking its files",
-		Args:  cobra.ExactArgs(1),
+		Use:     "show " + whereBackupsAre + " [--max-age 2h]",
+		Short:   "Show the contents and restore points of a backup without verifying it",
+		Example: examples("mrctl backup show s3://backups/prod --max-age 2h"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.validate(); err != nil {
 				return err
@@ -276,13 +293,13 @@ func newBackupShow(o *options, at *placeFlags) *cobra.Command {
 				}
 			})
 			if old := time.Since(m.Began); err == nil && age > 0 && old > age {
-				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the last backup was begun %v ago, at %s\n", old.Round(time.Second), stamp(m.Began))
+				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n", old.Round(time.Second), stamp(m.Began))
 				err = errNo
 			}
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "exit with 10 when the last backup is older than this `time`, such as 2h, for whoever watches")
+	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with 10 if the latest backup is older than this `duration`, such as 2h")
 	return cmd
 }
 

@@ -35,11 +35,11 @@ func (k *keeper) run(ctx context.Context) error {
 	}
 	next, pause := last.Add(k.every), min(retryPause, k.every)
 	if now := k.now(); next.After(now) {
-		k.say("the last backup is of %s: the next one comes at %s", stamp(last), stamp(next))
+		k.say("the latest backup started at %s; the next backup is due at %s", stamp(last), stamp(next))
 	}
 	for {
 		if k.wait(ctx, next); ctx.Err() != nil {
-			k.say("stopped; what is in %s stays", k.where)
+			k.say("scheduled backups stopped; the completed backups in %s are kept", k.where)
 			return nil
 		}
 		began := k.now()
@@ -52,7 +52,7 @@ func (k *keeper) run(ctx context.Context) error {
 		case err != nil:
 			next = k.now().Add(pause)
 			pause = min(2*pause, k.every)
-			k.say("no backup: %v; the last one is of %s, the next try at %s", err, stamp(last), stamp(next))
+			k.say("backup failed: %v; the latest successful backup started at %s; retrying at %s", err, stamp(last), stamp(next))
 			continue
 		}
 		last, pause = began, min(retryPause, k.every)
@@ -94,7 +94,7 @@ func (k *keeper) once(ctx context.Context) error {
 	for _, t := range v.Topics {
 		records, bytes = records+t.NewRecords, bytes+t.NewBytes
 	}
-	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  new: %d records, %.1f MB  took %.1fs  points to restore: %d, from %s on\n", stamp(v.Ended), records, float64(bytes)/1e6,
+	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  new: %d records, %.1f MB  took %.1fs  restore points: %d, oldest %s\n", stamp(v.Ended), records, float64(bytes)/1e6,
 		v.Seconds, v.Points, stamp(res.Manifest.Points[0].Ended))
 	return err
 }

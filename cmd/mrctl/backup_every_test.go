@@ -66,7 +66,7 @@ func TestABackupIsMadeEachHourAndTheLastFewAreKept(t *testing.T) {
 	}
 	// One that is started again goes on in time, and makes none before.
 	n = newNight(c, dir, 1)
-	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.said.String(), "the next one comes at") {
+	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.said.String(), "the next backup is due at") {
 		t.Errorf("%v, waits: %v\n%s", err, n.waits, n.said.String())
 	}
 }
@@ -99,7 +99,7 @@ func TestABackupThatFailsIsTriedAgainUnlessItIsTheFirst(t *testing.T) {
 	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
 		t.Errorf("%v, waits: %v\n%s%s", err, n.waits, n.out.String(), n.said.String())
 	}
-	if said := n.said.String(); strings.Count(said, "no backup: ") != 2 || !strings.Contains(said, "the next try at") {
+	if said := n.said.String(); strings.Count(said, "backup failed: ") != 2 || !strings.Contains(said, "retrying at") {
 		t.Error(said)
 	}
 }
@@ -114,15 +114,15 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 		says string
 		args []string
 	}{
-		{`--every "soon": want a time of a second or more`, []string{"backup", dir, "--every", "soon"}},
-		{`--keep "0": want how many`, []string{"backup", dir, "--keep", "0"}},
-		{`"s3:" names no bucket: type s3://BUCKET/PATH`, []string{"backup", "s3:"}},
-		{`"s3://" names no bucket`, []string{"restore", "s3://"}},
+		{`--every "soon": want a duration of at least 1s`, []string{"backup", dir, "--every", "soon"}},
+		{`--keep "0": want the number of backups`, []string{"backup", dir, "--keep", "0"}},
+		{`"s3:" has no valid bucket name; use s3://BUCKET/PATH`, []string{"backup", "s3:"}},
+		{`"s3://" has no valid bucket name`, []string{"restore", "s3://"}},
 		{"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", []string{"backup", "verify", "s3://b/p/"}},
 		{"no such file", []string{"backup", "show", "s3://backups", "--s3-credentials", filepath.Join(dir, "no")}},
-		{`--until: "soon" is not a time like`, []string{"restore", dir, "--until", "soon"}},
-		{"which is yet to come", []string{"restore", dir, "--until", "2126-01-01"}},
-		{`--users is add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
+		{`--until: invalid time "soon"`, []string{"restore", dir, "--until", "soon"}},
+		{"is in the future", []string{"restore", dir, "--until", "2126-01-01"}},
+		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
 	} {
 		if r := c.run(nil, tt.args...); r.code != exitUsage || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
 			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.says)
@@ -130,10 +130,10 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.code != exitUsage || !strings.Contains(r.stderr, "type it as https://HOST or http://HOST:PORT") {
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.code != exitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.code != exitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 does not answer") {
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.code != exitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
 		t.Errorf("%+v", r)
 	}
 	if _, err := os.Stat(dir); err != nil {

@@ -80,7 +80,7 @@ func TestBackupsAsJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := c.run(nil, "backup", "verify", dir, "-o", "json")
-	if r.code != exitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is damaged: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
+	if r.code != exitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -94,17 +94,17 @@ func TestBackupsSayWhatIsWrongWithTheirExitCodes(t *testing.T) {
 		args []string
 	}{
 		{exitUsage, "mrctl backup needs DIR", []string{"backup"}},
-		{exitUsage, "--as is a name for one topic", []string{"restore", dir, "--as", "x"}},
+		{exitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
 		{exitUsage, "--as must not be empty", []string{"restore", dir, "--topic", "a", "--as", ""}},
 		{exitUsage, "--replicas must be at least 1", []string{"restore", dir, "--replicas", "0"}},
 		{exitUsage, "--timeout must be positive", []string{"backup", "verify", dir, "--timeout", "0s"}},
-		{exitFailed, "the folder is not empty", []string{"backup", dir}},
-		{exitFailed, "topic c is not in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
+		{exitFailed, "the backup location is not empty", []string{"backup", dir}},
+		{exitFailed, "topic c does not exist in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
 		{exitFailed, "TOPIC_EXISTS", []string{"restore", dir}},
 		{exitFailed, "no such file", []string{"restore", dir + "2"}},
 		{exitFailed, "no such file", []string{"backup", "verify", dir + "2"}},
-		{exitFailed, "no manifest.json: this is no backup", []string{"backup", "show", t.TempDir()}},
-		{exitUnreachable, "is as it was before", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
+		{exitFailed, "no manifest.json found", []string{"backup", "show", t.TempDir()}},
+		{exitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
 	} {
 		r := c.run(nil, tt.args...)
 		if r.code != tt.want || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
@@ -125,8 +125,8 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		says string
 		args []string
 	}{
-		"backup":  {c, true, dir + "2 is as it was before", []string{"backup", dir + "2"}},
-		"restore": {to, false, "The same command goes on; mrctl topic delete undoes it. In the cluster: a b", []string{"restore", dir}},
+		"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
+		"restore": {to, false, "Rerun the command to resume, or use mrctl topic delete to undo it. Topics created: a b", []string{"restore", dir}},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		writes := 0
@@ -165,7 +165,7 @@ func TestAnInterruptedRestoreNamesTheTopicThatItWasCreating(t *testing.T) {
 	})
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"}, nil, &out, &stderr)
-	if code != exitFailed || !strings.Contains(stderr.String(), "In the cluster: c (perhaps)\n") {
+	if code != exitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly)\n") {
 		t.Errorf("exit %d: %s%s", code, out.String(), stderr.String())
 	}
 }

@@ -27,7 +27,7 @@ func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
 
 	to := startGuarded(t)
 	r := to.as("root", to.root, "", "restore", dir)
-	if r.code != exitDone || !strings.Contains(r.stderr, "users restored: 1, rules: 2") {
+	if r.code != exitDone || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
 		t.Fatalf("%+v", r)
 	}
 	if r := to.as("ada", ada, "a chair\n", "append", "orders"); r.code != exitDone {
@@ -43,7 +43,7 @@ func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
 	// What was taken back since does not come back by itself.
 	from.asRoot("acl", "remove", "User:eve", "read", "topic:orders")
 	from.asRoot("topic", "delete", "orders")
-	if r := from.as("root", from.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "users and rules stay as they are") {
+	if r := from.as("root", from.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
 		t.Errorf("%+v", r)
 	}
 	if rules := from.asRoot("acl", "list"); strings.Contains(rules, "eve") {
@@ -64,14 +64,14 @@ func TestWhoIsNoAdminGetsNoKeys(t *testing.T) {
 		g.asRoot("acl", "allow", "User:keeper", "describe", on)
 	}
 	r := g.as("keeper", keeper, "", "backup", dir)
-	if r.code != exitDone || !strings.Contains(r.stderr, "without their passwords' keys") {
+	if r.code != exitDone || !strings.Contains(r.stderr, "without password keys") {
 		t.Fatalf("%+v", r)
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
 		t.Errorf("%v: %s", err, b)
 	}
 	to := startGuarded(t)
-	if r := to.as("root", to.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "have no password") {
+	if r := to.as("root", to.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "restored without a password") {
 		t.Errorf("%+v", r)
 	}
 	if r := to.as("keeper", keeper, "", "topic", "list"); r.code != exitNotAllowed {

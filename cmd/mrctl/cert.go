@@ -29,10 +29,19 @@ var clientName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$`)
 func newCert(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
-		Short: "Make a CA, and certificates for nodes and clients",
-		Long: "Make a CA, and certificates for nodes and clients. No cluster is needed, and none is asked. Keys are ECDSA P-256,\n" +
-			"files PEM. No file is ever overwritten. Whoever has ca.key can be anybody: keep it away from the nodes.",
-		Args: cobra.NoArgs, RunE: needCommand,
+		Short: "Create a CA and TLS certificates for nodes and clients",
+		Long: `Create a certificate authority (CA) and TLS certificates for nodes and clients.
+
+These commands do not contact a cluster. They write PEM files with ECDSA P-256 keys and
+never overwrite a file. The CA key, ca.key, can sign a certificate for any identity, so
+do not copy it to the nodes.`,
+		Example: examples(
+			"mrctl cert ca certs",
+			"mrctl cert node certs 1 node1.example 10.0.0.1",
+			"mrctl cert client certs billing",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
 	}
 	cmd.AddCommand(newCertCA(o), newCertNode(o), newCertClient(o))
 	return cmd
@@ -41,7 +50,10 @@ func newCert(o *options) *cobra.Command {
 func newCertCA(o *options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
-		Use: "ca DIR", Short: "Make a CA: DIR/ca.crt and DIR/ca.key", Args: cobra.ExactArgs(1),
+		Use:     "ca DIR",
+		Short:   "Create a certificate authority in DIR/ca.crt and DIR/ca.key",
+		Example: examples("mrctl cert ca certs"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			until, err := ends(o, days)
 			if err != nil {
@@ -61,16 +73,26 @@ func newCertCA(o *options) *cobra.Command {
 func newCertNode(o *options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
-		Use: "node DIR ID|any HOST...", Short: "Make a node's certificate: DIR/node-ID.crt and .key, signed by the CA in DIR", Args: cobra.MinimumNArgs(3),
-		Long: "Make a node's certificate, signed by the CA in DIR, for client address and peer address alike. HOST is a name or IP\n" +
-			"address by which others reach the node. ID binds the certificate to that node; with \"any\" it speaks for whichever\n" +
-			"node holds it, such as one that joins and learns its id from the cluster.",
+		Use:   "node DIR ID|any HOST...",
+		Short: "Create a node certificate signed by the CA in DIR",
+		Long: `Create a node certificate signed by the CA in DIR, and write it to DIR/node-ID.crt and
+DIR/node-ID.key. The node uses the certificate on both its client address and its peer
+address.
+
+Each HOST is a DNS name or IP address that clients or other nodes use to reach the node.
+ID binds the certificate to one node. A certificate for "any" is valid for every node
+ID; use it for a node that is assigned its ID when it joins the cluster.`,
+		Example: examples(
+			"mrctl cert node certs 1 node1.example 10.0.0.1",
+			"mrctl cert node certs any node4.example",
+		),
+		Args: cobra.MinimumNArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var id uint64
 			if args[1] != anyNode {
 				var err error
 				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
-					return usage(fmt.Errorf("%q is not a node's id: want a number of at least 1, or %s", args[1], anyNode))
+					return usage(fmt.Errorf("invalid node ID %q: want a positive integer or %s", args[1], anyNode))
 				}
 			}
 			return o.issued(cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
@@ -83,10 +105,18 @@ func newCertNode(o *options) *cobra.Command {
 func newCertClient(o *options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
-		Use: "client DIR NAME", Short: "Make a client's certificate: DIR/client-NAME.crt and .key, signed by the CA in DIR", Args: cobra.ExactArgs(2),
+		Use:   "client DIR NAME",
+		Short: "Create a client certificate signed by the CA in DIR",
+		Long: `Create a client certificate for NAME signed by the CA in DIR, and write it to
+DIR/client-NAME.crt and DIR/client-NAME.key.`,
+		Example: examples(
+			"mrctl cert client certs billing",
+			"mrctl cert client certs reports --days 90",
+		),
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !clientName.MatchString(args[1]) {
-				return usage(fmt.Errorf("%q cannot be part of a file's name: want letters, digits, and any of ._-", args[1]))
+				return usage(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, underscores or hyphens, not starting with a dot", args[1]))
 			}
 			return o.issued(cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
 		},
@@ -96,7 +126,7 @@ func newCertClient(o *options) *cobra.Command {
 }
 
 func bindDays(cmd *cobra.Command, days *int, fallback int) {
-	cmd.Flags().IntVar(days, "days", fallback, "how long it is valid")
+	cmd.Flags().IntVar(days, "days", fallback, "number of days that the certificate is valid")
 }
 
 // ends is when a certificate of so many days ends.
@@ -105,7 +135,7 @@ func ends(o *options, days int) (time.Time, error) {
 		return time.Time{}, err
 	}
 	if days < 1 || days > daysMax {
-		return time.Time{}, usage(fmt.Errorf("--days %d: want 1 to %d", days, daysMax))
+		return time.Time{}, usage(fmt.Errorf("--days must be between 1 and %d, not %d", daysMax, days))
 	}
 	return time.Now().Add(time.Duration(days) * day), nil
 }
@@ -118,7 +148,7 @@ func (o *options) issued(cmd *cobra.Command, dir, name string, days int, sign fu
 	}
 	ca, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: make it with mrctl cert ca %s", err, dir)
+		return fmt.Errorf("%w; create the CA first with mrctl cert ca %s", err, dir)
 	}
 	if err != nil {
 		return err
@@ -142,6 +172,6 @@ func (o *options) written(cmd *cobra.Command, dir, name string, pair issue.Pair,
 		Until time.Time `json:"until"`
 	}{cert, key, until.UTC().Truncate(time.Second)}
 	return o.print(cmd.OutOrStdout(), made, func(w io.Writer) {
-		fmt.Fprintf(w, "%s\t%s\tuntil %s\n", made.Cert, made.Key, made.Until.Format(time.DateOnly))
+		fmt.Fprintf(w, "%s\t%s\tvalid until %s\n", made.Cert, made.Key, made.Until.Format(time.DateOnly))
 	})
 }

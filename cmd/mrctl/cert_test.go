@@ -77,7 +77,7 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: the key's file has mode %v: %v", tc.name, info.Mode(), err)
 		}
-		if r := c.run(nil, args...); r.code != exitFailed || !strings.Contains(r.stderr, "is there already, and is not overwritten") {
+		if r := c.run(nil, args...); r.code != exitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("%s once more: %+v", tc.name, r)
 		}
 	}
@@ -86,20 +86,20 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 	c := &ctl{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
-	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != exitFailed || !strings.Contains(r.stderr, "make it with mrctl cert ca "+dir) {
+	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != exitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("without a CA: %+v", r)
 	}
 	c.must("", "cert", "ca", dir, "--days", "400")
 	for want, args := range map[string][]string{
-		`"0" is not a node's id`:        {"node", dir, "0", "host"},
-		`"01" is not a node's id`:       {"node", dir, "01", "host"},
-		`"x" is not a node's id`:        {"node", dir, "x", "host"},
-		"mrctl cert node needs HOST\n":  {"node", dir, "1"},
-		"--days 0: want 1 to":           {"node", dir, "1", "host", "--days", "0"},
-		`"../x" cannot be part of`:      {"client", dir, "../x"},
-		"-o is text or json":            {"client", dir, "x", "-o", "xml"},
-		"the CA ends at":                {"client", dir, "x", "--days", "500"},
-		`"host:1" is neither a host na`: {"node", dir, "1", "host:1"},
+		`invalid node ID "0"`:          {"node", dir, "0", "host"},
+		`invalid node ID "01"`:         {"node", dir, "01", "host"},
+		`invalid node ID "x"`:          {"node", dir, "x", "host"},
+		"mrctl cert node needs HOST\n": {"node", dir, "1"},
+		"between 1 and 36500, not 0":   {"node", dir, "1", "host", "--days", "0"},
+		`invalid client name "../x"`:   {"client", dir, "../x"},
+		"-o must be text or json":      {"client", dir, "x", "-o", "xml"},
+		"the CA expires at":            {"client", dir, "x", "--days", "500"},
+		`"host:1" is not a host name`:  {"node", dir, "1", "host:1"},
 	} {
 		code := exitUsage
 		if strings.HasPrefix(want, "the CA") || strings.HasPrefix(want, `"host`) {
@@ -119,7 +119,7 @@ func TestTLSSettingsThatCannotBeUsedAreAUsageErrorAndPlaintextIsSaid(t *testing.
 		t.Errorf("half a pair: %+v", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != exitUnreachable || !strings.Contains(r.stderr, "the node speaks plaintext") {
+	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != exitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
 		t.Errorf("TLS to plaintext: %+v", r)
 	}
 }

@@ -16,7 +16,16 @@ import (
 const linearizableTimeout = 5 * time.Second
 
 func newCluster(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Show the cluster's state and health, and change what it does as a whole", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show cluster status and health, and change cluster-wide settings",
+		Example: examples(
+			"mrctl cluster health",
+			"mrctl cluster status",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newClusterStatus(o), newClusterHealth(o), newClusterFinalize(o), newClusterAuthorization(o), newClusterKeepDeleted(o))
 	return cmd
 }
@@ -66,10 +75,10 @@ func (s *clusterStatus) text(w io.Writer) {
 		fmt.Fprintf(w, "Recovery:\t%s\n", s.Recovery)
 	}
 	fmt.Fprintf(w, "Metadata leader:\t%s\n", orNone(s.MetadataLeader))
-	fmt.Fprintf(w, "Groups:\t%d\n", s.Groups)
+	fmt.Fprintf(w, "Raft groups:\t%d\n", s.Groups)
 	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)
-	fmt.Fprintf(w, "Leaderless groups (%d):\t%v\n", len(s.Leaderless), s.Leaderless)
-	fmt.Fprintf(w, "Under-replicated groups (%d):\t%v\n\n", len(s.UnderReplicated), s.UnderReplicated)
+	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.Leaderless), s.Leaderless)
+	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicated), s.UnderReplicated)
 	nodeTable(w, s.Nodes)
 }
 
@@ -87,8 +96,12 @@ func nodeTable(w io.Writer, nodes []nodeLine) {
 func newClusterStatus(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show nodes, leaders, and groups in trouble",
-		Args:  cobra.NoArgs,
+		Short: "Show the nodes and any leaderless or under-replicated Raft groups",
+		Example: examples(
+			"mrctl cluster status",
+			"mrctl cluster status -o json",
+		),
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				st, err := c.ClusterStatus(ctx)
@@ -118,16 +131,17 @@ func (h *clusterHealth) text(w io.Writer) {
 	fmt.Fprintf(w, "Healthy:\t%t\n", h.Healthy)
 	reasonsText(w, h.Reasons)
 	if len(h.Notes) > 0 {
-		fmt.Fprintln(w, "\nAlso worth knowing:")
+		fmt.Fprintln(w, "\nNotes:")
 		reasonsText(w, h.Notes)
 	}
 }
 
 func newClusterHealth(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "health",
-		Short: "Say whether the cluster is healthy, why not, and what to try; exits with 10 when it is not",
-		Args:  cobra.NoArgs,
+		Use:     "health",
+		Short:   "Check cluster health and suggest fixes; exit with 10 if unhealthy",
+		Example: examples("mrctl cluster health"),
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ClusterHealth(ctx)
@@ -152,14 +166,20 @@ type finalized struct {
 }
 
 func (f *finalized) text(w io.Writer) {
-	fmt.Fprintf(w, "The cluster uses version %d: no node can go back to an earlier build.\n", f.Version)
+	fmt.Fprintf(w, "The cluster is finalized at version %d. Nodes can no longer be rolled back to an earlier release.\n", f.Version)
 }
 
 func newClusterFinalize(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "finalize",
-		Short: "End an upgrade: let the cluster use what all its nodes know; there is no way back from it",
-		Args:  cobra.NoArgs,
+		Short: "Finalize an upgrade; nodes cannot be rolled back afterward",
+		Long: `Finalize an upgrade by raising the cluster version to the latest version that all nodes
+support. Run this command after every node has been upgraded.
+
+Finalizing cannot be undone: afterward, no node can be rolled back to an earlier
+release.`,
+		Example: examples("mrctl cluster finalize"),
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				v, err := c.FinalizeUpgrade(ctx)

@@ -12,7 +12,17 @@ import (
 )
 
 func newConsumer(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "consumer", Short: "Look at groups of consumers, and change how far they have come", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "consumer",
+		Short: "Manage consumer groups and their committed offsets",
+		Example: examples(
+			"mrctl consumer list",
+			"mrctl consumer describe billing",
+			"mrctl consumer reset billing --topic orders --to earliest",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newConsumerList(o), newConsumerDescribe(o), newConsumerReset(o), newConsumerDelete(o))
 	return cmd
 }
@@ -27,9 +37,10 @@ type consumerLine struct {
 
 func newConsumerList(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "List the groups of consumers, and for how long they have been behind",
-		Args:  cobra.NoArgs,
+		Use:     "list",
+		Short:   "List consumer groups with their state, coordinator and lag",
+		Example: examples("mrctl consumer list"),
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				groups, err := c.ListConsumerGroups(ctx)
@@ -94,8 +105,14 @@ type consumerPartition struct {
 func newConsumerDescribe(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe GROUP",
-		Short: "Show who is in a group of consumers, and how far it has come in each partition",
-		Args:  cobra.ExactArgs(1),
+		Short: "Show a consumer group's members, committed offsets and lag",
+		Long: `Show a consumer group's members, and its committed offset and lag in each partition.
+
+LAG is the number of records after the committed offset. LAG-SECONDS is how long the
+oldest of those records has been waiting. If the consumer group is not keeping up, the
+output includes the likely cause and a suggested fix.`,
+		Example: examples("mrctl consumer describe billing"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeConsumerGroup(ctx, args[0])

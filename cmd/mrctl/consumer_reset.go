@@ -25,15 +25,24 @@ type resetOptions struct {
 func newConsumerReset(o *options) *cobra.Command {
 	r := &resetOptions{options: o}
 	cmd := &cobra.Command{
-		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|end|OFFSET|@TIME [--dry-run]",
-		Short: "Have a group of consumers without members go on elsewhere in a topic",
-		Long: "Have a group of consumers go on elsewhere in a topic: in all its partitions, or in one. It acts at once, and prints where the group\n" +
-			"was beside where it is: --to with an offset takes it back. The group must not have members, who would not notice.",
+		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|@TIME [--dry-run]",
+		Short: "Reset the committed offsets of an inactive consumer group",
+		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
+partition. The consumer group must have no members, so stop its consumers first.
+
+The change applies immediately. mrctl prints the previous and the new offsets; to undo a
+reset, pass the previous offset to --to. If --to is a time or a duration, the new offset
+is that of the first record stored at or after that time.`,
+		Example: examples(
+			"mrctl consumer reset billing --topic orders --to earliest",
+			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
+			"mrctl consumer reset billing --topic orders --partition 2 --to 1200",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.group = args[0]
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
-				return usage(fmt.Errorf("no partition has the number %d", r.partition))
+				return usage(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
 			to, err := parsePosition("--to", r.to)
 			if err != nil {
@@ -43,10 +52,10 @@ func newConsumerReset(o *options) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.topic, "topic", "", "the topic")
-	f.Int64Var(&r.partition, "partition", -1, "this partition only")
-	f.StringVar(&r.to, "to", "", "start, end, an offset, @TIME as in @2026-01-31T12:00:00Z, or how long ago, as 15m: the first record stored then or later")
-	f.BoolVar(&r.dryRun, "dry-run", false, "change nothing, and print what would be changed")
+	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
+	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
+	f.StringVar(&r.to, "to", "", "new `position`: start (or earliest), end (or latest), an offset, @TIME, or a duration ago such as 15m (required)")
+	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	typed.Require(cmd, "topic", "to")
 	return cmd
 }
@@ -114,7 +123,7 @@ func (r *resetOptions) positions(ctx context.Context, c *client.Client) (map[pla
 	group, err := c.DescribeConsumerGroup(ctx, r.group)
 	if errors.Is(err, client.UnknownConsumerGroup) {
 		if !r.dryRun {
-			fmt.Fprintf(r.stderr, "there is no consumer group %q yet: it begins with this\n", r.group)
+			fmt.Fprintf(r.stderr, "consumer group %q does not exist; the reset creates it\n", r.group)
 		}
 		return nil, nil
 	}
@@ -140,7 +149,7 @@ func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multir
 	if offset, err := strconv.ParseInt(r.to, 10, 64); err == nil {
 		within := min(max(offset, start), end)
 		if within != offset {
-			fmt.Fprintf(r.stderr, "%s/%d has the offsets from %d to %d: %d instead of %d\n", r.topic, p.GetPartition(), start, end, within, offset)
+			fmt.Fprintf(r.stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
 		}
 		return within, nil
 	}
@@ -156,7 +165,7 @@ func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multir
 }
 
 func errInUse(group string) error {
-	return fmt.Errorf("the consumer group %q has members, who would not notice: stop them first; if they have died, wait until it is empty (mrctl consumer describe %s). Nothing was changed", group, group)
+	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers, or if they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
 }
 
 // withoutMembers says what to do when a group has members that it must not have.
@@ -169,9 +178,10 @@ func withoutMembers(err error, group string) error {
 
 func newConsumerDelete(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "delete GROUP",
-		Short: "Forget a group of consumers without members, and how far it has come, at once and for good",
-		Args:  cobra.ExactArgs(1),
+		Use:     "delete GROUP",
+		Short:   "Permanently delete an inactive consumer group and its committed offsets",
+		Example: examples("mrctl consumer delete billing"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.DeleteConsumerGroup(ctx, args[0]); err != nil {

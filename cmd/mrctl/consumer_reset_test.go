@@ -17,11 +17,11 @@ func TestAConsumerGroupIsBroughtElsewhereInATopic(t *testing.T) {
 	now := time.Now().UTC()
 	for _, step := range []struct{ args, out, stderr string }{
 		{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
-		{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `there is no consumer group "g" yet`},
+		{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `consumer group "g" does not exist`},
 		{"--to end", "t 0 - 0 t 1 3 5", ""},
 		{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
 		{"--to 4 --partition 1", "t 1 5 4", ""},
-		{"--to 2", "t 0 0 0 t 1 4 3", "t/0 has the offsets from 0 to 0: 0 instead of 2"},
+		{"--to 2", "t 0 0 0 t 1 4 3", "t/0: offset 2 is out of range (log start 0, log end 0); using offset 0"},
 		{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", ""},
 		{"--to @" + now.Add(-time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 5 3", ""},
 		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
@@ -42,7 +42,7 @@ func TestOnlyGroupsWithoutMembersAreResetAndDeleted(t *testing.T) {
 	c.cluster.SetConsumerGroup(billing())
 	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
-		if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, `the consumer group "billing" has members`) {
+		if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
@@ -60,9 +60,9 @@ func TestAResetNeedsATopicAndAPosition(t *testing.T) {
 	for args, want := range map[string]string{
 		"g --to end":                          "--topic",
 		"g --topic t":                         "--to",
-		"g --topic t --to soon":               "neither a position nor an offset",
-		"g --topic t --to @noon":              "not a time like",
-		"g --topic t --to end --partition -1": "no partition has the number -1",
+		"g --topic t --to soon":               `invalid position "soon"`,
+		"g --topic t --to @noon":              `invalid time "@noon"`,
+		"g --topic t --to end --partition -1": "--partition -1 is not a valid",
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)
 		if r.code != exitUsage || !strings.Contains(r.stderr, want) {

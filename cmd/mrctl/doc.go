@@ -1,11 +1,15 @@
-// Command mrctl is the command line of multiraftd: topics, appends, reads, and the state of a cluster.
+// Command mrctl produces and consumes records, and administers a multiraftd cluster. docs/mrctl.md
+// is the command reference.
 //
-// Data goes to stdout, everything else to stderr. Exits: 0 done, 1 failed or timed out, 2 usage, 3 outcome of
-// an append unknown, 4 nobody reachable, 5 not allowed, 10 unhealthy or "no". A reader of stdout that goes away, as head does, changes
-// none of them. read ends with it, and so does append --receipt: with 1, unless stdin had ended.
+// Results go to stdout and everything else to stderr. The exit code is 0 for success, 1 for a
+// failure or timeout, 2 for a usage error, 3 if the outcome of an append is unknown, 4 if no node
+// is reachable, 5 if authentication or authorization failed, and 10 if a check fails. Closing
+// stdout early, as head does, does not change the exit code. It stops read, and it stops
+// append --receipt, which then exits with 1 unless all of stdin had been read.
 //
-// append streams stdin, one record per line, with bounded memory; a partition gets its lines in order and
-// each once, whatever happens to the nodes meanwhile. read writes records as lines, or, binary-safe, as JSON.
+// append streams stdin, one record per line, in bounded memory. Each partition receives its records
+// in order and exactly once, even across node failures. read prints records as lines or as
+// binary-safe JSON.
 //
-// It does not keep state of its own: no configuration file, no offsets of consumers.
+// mrctl keeps no local state: it has no configuration file and stores no offsets locally.
 package main

@@ -13,15 +13,14 @@ var foreignFlags = map[string]struct{ flag, say string }{
 	"bootstrap-server":   {"addr", "--addr"},
 	"broker-list":        {"addr", "--addr"},
 	"brokers":            {"addr", "--addr"},
-	"topic":              {"", "an argument: the topic's name stands behind the command"},
-	"replication-factor": {"replicas", "--replicas"},
+	"topic":              {"", "the topic name as an argument"},
 	"replica-assignment": {"", "mrctl partition move"},
-	"from-beginning":     {"from", "--from start"},
+	"from-beginning":     {"from", "--from earliest"},
 	"offset":             {"from", "--from"},
 	"max-messages":       {"max", "--max"},
 	"num":                {"max", "--max"},
-	"config":             {"retention", "--retention and --retention-bytes; what else Kafka's topics can be told, its own tools set here too"},
-	"topic-config":       {"retention", "--retention and --retention-bytes; what else Kafka's topics can be told, its own tools set here too"},
+	"config":             {"retention", "--retention or --retention-bytes, or Kafka's own tools for other topic settings"},
+	"topic-config":       {"retention", "--retention or --retention-bytes, or Kafka's own tools for other topic settings"},
 }
 
 // foreign adds to the complaint about an unknown flag what it is called here, if it is one of another system's.
@@ -34,7 +33,7 @@ func foreign(cmd *cobra.Command, err error) error {
 	if !known || here.flag != "" && cmd.Flags().Lookup(here.flag) == nil {
 		return err
 	}
-	return told{fmt.Errorf("%w; here it is %s", err, here.say)}
+	return told{fmt.Errorf("%w; use %s", err, here.say)}
 }
 
 // told is an error that needs no more words. It hides what it wraps from those who would add some.

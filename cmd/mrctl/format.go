@@ -39,7 +39,7 @@ func parseFormat(format string) (recordWriter, error) {
 	for name := range strings.SplitSeq(format, ",") {
 		w, ok := fields[name]
 		if !ok {
-			return nil, fmt.Errorf("--print is json or a list of partition, offset, timestamp, key, value; not %q", format)
+			return nil, fmt.Errorf("--print must be json or a comma-separated list of partition, offset, timestamp, key and value, not %q", format)
 		}
 		writers = append(writers, w)
 	}

@@ -19,7 +19,7 @@ import (
 func FuzzPositions(f *testing.F) {
 	for _, s := range []string{
 		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
-		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "0x1", "1e3",
+		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "earliest", "Latest", "0x1", "1e3",
 	} {
 		f.Add(s)
 	}
@@ -28,13 +28,13 @@ func FuzzPositions(f *testing.F) {
 		to, errTo := parseTo(s)
 		n, errNumber := strconv.ParseInt(s, 10, 64)
 		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
-		switch {
-		case strings.EqualFold(strings.TrimSpace(s), "start"):
+		switch word := strings.ToLower(strings.TrimSpace(s)); {
+		case word == "start" || word == "earliest":
 			want(t, s, from, errFrom, client.Start())
 			if errTo == nil {
 				t.Error("--to start")
 			}
-		case strings.EqualFold(strings.TrimSpace(s), "end"):
+		case word == "end" || word == "latest":
 			want(t, s, from, errFrom, client.End())
 			want(t, s, to, errTo, client.End())
 		case errNumber == nil && n >= 0:

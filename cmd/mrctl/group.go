@@ -15,15 +15,26 @@ import (
 )
 
 func newGroup(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "group", Short: "Look at Raft groups", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:     "group",
+		Short:   "Inspect Raft groups (for consumer groups, see mrctl consumer)",
+		Example: examples("mrctl group describe 1"),
+		Args:    cobra.NoArgs,
+		RunE:    needCommand,
+	}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe ID",
-		Short: "Show the state of every replica of a group, as it says itself; 1 is the metadata group",
-		Args:  cobra.ExactArgs(1),
+		Short: "Show the state reported by each replica of a Raft group",
+		Long: `Show the state reported by each replica of a Raft group.
+
+Raft group 1 holds the cluster metadata. To find the Raft group of a partition, see the
+GROUP column of "mrctl topic describe".`,
+		Example: examples("mrctl group describe 1"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return usage(fmt.Errorf("a Raft group is a number, not %q; for a group of consumers: mrctl consumer describe %s", args[0], args[0]))
+				return usage(fmt.Errorf("Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
 			}
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeGroup(ctx, id)
@@ -71,9 +82,9 @@ func recoveryName(number uint64) string {
 }
 
 func (l *lostRange) text(w io.Writer) {
-	fmt.Fprintf(w, "LOST\tin recovery %s: everything below offset %d is there; from there on records that had been acknowledged may be gone. The next one got offset %d.", l.Recovery, l.Sure, l.End)
+	fmt.Fprintf(w, "LOST\tin recovery %s: records below offset %d are intact; acknowledged records at or above that offset may be lost. New records start at offset %d.", l.Recovery, l.Sure, l.End)
 	if l.Proven > l.End {
-		fmt.Fprintf(w, " There had been records up to offset %d.", l.Proven-1)
+		fmt.Fprintf(w, " Before the recovery, records existed up to offset %d.", l.Proven-1)
 	}
 	fmt.Fprintln(w)
 }
@@ -196,7 +207,7 @@ func (d *groupDescription) text(w io.Writer) {
 	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
 		if r.Detail == nil {
-			fmt.Fprintf(w, "%d\t%t\t%d\t(it did not answer)\n", r.Node, r.Quiet, r.Mailbox)
+			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.Node, r.Quiet, r.Mailbox)
 			continue
 		}
 		v := r.Detail
@@ -212,11 +223,11 @@ func (d *groupDescription) text(w io.Writer) {
 
 // leaderText shows how far the members are, and the end of the log, as the leader sees them.
 func (v *replicaDetail) leaderText(w io.Writer, node uint64) {
-	fmt.Fprintf(w, "\nMembers, as node %d knows them:\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
+	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
 	for _, m := range v.Members {
 		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.Node, m.Replica, m.Voter, m.State, m.Match, m.Next, m.Active, m.Paused, m.Inflight, orNone(m.Snapshot))
 	}
-	fmt.Fprintln(w, "\nLast entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
+	fmt.Fprintln(w, "\nLatest Raft log entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range v.Entries {
 		at := "-"
 		if e.Time != 0 {

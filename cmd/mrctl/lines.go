@@ -38,7 +38,7 @@ func (l *lines) next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	if len(line) > l.bytesMax {
-		return nil, fmt.Errorf("line %d has %d bytes, a record may have %d", l.number, len(line), l.bytesMax)
+		return nil, fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.number, len(line), l.bytesMax)
 	}
 	return line, nil
 }
@@ -50,7 +50,7 @@ func (l *lines) rest(part []byte) ([]byte, error) {
 		part, err := l.in.ReadSlice('\n')
 		l.long = append(l.long, part...)
 		if len(l.long) > l.bytesMax+1 {
-			return nil, fmt.Errorf("line %d has more than %d bytes, the limit of a record", l.number, l.bytesMax)
+			return nil, fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.number, l.bytesMax)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return l.long, err

@@ -34,7 +34,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	root.SetIn(stdin)
 	root.SetOut(o.stdout)
 	root.SetErr(o.stderr)
-	root.InitDefaultCompletionCmd() // it remembers stdout
+	addBuiltins(root) // after SetOut, because the completion command keeps the writer
 	finish(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 		fmt.Fprintf(stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
-		fmt.Fprintln(stderr, "mrctl: mrctl cluster health says what is wrong")
+		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find the cause")
 	}
 	if code == exitUnreachable {
 		fmt.Fprintf(stderr, "mrctl: %s\n", o.askedWhom(cmd))
@@ -65,8 +65,19 @@ func hasTwoPasswords(root *cobra.Command, args []string) bool {
 
 func newRoot(o *options) *cobra.Command {
 	root := &cobra.Command{
-		Use:           "mrctl",
-		Short:         "Append, read and look after multiraftd clusters",
+		Use:   "mrctl",
+		Short: "Produce and consume records, and administer a multiraftd cluster",
+		Long: `mrctl produces and consumes records, and administers a multiraftd cluster.
+
+mrctl connects to the client (gRPC) addresses of the nodes, not to their Kafka
+addresses. Results are written to stdout; progress, warnings and errors are written to
+stderr.`,
+		Example: examples(
+			"mrctl topic create orders",
+			"echo hello | mrctl produce orders",
+			"mrctl consume orders",
+			"mrctl --addr node1.example:7071,node2.example:7071 cluster health",
+		),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
@@ -87,7 +98,7 @@ func needCommand(cmd *cobra.Command, _ []string) error {
 	if err := cmd.Help(); err != nil {
 		return err
 	}
-	return usage(fmt.Errorf("%s needs a command", cmd.CommandPath()))
+	return usage(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
 }
 
 // finish makes every complaint about arguments a usage error, also of what cobra brings along, whose groups print

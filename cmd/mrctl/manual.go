@@ -4,4 +4,8 @@ package main
 
 import "github.com/multiraftd/multiraftd/cmd/manual"
 
-func init() { manual.Main(newRoot(&options{})) }
+func init() {
+	root := newRoot(&options{})
+	addBuiltins(root)
+	manual.Main(root)
+}

@@ -27,7 +27,7 @@ func parseMoment(s string, here *time.Location) (time.Time, error) {
 			continue
 		}
 		if name, offset := t.Zone(); offset == 0 && name != "" && name != "UTC" && name != "GMT" {
-			return time.Time{}, fmt.Errorf("%q has a zone, %s, that means several: write it as +02:00, or Z for UTC", s, name)
+			return time.Time{}, fmt.Errorf("ambiguous time zone %s in %q: use an offset such as +02:00, or Z for UTC", name, s)
 		}
 		return t, nil
 	}
@@ -36,14 +36,14 @@ func parseMoment(s string, here *time.Location) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("%q is not a time like 2026-12-24T10:00:00Z, 2026-12-24T10:00:00+01:00 or, by the clock of this machine, \"2026-12-24 10:00\"", s)
+	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, 2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
 }
 
 // parseInterval reads how often something is to be done.
 func parseInterval(s string) (time.Duration, error) {
 	d, err := typed.Duration(s)
 	if err != nil || d < time.Second {
-		return 0, errors.New("want a time of a second or more, such as 1h, 30m or 1d")
+		return 0, errors.New("want a duration of at least 1s, such as 30m, 1h or 1d")
 	}
 	return d, nil
 }

@@ -18,16 +18,27 @@ import (
 const pollInterval = 250 * time.Millisecond
 
 func newNode(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "List nodes, drain and remove them", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "node",
+		Short: "List, drain and remove nodes (brokers)",
+		Example: examples(
+			"mrctl node list",
+			"mrctl node drain 3",
+			"mrctl node remove 3",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newNodeList(o), newNodeDrain(o), newNodeRemove(o), newNodeCanStop(o))
 	return cmd
 }
 
 func newNodeList(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "List the cluster's nodes",
-		Args:  cobra.NoArgs,
+		Use:     "list",
+		Short:   "List the nodes with their addresses, leader counts and replica counts",
+		Example: examples("mrctl node list"),
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				st, err := c.ClusterStatus(ctx)
@@ -44,7 +55,7 @@ func newNodeList(o *options) *cobra.Command {
 func nodeID(arg string) (uint64, error) {
 	id, err := strconv.ParseUint(arg, 10, 64)
 	if err != nil || id == 0 {
-		return 0, usage(fmt.Errorf("a node is a number of at least 1, not %q", arg))
+		return 0, usage(fmt.Errorf("node ID must be a positive integer, not %q", arg))
 	}
 	return id, nil
 }
@@ -76,7 +87,7 @@ func (o *options) followWith(cmd *cobra.Command, c *client.Client, what string, 
 			return nil
 		}
 		if time.Since(changed) > o.timeout {
-			return fmt.Errorf("%s: no progress for %v (%s); it goes on by itself, and the same command follows it again", what, o.timeout, last)
+			return fmt.Errorf("%s: no progress for %v (%s); the operation continues in the cluster, and you can rerun the command to keep watching it", what, o.timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():
@@ -99,9 +110,16 @@ func newNodeDrain(o *options) *cobra.Command {
 	var cancel bool
 	cmd := &cobra.Command{
 		Use:   "drain ID [--cancel]",
-		Short: "Move everything away from a node, leaders first, and wait until nothing is left",
-		Long: "Move everything away from a node, leaders first, and wait until nothing is left. An interrupted drain goes on in\n" +
-			"the cluster; the same command follows it again. --cancel ends it: what has moved stays where it is.",
+		Short: "Move all leaders and replicas off a node",
+		Long: `Move all leaders and then all replicas off a node, and wait until the node is empty.
+
+If you interrupt the command, the drain continues in the cluster; rerun the command to
+watch the progress. --cancel stops the drain, but does not move back the replicas that
+have already moved.`,
+		Example: examples(
+			"mrctl node drain 3",
+			"mrctl node drain 3 --cancel",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
@@ -129,20 +147,20 @@ func newNodeDrain(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "end the drain")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the node accept replicas again")
 	return cmd
 }
 
 func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	switch {
 	case cancel:
-		return "takes replicas again"
+		return "drain canceled; the node accepts replicas again"
 	case r.GetDone():
-		return "nothing is left on it"
+		return "drained; no replicas or leaders remain"
 	}
 	s := fmt.Sprintf("%d replicas and %d leaders left", r.GetReplicasLeft(), r.GetLeadersLeft())
 	if r.GetVotes() {
-		s += ", votes in the metadata group"
+		s += ", still a voter in the metadata Raft group"
 	}
 	if r.GetStuck() != "" {
 		s += "; " + r.GetStuck() + "; try: " + r.GetTry()
@@ -154,8 +172,17 @@ func newNodeRemove(o *options) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "remove ID [--force]",
-		Short: "End a node's membership for good; --force for one that is gone and still has replicas",
-		Args:  cobra.ExactArgs(1),
+		Short: "Permanently remove a node from the cluster",
+		Long: `Permanently remove a node from the cluster.
+
+Drain the node first with "mrctl node drain": the cluster refuses to remove a node that
+still has replicas or is a voter in the metadata Raft group. If the node is permanently
+lost and cannot be drained, use --force.`,
+		Example: examples(
+			"mrctl node remove 3",
+			"mrctl node remove 3 --force",
+		),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
@@ -173,7 +200,7 @@ func newNodeRemove(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "the node is gone for good: nobody waits for its replicas any more")
+	cmd.Flags().BoolVar(&force, "force", false, "remove a permanently lost node even though it still has replicas")
 	return cmd
 }
 
@@ -186,8 +213,11 @@ type canStop struct {
 func newNodeCanStop(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "can-stop ID",
-		Short: "Say whether every group goes on without a node, and why not; exits with 10 for no",
-		Args:  cobra.ExactArgs(1),
+		Short: "Check whether a node can be stopped safely; exit with 10 if not",
+		Long: `Check whether every Raft group would stay available if the node stopped now. If not,
+print the reasons and exit with 10.`,
+		Example: examples("mrctl node can-stop 2"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {

@@ -46,19 +46,19 @@ type options struct {
 }
 
 func (o *options) bind(flags *pflag.FlagSet) {
-	flags.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "client addresses of some nodes, separated by commas (environment "+addrEnv+")")
-	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA of the nodes' certificates, where nodes want TLS (environment "+tlsEnv+"CA)")
-	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with a certificate to show to nodes that want one (environment "+tlsEnv+"CERT)")
-	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with its private key (environment "+tlsEnv+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "`name` that the nodes' certificates have, where it is not that in their addresses; alone: TLS by the system's CAs (environment "+tlsEnv+"SERVER_NAME)")
+	flags.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
+	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to verify in the nodes' certificates instead of the host in the address; without --tls-ca, enables TLS with the system CAs (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(flags)
-	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "give up after this long; for append, read, backup and restore: without progress")
-	flags.StringVarP(&o.output, "output", "o", "text", "text or json")
+	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; for append, read, backup and restore, the longest time without progress")
+	flags.StringVarP(&o.output, "output", "o", "text", "output `format`: text or json")
 }
 
 func (o *options) validate() error {
 	if o.output != "text" && o.output != "json" {
-		return usage(fmt.Errorf("-o is text or json, not %q", o.output))
+		return usage(fmt.Errorf("-o must be text or json, not %q", o.output))
 	}
 	if o.timeout <= 0 {
 		return usage(errors.New("--timeout must be positive"))
@@ -105,9 +105,9 @@ func (o *options) password(ctx context.Context) (string, error) {
 	if err != nil || password != "" || o.login.User == "" {
 		return password, usage(err)
 	}
-	password, err = o.ask(ctx, "Password of "+o.login.User+": ")
+	password, err = o.ask(ctx, "Password for "+o.login.User+": ")
 	if errors.Is(err, errNoTerminal) {
-		return "", usage(fmt.Errorf("%w of %s: give --password-file, or MULTIRAFT_PASSWORD in the environment", err, o.login.User))
+		return "", usage(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD", err, o.login.User))
 	}
 	return password, err
 }
@@ -118,7 +118,7 @@ func (o *options) tellLogin(ctx context.Context, c *client.Client) {
 		return
 	}
 	if _, err := c.ListUsers(ctx); errors.Is(err, client.NotAllowed) {
-		fmt.Fprintln(o.stderr, "mrctl: the cluster asks who may do what, and shows nothing to who has not logged in: give --user and --password-file")
+		fmt.Fprintln(o.stderr, "mrctl: the list may be incomplete because authorization is enabled and you are not authenticated; use --user and --password-file")
 	}
 }
 
@@ -126,11 +126,11 @@ func (o *options) tellLogin(ctx context.Context, c *client.Client) {
 func (o *options) askedWhom(cmd *cobra.Command) string {
 	switch {
 	case cmd.Flags().Changed("addr"):
-		return "the addresses are those of --addr"
+		return "the node addresses came from --addr"
 	case os.Getenv(addrEnv) != "":
-		return "the addresses are those of " + addrEnv + " in the environment; --addr names others"
+		return "the node addresses came from the environment variable " + addrEnv + "; use --addr to override them"
 	}
-	return "the addresses are the default; --addr or " + addrEnv + " in the environment names others"
+	return "the default node addresses were used; to connect to other nodes, use --addr or set " + addrEnv
 }
 
 // logger says on stderr what the client has to say while it waits.

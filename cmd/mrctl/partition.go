@@ -17,7 +17,16 @@ import (
 )
 
 func newPartition(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "partition", Short: "Move partitions and their leaders", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "partition",
+		Short: "Reassign partition replicas and transfer leadership",
+		Example: examples(
+			"mrctl partition move orders 0 --to 2,3,4",
+			"mrctl partition transfer-leader orders 0 --to 3",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newPartitionMove(o), newPartitionTransfer(o))
 	return cmd
 }
@@ -25,7 +34,7 @@ func newPartition(o *options) *cobra.Command {
 func partitionArg(arg string) (uint32, error) {
 	p, err := strconv.ParseUint(arg, 10, 32)
 	if err != nil {
-		return 0, usage(fmt.Errorf("a partition is a number, not %q", arg))
+		return 0, usage(fmt.Errorf("partition must be a non-negative integer, not %q", arg))
 	}
 	return uint32(p), nil
 }
@@ -56,10 +65,19 @@ func newPartitionMove(o *options) *cobra.Command {
 	var noWait, fewer, cancel bool
 	cmd := &cobra.Command{
 		Use:   "move TOPIC PARTITION --to NODE,NODE,... [--fewer-copies] [--no-wait] | --cancel",
-		Short: "Move a partition to these nodes, and its leadership to the first, and wait until it is there",
-		Long: "Move a partition to these nodes, and its leadership to the first, and wait until it is there. They are all the nodes\n" +
-			"that will have a copy: fewer than now, and than the topic is meant to have, are refused without --fewer-copies.\n\n" +
-			"--cancel takes back a move that is under way, whatever it waits for, and waits until the partition is where it was.",
+		Short: "Reassign a partition's replicas to the given nodes",
+		Long: `Reassign a partition's replicas to the given nodes, wait for the move to finish, and
+transfer leadership to the first node in the list.
+
+--to lists every node that should have a replica. A move that would reduce the number of
+replicas to below the topic's replication factor requires --fewer-copies.
+
+--cancel cancels a move in progress, even a blocked one, and waits until the partition
+is back on its original nodes.`,
+		Example: examples(
+			"mrctl partition move orders 0 --to 2,3,4",
+			"mrctl partition move orders 0 --cancel",
+		),
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := partitionArg(args[1])
@@ -67,7 +85,7 @@ func newPartitionMove(o *options) *cobra.Command {
 			case err != nil:
 				return err
 			case cancel && (to != "" || fewer):
-				return usage(errors.New("--cancel takes a move back, and goes without --to"))
+				return usage(errors.New("--cancel cannot be used with --to or --fewer-copies"))
 			case cancel:
 				return o.cancelMove(cmd, args[0], p, noWait)
 			case !cmd.Flags().Changed("to"):
@@ -85,10 +103,10 @@ func newPartitionMove(o *options) *cobra.Command {
 			return o.move(cmd, args[0], p, nodes, noWait)
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "the nodes that should have a replica, the one that should lead first")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait: the cluster goes on with it, and the same command follows it")
-	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "the partition is to have fewer copies than now")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "take back the move that is under way")
+	cmd.Flags().StringVar(&to, "to", "", "comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the move to finish; rerun the command without this flag to watch the progress")
+	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "allow the move to reduce the number of replicas to below the topic's replication factor")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress")
 	return cmd
 }
 
@@ -143,7 +161,7 @@ func (o *options) keepCopies(cmd *cobra.Command, topic string, p uint32, nodes [
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
-		return usage(fmt.Errorf("%s/%d has %d copies, on nodes %v, and would have %d: name all nodes that should have one, or add --fewer-copies if that is what you mean",
+		return usage(fmt.Errorf("%s/%d has %d replicas, on nodes %v, and the move would leave %d: list every node that should have a replica in --to, or add --fewer-copies to confirm",
 			topic, p, len(now), now, len(nodes)))
 	})
 }
@@ -166,7 +184,7 @@ func (o *options) move(cmd *cobra.Command, topic string, p uint32, nodes []uint6
 		return err
 	}
 	if resp.GetDone() && !sameNodes(resp.GetVoters(), nodes) {
-		return fmt.Errorf("%s/%d is on nodes %v: another move took the place of this one", topic, p, resp.GetVoters())
+		return fmt.Errorf("the move of %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
 	}
 	if resp.GetDone() {
 		o.prefer(cmd, topic, p, nodes[0])
@@ -186,22 +204,22 @@ func (o *options) prefer(cmd *cobra.Command, topic string, p uint32, node uint64
 		return err
 	})
 	if err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: node %d does not lead: %v; to try again: mrctl partition transfer-leader %s %d --to %d\n", topic, p, node, err, topic, p, node)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: mrctl partition transfer-leader %s %d --to %d\n", topic, p, node, err, topic, p, node)
 		return
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: led by node %d\n", topic, p, node)
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the leader is node %d\n", topic, p, node)
 }
 
 func moveText(r *multiraftv1.MovePartitionResponse) string {
-	s := fmt.Sprintf("on nodes %v", r.GetVoters())
+	s := fmt.Sprintf("replicas on nodes %v", r.GetVoters())
 	if r.GetDone() {
 		return s
 	}
 	if len(r.GetLearners()) > 0 {
-		s += fmt.Sprintf(", being filled on %v", r.GetLearners())
+		s += fmt.Sprintf(", copying to nodes %v", r.GetLearners())
 	}
 	if r.GetWaits() != "" {
-		s += ", waits for " + r.GetWaits()
+		s += ", waiting for " + r.GetWaits()
 	}
 	return s
 }
@@ -225,13 +243,14 @@ func sameNodes(a, b []uint64) bool {
 func newPartitionTransfer(o *options) *cobra.Command {
 	var to uint64
 	cmd := &cobra.Command{
-		Use:   "transfer-leader TOPIC PARTITION --to NODE",
-		Short: "Hand a partition's leadership to a node that has a replica",
-		Args:  cobra.ExactArgs(2),
+		Use:     "transfer-leader TOPIC PARTITION --to NODE",
+		Short:   "Transfer a partition's leadership to another replica",
+		Example: examples("mrctl partition transfer-leader orders 0 --to 3"),
+		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := partitionArg(args[1])
 			if err == nil && to == 0 {
-				err = usage(errors.New("--to is a node, at least 1"))
+				err = usage(errors.New("--to must be a node ID of at least 1"))
 			}
 			if err != nil {
 				return err
@@ -252,7 +271,7 @@ func newPartitionTransfer(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "the node")
+	cmd.Flags().Uint64Var(&to, "to", 0, "ID of the `node` that should become the leader; the node must have a replica (required)")
 	typed.Require(cmd, "to")
 	return cmd
 }

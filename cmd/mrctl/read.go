@@ -39,12 +39,38 @@ type readOptions struct {
 	write  recordWriter
 }
 
+const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
+value of every record, one partition after another, and exits at the end of the topic.
+
+--from accepts these positions:
+
+  start, earliest   the oldest retained record
+  end, latest       the end of the partition, so only new records are printed
+  1200              an offset
+  @TIME             the first record at or after a time, such as @2026-01-31T12:00:00Z
+  15m               the first record at or after this long ago
+
+When --from is an offset, partitions that end before the offset are skipped. With
+--follow, mrctl waits for those partitions to reach the offset.
+
+With --group, mrctl joins a consumer group, resumes from the committed offsets, and
+commits the offsets of the records that it prints. --from then applies only to
+partitions without a committed offset.`
+
 func newRead(o *options) *cobra.Command {
 	r := &readOptions{options: o}
 	cmd := &cobra.Command{
-		Use:   "read TOPIC",
-		Short: "Read records, of all partitions one after the other or of one",
-		Args:  cobra.ExactArgs(1),
+		Use:     "read TOPIC",
+		Aliases: []string{"consume"},
+		Short:   "Consume records from a topic and print them (alias: consume)",
+		Long:    readHelp,
+		Example: examples(
+			"mrctl read orders",
+			"mrctl consume orders --from latest --follow",
+			"mrctl read orders --partition 2 --from 1200 --max 10",
+			"mrctl read orders --group billing --print offset,key,value",
+		),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.topic = args[0]
 			if err := r.validate(cmd); err != nil {
@@ -54,13 +80,13 @@ func newRead(o *options) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.Int64Var(&r.partition, "partition", -1, "read this partition only")
-	f.StringVar(&r.from, "from", "start", "start, end, an offset (partitions that end before it are left out, with --follow until they get there), @TIME as in @2026-01-31T12:00:00Z, or how long ago, as 15m")
-	f.StringVar(&r.to, "to", "end", "end (as of now) or an offset, exclusive")
-	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 = no limit")
-	f.BoolVar(&r.follow, "follow", false, "wait for more records at the end")
-	f.StringVar(&r.group, "group", "", "read as a member of this group of consumers: go on where it stopped, and commit what was printed")
-	f.StringVar(&r.format, "print", "value", "value, json, or a list of partition, offset, timestamp, key, value")
+	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
+	f.StringVar(&r.from, "from", "start", "`position` to start at: start (or earliest), end (or latest), an offset, @TIME, or a duration ago such as 15m")
+	f.StringVar(&r.to, "to", "end", "`position` to stop before: an offset, or end (or latest) for the end offset when the command starts")
+	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
+	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
+	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the printed records")
+	f.StringVar(&r.format, "print", "value", "`fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
 
@@ -70,15 +96,15 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	}
 	f := cmd.Flags()
 	if f.Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
-		return usage(fmt.Errorf("no partition has the number %d", r.partition))
+		return usage(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 	}
 	if r.follow && f.Changed("to") {
-		return usage(errors.New("--follow and --to exclude each other"))
+		return usage(errors.New("--follow and --to cannot be used together"))
 	}
 	if r.max < 0 {
 		return usage(errors.New("--max must not be negative"))
 	}
-	r.from, r.to = strings.ToLower(strings.TrimSpace(r.from)), strings.ToLower(strings.TrimSpace(r.to))
+	r.from, r.to = canonicalPosition(r.from), canonicalPosition(r.to)
 	from, err := parsePosition("--from", r.from)
 	if err != nil {
 		return usage(err)
@@ -97,15 +123,27 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	return r.validateGroup(cmd)
 }
 
+// canonicalPosition trims and lowercases a position, and maps Kafka's "earliest" and "latest" to
+// "start" and "end".
+func canonicalPosition(s string) string {
+	switch s = strings.ToLower(strings.TrimSpace(s)); s {
+	case "earliest":
+		return "start"
+	case "latest":
+		return "end"
+	}
+	return s
+}
+
 // parsePosition reads a place in a topic: an offset, a time, how long ago, start or end.
 func parsePosition(flag, s string) (client.Position, error) {
-	switch strings.ToLower(strings.TrimSpace(s)) {
+	switch canonicalPosition(s) {
 	case "start":
 		return client.Start(), nil
 	case "end":
 		return client.End(), nil
 	}
-	at, err := parseOffset(flag, s, "start, end, an offset, a time such as @2026-01-31T12:00:00Z, or how long ago, as 15m")
+	at, err := parseOffset(flag, s, "start (or earliest), end (or latest), an offset, a time such as @2026-01-31T12:00:00Z, or a duration ago such as 15m")
 	if err == nil {
 		return at, nil
 	}
@@ -123,16 +161,16 @@ func parsePosition(flag, s string) (client.Position, error) {
 }
 
 func parseTo(s string) (client.Position, error) {
-	if strings.EqualFold(strings.TrimSpace(s), "end") {
+	if canonicalPosition(s) == "end" {
 		return client.End(), nil
 	}
-	return parseOffset("--to", s, "end or an offset")
+	return parseOffset("--to", s, "end (or latest) or an offset")
 }
 
 func parseOffset(flag, s, want string) (client.Position, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 {
-		return client.Position{}, fmt.Errorf("%s: %q is neither a position nor an offset: want %s", flag, s, want)
+		return client.Position{}, fmt.Errorf("%s: invalid position %q: want %s", flag, s, want)
 	}
 	return client.Offset(n), nil
 }
@@ -275,7 +313,7 @@ func (r *readOptions) goOn(reader *client.Reader, cfg client.ReadConfig) {
 	}
 	reader.SkipTruncated(func(first, next int64) {
 		if first = max(first, from); first < next {
-			fmt.Fprintf(r.stderr, "%s/%d: retention took the records from %d to %d before they were read; going on at %d\n", r.topic, cfg.Partition, first, next-1, next)
+			fmt.Fprintf(r.stderr, "%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n", r.topic, cfg.Partition, first, next-1, next)
 		}
 	})
 }

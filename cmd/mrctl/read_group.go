@@ -18,13 +18,13 @@ func (r *readOptions) validateGroup(cmd *cobra.Command) error {
 	case !f.Changed("group"):
 		return nil
 	case r.group == "":
-		return usage(errors.New("--group needs a name"))
+		return usage(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
-		return usage(errors.New("--group and --partition exclude each other: the members of a group share the partitions"))
+		return usage(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
 	case f.Changed("to"):
-		return usage(errors.New("--group and --to exclude each other: --max ends it sooner"))
+		return usage(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.config.From == client.Offset(r.fromOffset()):
-		return usage(errors.New("--group goes on where the group stopped; --from says where to begin when it has not read the topic before: start, end or @TIME. For an offset, see mrctl consumer reset"))
+		return usage(errors.New("--from cannot be an offset with --group: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
 	}
 	return nil
 }

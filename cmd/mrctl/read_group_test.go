@@ -97,11 +97,11 @@ func TestAReadOfAGroupSaysWhatItCantDo(t *testing.T) {
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for args, want := range map[string]string{
-		"--group g --partition 0": "share the partitions",
-		"--group g --to 3":        "--max ends it sooner",
+		"--group g --partition 0": "assigns partitions to its members",
+		"--group g --to 3":        "use --max to stop early",
 		"--group g --from 3":      "mrctl consumer reset",
 		"--group g --from 0":      "mrctl consumer reset",
-		"--group=":                "needs a name",
+		"--group=":                "needs a consumer group name",
 	} {
 		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: %+v", args, r)

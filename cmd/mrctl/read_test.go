@@ -71,7 +71,7 @@ func TestAReadFromTheStartGoesOnWhereRetentionHasMovedIt(t *testing.T) {
 		}
 	}}
 	code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"}, nil, &stdout, &stderr)
-	if want := "t/0: retention took the records from 1 to 3 before they were read; going on at 4\n"; code != exitDone || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
+	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != exitDone || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
 		t.Errorf("exit %d, %d bytes, %q, want %q", code, stdout.Len(), stderr.String(), want)
 	}
 }

@@ -68,18 +68,26 @@ func newBackupRehearse(o *options, at *placeFlags) *cobra.Command {
 	r := &rehearsal{options: o, at: at}
 	cmd := &cobra.Command{
 		Use:   "rehearse " + whereBackupsAre + " [--until TIME]",
-		Short: "Restore a backup into a cluster of its own, compare each record, and say how long it took",
-		Long: `Restore a backup into a cluster of its own on this machine, compare all records and how far consumer groups have come
-with the backup, and say how long it took. No other cluster is asked or changed. It needs multiraftd beside mrctl or on the
-PATH, and as much room as the backup has in the folder for temporary files (--work-dir names another). Nothing of it is left.`,
+		Short: "Test a backup by restoring it into a temporary local cluster",
+		Long: `Test a backup by restoring it into a temporary one-node cluster on this machine. mrctl
+compares all restored records and committed offsets with the backup, reports how long
+the restore took, and then removes the temporary cluster. No other cluster is contacted.
+
+The test restore needs the multiraftd binary, next to mrctl or on the PATH. It also
+needs as much free space as the backup takes, in the temporary directory or in
+--work-dir.`,
+		Example: examples(
+			"mrctl backup rehearse /var/backups/multiraftd",
+			"mrctl backup rehearse s3://backups/prod --topic orders --work-dir /mnt/scratch",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.until, "until", "", "restore only what had been stored before this `TIME`, as in mrctl restore")
-	f.StringArrayVar(&r.topics, "topic", nil, "only this topic; may be given several times (default: all)")
-	f.StringVar(&r.binary, "multiraftd", "", "the `file` of multiraftd (default: beside mrctl, or on the PATH)")
-	f.StringVar(&r.dir, "work-dir", "", "`folder` in which the cluster has its data meanwhile (default: that for temporary files)")
+	f.StringVar(&r.until, "until", "", "restore only the data stored before this `TIME`, as in mrctl restore")
+	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&r.binary, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
+	f.StringVar(&r.dir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
 	return cmd
 }
 
@@ -132,7 +140,7 @@ func findMultiraftd() (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", usage(errors.New("a rehearsal starts a cluster, and there is no multiraftd beside mrctl or on the PATH: name it with --multiraftd FILE"))
+		return "", usage(errors.New("cannot start a temporary cluster for the test restore: multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
 	}
 	return path, nil
 }
@@ -169,12 +177,12 @@ func (r *rehearsed) compare(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
-			return fmt.Errorf("topic %s: %d of %d records came back", t.Topic.Name, t.WereThere, t.Topic.Records())
+			return fmt.Errorf("test restore of topic %s: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
 		r.Topics = append(r.Topics, rehearsedTopic{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {
 			if groups[g.Name] = true; g.Left != "" {
-				return fmt.Errorf("consumer group %s did not come back as it was: %s", g.Name, g.Left)
+				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", g.Name, g.Left)
 			}
 		}
 	}
@@ -187,7 +195,7 @@ func (r *rehearsal) report(cmd *cobra.Command, res *rehearsed) error {
 	for _, t := range res.Topics {
 		records, size = records+t.Records, size+t.Bytes
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "all is as in the backup: %d records, %.1f MB, consumer groups: %d. The restore took %.1f s, comparing %.1f s\n",
+	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. The restore took %.1f s and the comparison took %.1f s\n",
 		records, float64(size)/1e6, res.ConsumerGroups, res.RestoreSeconds, res.CompareSeconds)
 	return r.print(cmd.OutOrStdout(), res, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tSTATUS")
@@ -229,7 +237,7 @@ func startRehearsal(ctx context.Context, binary, dir string) (*rehearsalCluster,
 		started <- err
 		if err == nil {
 			r.err = cmd.Wait()
-			lost(errors.New("the cluster of the rehearsal has ended"))
+			lost(errors.New("the temporary cluster for the test restore exited"))
 		}
 		close(r.ended)
 	}()
@@ -244,7 +252,7 @@ func startRehearsal(ctx context.Context, binary, dir string) (*rehearsalCluster,
 func (r *rehearsalCluster) stop() error {
 	select {
 	case <-r.ended:
-		return fmt.Errorf("the cluster of the rehearsal has ended by itself (%v): %s", r.err, r.lastWords())
+		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.err, r.lastWords())
 	default:
 	}
 	r.end()
@@ -258,7 +266,7 @@ func (r *rehearsalCluster) lastWords() string {
 	if len(said) > saidBytesMax {
 		said = said[len(said)-saidBytesMax:]
 	}
-	return cmp.Or(said, "it has said nothing")
+	return cmp.Or(said, "multiraftd wrote nothing to stderr")
 }
 
 // freeBasePort finds ports that nobody listens on.
@@ -269,7 +277,7 @@ func freeBasePort() (int, error) {
 			return base, nil
 		}
 	}
-	return 0, fmt.Errorf("no free ports for a cluster between %d and %d", basePortFirst, basePortFirst+basePortsTried*basePortStep)
+	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", basePortFirst, basePortFirst+basePortsTried*basePortStep)
 }
 
 func free(base int) bool {

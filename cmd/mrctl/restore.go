@@ -14,30 +14,42 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 )
 
+const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics with their partitions and
+settings, and appends each record exactly once, with its original key, value, headers,
+timestamp and offset.
+
+The committed offsets of consumer groups are restored too, except for a consumer group
+that has members or has committed different offsets in this cluster. Users and ACLs are
+restored only if the cluster has none; see --users.
+
+--until TIME restores only what the cluster had stored before TIME, including topics
+that were deleted later. Write TIME as 2026-12-24T10:00:00Z, or in local time as
+"2026-12-24 10:00".
+
+mrctl verifies the whole backup before it changes anything. The restore fails if a topic
+already exists, unless an earlier restore of the same backup created the topic. In that
+case, mrctl compares the existing records and appends the rest, so rerunning the command
+resumes an interrupted restore.`
+
 func newRestore(o *options) *cobra.Command {
 	r := backup.RestoreOptions{}
 	var at placeFlags
 	var until, users string
 	cmd := &cobra.Command{
 		Use:   "restore " + whereBackupsAre + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
-		Short: "Create the topics of a backup and append their records",
-		Long: `Create the topics of a backup in this cluster, with their partitions and settings, and append their records,
-each once. Keys, values, headers, timestamps and offsets are what they were, and consumer groups go on where they
-were. A group that has members, or has committed other offsets in this cluster, stays as it is. Users and rules come
-back where the cluster has none.
-
---until TIME stops before a mistake: what the cluster had stored by then is restored, topics that were deleted since
-included. TIME is 2026-12-24T10:00:00Z, or, by the clock of this machine, "2026-12-24 10:00".
-
-The whole backup is checked first. A topic that is there already is refused, unless an earlier restore of the
-same backup made it: then what is in it is compared, and the rest appended. So a restore that was interrupted
-goes on with the same command.`,
+		Short: "Restore topics, committed offsets, users and ACLs from a backup",
+		Long:  restoreHelp,
+		Example: examples(
+			"mrctl restore /var/backups/multiraftd",
+			"mrctl restore s3://backups/prod --until '2026-12-24 10:42'",
+			"mrctl restore s3://backups/prod --topic orders --as orders.old --replication-factor 1",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f := cmd.Flags()
 			switch {
 			case f.Changed("as") && len(r.Topics) != 1:
-				return usage(errors.New("--as is a name for one topic: say which with --topic"))
+				return usage(errors.New("--as requires exactly one --topic"))
 			case f.Changed("as") && r.As == "":
 				return usage(errors.New("--as must not be empty"))
 			case f.Changed("replicas") && r.Replicas == 0:
@@ -74,14 +86,14 @@ goes on with the same command.`,
 	}
 	f := cmd.Flags()
 	at.bind(f)
-	f.StringVar(&until, "until", "", "restore only what had been stored before this `TIME`")
-	f.StringVar(&users, "users", "", "users and rules: `add` those that are not there, or none (default: where the cluster has none, and all topics are restored)")
-	f.StringArrayVar(&r.Topics, "topic", nil, "only this topic; may be given several times (default: all in the backup)")
-	f.StringVar(&r.As, "as", "", "restore the topic that --topic names under this name")
-	f.Uint32Var(&r.Replicas, "replicas", 0, "replicas of each partition (default: as many as there were)")
-	f.BoolVar(&r.NoSettings, "no-settings", false, "leave out Kafka's settings of the topics, where the cluster does not take them")
-	f.BoolVar(&r.NoConsumers, "no-consumers", false, "leave consumer groups alone")
-	f.BoolVar(&r.Renumber, "renumber", false, "let partitions whose first records had gone begin at offset 0, for clusters in which all do")
+	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
+	f.StringVar(&users, "users", "", "`policy` for users and ACLs: add (restore the missing ones) or none (default: restore them only if the cluster has none and --topic is not used)")
+	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
+	bindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
+	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
+	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
+	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the cluster cannot create partitions with a nonzero start offset")
 	return cmd
 }
 
@@ -95,9 +107,9 @@ func parseUntil(cmd *cobra.Command, until string) (time.Time, error) {
 		return time.Time{}, usage(fmt.Errorf("--until: %w", err))
 	}
 	if t.After(time.Now()) {
-		return time.Time{}, usage(fmt.Errorf("--until %s is %s, which is yet to come", until, stamp(t)))
+		return time.Time{}, usage(fmt.Errorf("--until %s is in the future (%s)", until, stamp(t)))
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "restoring what had been stored before %s\n", stamp(t))
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", stamp(t))
 	return t, nil
 }
 
@@ -110,7 +122,7 @@ func parseUsers(s string) (backup.UserPolicy, error) {
 	case "none":
 		return backup.UsersLeft, nil
 	}
-	return 0, usage(fmt.Errorf("--users is add or none, not %q", s))
+	return 0, usage(fmt.Errorf("--users must be add or none, not %q", s))
 }
 
 // sayUnfinished tells what an unfinished restore leaves behind.
@@ -127,10 +139,10 @@ func sayUnfinished(out io.Writer, restored []backup.Restored) {
 		}
 		names += " " + r.As
 		if r.ID == 0 {
-			names += " (perhaps)"
+			names += " (possibly)"
 		}
 	}
-	fmt.Fprintf(out, "not all is restored. The same command goes on; mrctl topic delete undoes it. In the cluster:%s\n", names)
+	fmt.Fprintf(out, "the restore is incomplete. Rerun the command to resume, or use mrctl topic delete to undo it. Topics created:%s\n", names)
 }
 
 func printRestored(o *options, cmd *cobra.Command, restored []backup.Restored) error {
@@ -157,7 +169,7 @@ func printRestored(o *options, cmd *cobra.Command, restored []backup.Restored) e
 		v := view{r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere, []renumberedView{}, []groupView{}}
 		for _, p := range r.Renumbered {
 			v.Renumbered = append(v.Renumbered, renumberedView(p))
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d begins at offset 0 now: every offset is %d less than it was\n", r.As, p.Partition, p.By)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d was renumbered to start at offset 0: every offset is %d lower than in the backup\n", r.As, p.Partition, p.By)
 		}
 		for _, g := range r.Groups {
 			v.Groups = append(v.Groups, groupView(g))
@@ -192,12 +204,12 @@ func sayGroups(out io.Writer, restored []backup.Restored) {
 			continue
 		}
 		told++
-		fmt.Fprintf(out, "consumer group %s stays as it is: %s\n", name, left[name])
+		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", name, left[name])
 	}
 	if untold > 0 {
-		fmt.Fprintf(out, "and so do %d more: -o json names them\n", untold)
+		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", untold)
 	}
 	if n := len(left) - told - untold; n > 0 {
-		fmt.Fprintf(out, "consumer groups that go on where they were: %d\n", n)
+		fmt.Fprintf(out, "consumer groups with restored offsets: %d\n", n)
 	}
 }

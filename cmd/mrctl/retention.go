@@ -19,8 +19,8 @@ const unlimited = "unlimited"
 type retentionFlags struct{ age, bytes string }
 
 func (f *retentionFlags) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.age, "retention", unlimited, "how long records are kept: a duration such as 7d or 90m, or "+unlimited)
-	cmd.Flags().StringVar(&f.bytes, "retention-bytes", unlimited, "how much of each partition is kept: a size such as 10GiB or 512MiB, or "+unlimited)
+	cmd.Flags().StringVar(&f.age, "retention", unlimited, "how long to keep records: a `duration` such as 7d or 90m, or "+unlimited)
+	cmd.Flags().StringVar(&f.bytes, "retention-bytes", unlimited, "how much data to keep per partition: a `size` such as 10GiB or 512MiB, or "+unlimited)
 }
 
 // values reads both flags.

@@ -12,7 +12,7 @@ import (
 )
 
 // errNoTerminal: nobody is there to be asked.
-var errNoTerminal = errors.New("there is no terminal to ask for a password")
+var errNoTerminal = errors.New("no terminal is available to prompt for a password")
 
 // atTerminal says whether somebody types what is read.
 func atTerminal(stdin io.Reader) bool {

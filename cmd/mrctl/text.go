@@ -60,7 +60,7 @@ func (r *textReader) begin() io.Reader {
 }
 
 // errNoText says what to do about input that is not the text that --input says it is.
-var errNoText = errors.New("it is not text in UTF-8, nor in UTF-16 with a byte-order mark; convert it first, as with iconv -f WINDOWS-1252 -t UTF-8")
+var errNoText = errors.New("input is neither UTF-8 nor UTF-16 with a byte-order mark; convert it first, for example with iconv -f WINDOWS-1252 -t UTF-8")
 
 // line returns a line without the CR before its end.
 func (r *textReader) line(line []byte) ([]byte, error) {
@@ -97,7 +97,7 @@ func newSource(stdin io.Reader, bytesMax int, input, separator string, stderr io
 func (s *source) next() ([]byte, error) {
 	line, err := s.lines.next()
 	if errors.Is(err, io.EOF) && s.separator != "" && !s.keys && s.number > 1 {
-		fmt.Fprintf(s.stderr, "mrctl: no line has the separator %q, so no record has a key\n", s.separator)
+		fmt.Fprintf(s.stderr, "mrctl: no input line contains the key separator %q, so no record has a key\n", s.separator)
 	}
 	if err != nil {
 		return nil, err
@@ -122,11 +122,11 @@ type doubts struct {
 	cr     bool // told
 }
 
-const howToMean = "--input text stores it as UTF-8, --input bytes says that it is meant"
+const howToMean = "use --input text to convert the input to UTF-8, or --input bytes to store it unchanged"
 
 // errKeysInUTF16 is the one doubt that ends an append, before anything is stored: what is cut at a separator there is
 // neither key nor value, and nobody can have used it.
-var errKeysInUTF16 = errors.New("this is UTF-16, in which --key-separator finds no whole keys; " + howToMean)
+var errKeysInUTF16 = errors.New("--key-separator cannot split UTF-16 input; " + howToMean)
 
 // look judges a line.
 func (d *doubts) look(line []byte, number int, keyed bool) error {
@@ -137,7 +137,7 @@ func (d *doubts) look(line []byte, number int, keyed bool) error {
 	}
 	if !d.cr && !d.utf16 && bytes.HasSuffix(line, []byte("\r")) && utf8.Valid(line) {
 		d.cr = true
-		d.say("line %d ends in CR LF, and the CR is part of the record; --input text leaves it out, --input bytes says that it is meant", number)
+		d.say("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", number)
 	}
 	return nil
 }
@@ -149,11 +149,11 @@ func (d *doubts) begin(line []byte, keyed bool) error {
 	case marked && keyed && bytes.IndexByte(line, 0) >= 0:
 		return errKeysInUTF16
 	case d.utf16:
-		d.say("stdin looks like UTF-16, and is cut into records in the middle of characters; %s", howToMean)
+		d.say("stdin looks like UTF-16, so records will be split in the middle of characters; %s", howToMean)
 	case bytes.HasPrefix(line, markUTF8) && keyed:
-		d.say("stdin begins with a byte-order mark, which is part of the first key; --input text leaves it out, --input bytes says that it is meant")
+		d.say("stdin begins with a byte-order mark, which is stored in the first key; use --input text to strip the mark, or --input bytes to silence this warning")
 	case bytes.HasPrefix(line, markUTF8):
-		d.say("stdin begins with a byte-order mark, which is part of the first record; --input text leaves it out, --input bytes says that it is meant")
+		d.say("stdin begins with a byte-order mark, which is stored in the first record; use --input text to strip the mark, or --input bytes to silence this warning")
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func parseSeparator(s string) (string, error) {
 	case s == "":
 		return "", errors.New("--key-separator must not be empty")
 	case strings.Contains(s, "\n"):
-		return "", errors.New("--key-separator has a line end, which no line has; \\\\n is a backslash and an n")
+		return "", errors.New("--key-separator cannot contain a newline; for a literal backslash followed by n, write \\\\n")
 	}
 	return s, nil
 }

@@ -48,7 +48,7 @@ func TestWhatIsNoTextIsRefusedAsTextWithItsLine(t *testing.T) {
 		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": inUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
-		if r.code != exitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "it is not text in UTF-8") {
+		if r.code != exitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input is neither UTF-8") {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -59,7 +59,7 @@ func TestBytesStayWhatTheyAreAndWhatIsSeldomMeantIsTold(t *testing.T) {
 		{"a\nb\n", ""},
 		{"a\r\nb\r\n", "line 1 ends in CR LF"},
 		{"a\nb\r\n", "line 2 ends in CR LF"},
-		{"\xef\xbb\xbfa\n", "stdin begins with a byte-order mark, which is part of the first record"},
+		{"\xef\xbb\xbfa\n", "stdin begins with a byte-order mark, which is stored in the first record"},
 		{inUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
 		{inUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
 		{"\x00some\n", ""},
@@ -89,7 +89,7 @@ func TestKeysOfUTF16AreRefusedBeforeAnythingIsStoredUnlessTheyAreMeant(t *testin
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	stdin := inUTF16("k:v\nk:w\n", "\xff\xfe")
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != exitFailed || !strings.Contains(r.stderr, "line 1: this is UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != exitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
 	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != exitDone {
@@ -106,7 +106,7 @@ func TestASeparatorCanBeATab(t *testing.T) {
 	if got := c.must("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("got %q", got)
 	}
-	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != exitDone || !strings.Contains(r.stderr, `no line has the separator ";"`) {
+	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != exitDone || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("another separator: %+v", r)
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,61 +10,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 func newTopic(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe, alter and delete topics, and take deleted ones back", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "topic",
+		Short: "Manage topics",
+		Example: examples(
+			"mrctl topic create orders",
+			"mrctl topic list",
+			"mrctl topic describe orders",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newTopicCreate(o), newTopicList(o), newTopicDescribe(o), newTopicAlter(o), newTopicDelete(o), newTopicUndelete(o))
 	return cmd
-}
-
-func newTopicCreate(o *options) *cobra.Command {
-	var partitions, replicas uint32
-	var keep retentionFlags
-	cmd := &cobra.Command{
-		Use:   "create NAME --partitions N --replicas N [--retention DURATION] [--retention-bytes SIZE]",
-		Short: "Create a topic; done when every partition has a leader",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			age, bytes, err := keep.values()
-			if err != nil {
-				return err
-			}
-			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
-				id, ready, err := c.CreateTopicWith(ctx, args[0], partitions, replicas, client.Retention{Age: age, Bytes: bytes})
-				if err != nil {
-					return err
-				}
-				return printCreated(o, cmd, args[0], id, ready)
-			})
-		},
-	}
-	cmd.Flags().Uint32Var(&partitions, "partitions", 0, "number of partitions")
-	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "replicas of each")
-	keep.bind(cmd)
-	typed.Require(cmd, "partitions", "replicas")
-	return cmd
-}
-
-func printCreated(o *options, cmd *cobra.Command, name string, id uint64, ready bool) error {
-	v := struct {
-		Name  string `json:"name"`
-		ID    uint64 `json:"id"`
-		Ready bool   `json:"ready"`
-	}{name, id, ready}
-	err := o.print(cmd.OutOrStdout(), v, func(w io.Writer) {
-		status := "OK"
-		if !ready {
-			status = "CREATED, NOT READY"
-		}
-		fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\t%s\n", name, status)
-	})
-	if err == nil && !ready {
-		err = errors.New("the topic is created, but some partition has no leader yet: see mrctl cluster health")
-	}
-	return err
 }
 
 type topicLine struct {
@@ -82,8 +43,12 @@ func newTopicList(o *options) *cobra.Command {
 	var deleted bool
 	cmd := &cobra.Command{
 		Use:   "list [--deleted]",
-		Short: "List topics, or the deleted ones that can be taken back",
-		Args:  cobra.NoArgs,
+		Short: "List topics",
+		Example: examples(
+			"mrctl topic list",
+			"mrctl topic list --deleted",
+		),
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted {
 				return o.listDeleted(cmd)
@@ -110,7 +75,7 @@ func newTopicList(o *options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "the deleted topics that can be taken back, until when, and how much they hold")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can still be undeleted, with their expiry time and size")
 	return cmd
 }
 
@@ -139,8 +104,13 @@ type partitionDescription struct {
 func newTopicDescribe(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe NAME",
-		Short: "Show a topic's partitions, where they are led, and their bounds",
-		Args:  cobra.ExactArgs(1),
+		Short: "Show a topic's settings and the leader, replicas and offsets of each partition",
+		Long: `Show a topic's settings and the leader, replicas and offsets of each partition.
+
+EPOCH is the partition's Raft term. LEARNERS are nodes with a replica that does not vote
+yet. GROUP is the ID of the partition's Raft group, for "mrctl group describe".`,
+		Example: examples("mrctl topic describe orders"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				desc, err := describe(ctx, c, args[0])

@@ -40,21 +40,33 @@ type alteration struct {
 	noWait     bool
 }
 
+const topicAlterHelp = `Change a topic's retention, partition count or replication factor. Settings that you
+omit are unchanged.
+
+Lowering a retention limit immediately and permanently deletes the records beyond the
+new limit from all replicas, without a confirmation prompt. Once the command returns,
+the old limits no longer delete any records.
+
+The partition count can only increase. Adding partitions changes which partition a key
+maps to, so records with the same key are not ordered across the change. Producers start
+using the new partitions within a minute.
+
+With --replicas, the cluster adds or removes replicas a few partitions at a time, and
+mrctl waits until every partition has the requested number. Passing the topic's current
+replication factor corrects partitions that were moved to more or fewer nodes.`
+
 func newTopicAlter(o *options) *cobra.Command {
 	var keep retentionFlags
 	var a alteration
 	cmd := &cobra.Command{
 		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--partitions N] [--replicas N [--no-wait]]",
-		Short: "Change how long a topic's records are kept, or how many partitions it has, or replicas",
-		Long: "Change how long a topic's records are kept, how many partitions it has, or how many replicas these have. What is not\n" +
-			"named stays as it is.\n\n" +
-			"What is past a limit of the retention then goes at once, on all replicas, and does not come back: there is no question\n" +
-			"and no undo. When it has answered, nothing goes by the settings from before any more.\n\n" +
-			"With --partitions, a topic gets more of them, and none is ever taken away. Records with a key go to other partitions from\n" +
-			"then on, so the order of a key ends there. Producers notice within a minute.\n\n" +
-			"With --replicas, the cluster places what is missing and takes away what is too much, a few partitions at a time, and\n" +
-			"mrctl waits until all have that many. The number that the topic has already brings back partitions that were moved to\n" +
-			"more nodes, or fewer.",
+		Short: "Change a topic's retention, partition count or replication factor",
+		Long:  topicAlterHelp,
+		Example: examples(
+			"mrctl topic alter orders --retention 7d",
+			"mrctl topic alter orders --partitions 12",
+			"mrctl topic alter orders --replication-factor 3",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			age, bytes, err := keep.values()
@@ -80,9 +92,9 @@ func newTopicAlter(o *options) *cobra.Command {
 		},
 	}
 	keep.bind(cmd)
-	cmd.Flags().Uint32Var(&a.replicas, "replicas", 0, "replicas that each partition should have")
-	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "partitions that the topic should have: more than now")
-	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replicas: the cluster goes on with it, and the same command follows it")
+	bindReplicas(cmd, &a.replicas, "new number of replicas of each partition")
+	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new number of partitions; can only increase")
+	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for --replicas to finish; rerun the command without this flag to watch the progress")
 	return cmd
 }
 

@@ -19,26 +19,36 @@ func newTopicDelete(o *options) *cobra.Command {
 	var id uint64
 	cmd := &cobra.Command{
 		Use:   "delete NAME [--now]",
-		Short: "Delete a topic with all its records",
-		Long: "Delete a topic with all its records. It does what it says, without a question, as rpk and kafka-topics do. The name is\n" +
-			"free at once. Clients that still use the topic get UNKNOWN_TOPIC, also when there is another topic under its name by then.\n\n" +
-			"For a day, or what mrctl cluster keep-deleted says, mrctl topic undelete NAME takes it back. Until then its data stay on\n" +
-			"the disks, unless one of these is nearly full.\n\n" +
-			"With --now it is for good, and the space comes back within a minute. Of a topic that is deleted already that deletes\n" +
-			"the data.",
+		Short: "Delete a topic and its records",
+		Long: `Delete a topic and its records, without a confirmation prompt.
+
+The name can be reused immediately. Clients that still use the deleted topic get
+UNKNOWN_TOPIC, even if a new topic has the same name.
+
+"mrctl topic undelete" can restore the topic for 24 hours, or for the period set with
+"mrctl cluster keep-deleted". The data stays on disk for that period, unless a disk is
+nearly full.
+
+With --now, the deletion is permanent and the disk space is freed within a minute. Use
+--now on an already deleted topic to purge its data.`,
+		Example: examples(
+			"mrctl topic delete orders",
+			"mrctl topic delete orders --now",
+			"mrctl topic delete --now --id 7",
+		),
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 1) == (id != 0):
-				return usage(errors.New("topic delete needs the name of a topic, or --now with the --id of a deleted one"))
+				return usage(errors.New("topic delete needs either a topic name, or --now with the --id of a deleted topic"))
 			case id != 0 && !now:
-				return usage(errors.New("topic delete --id is for what is left of a deleted topic: it needs --now"))
+				return usage(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
 			}
 			return o.deleteTopic(cmd, strings.Join(args, ""), id, now)
 		},
 	}
-	cmd.Flags().BoolVar(&now, "now", false, "for good: nobody can take it back, and its space comes back at once")
-	cmd.Flags().Uint64Var(&id, "id", 0, "with --now, instead of NAME: one of the topics that mrctl topic list --deleted shows")
+	cmd.Flags().BoolVar(&now, "now", false, "delete the topic permanently and free its disk space; the topic cannot be undeleted")
+	cmd.Flags().Uint64Var(&id, "id", 0, "with --now, purge the deleted topic with this `ID` instead of NAME (see mrctl topic list --deleted)")
 	return cmd
 }
 
@@ -72,7 +82,7 @@ func (o *options) deleteTopic(cmd *cobra.Command, name string, id uint64, now bo
 			return err
 		}
 		if v.KeptMs = kept.Milliseconds(); kept > 0 {
-			fmt.Fprintf(o.stderr, "mrctl: for %s it can be taken back: mrctl topic undelete %s\n", ageText(v.KeptMs), name)
+			fmt.Fprintf(o.stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", ageText(v.KeptMs), name)
 		}
 		return o.print(cmd.OutOrStdout(), v, v.text)
 	})
@@ -82,23 +92,32 @@ func newTopicUndelete(o *options) *cobra.Command {
 	var u client.Undelete
 	cmd := &cobra.Command{
 		Use:   "undelete NAME [--as NEW]",
-		Short: "Take a deleted topic back, with its records and how far consumers have come",
-		Long: "Take a deleted topic back: with its records and settings, and with how far groups of consumers have come in it. Clients\n" +
-			"that still have its id go on where they were. Of several that had the name it is the latest; --id takes another one, which\n" +
-			"mrctl topic list --deleted shows.\n\n" +
-			"With --as it gets another name, as it must when a new topic has its own. Rules that name the topic then hold for the new\n" +
-			"name too, if you may make rules.",
+		Short: "Restore a deleted topic with its records and committed offsets",
+		Long: `Restore a deleted topic with its records, its settings and the committed offsets of its
+consumer groups. The topic keeps its ID, so clients that still hold the ID resume where
+they stopped.
+
+If several deleted topics had the same name, the most recently deleted one is restored.
+To choose another, pass an --id from "mrctl topic list --deleted".
+
+Use --as to restore the topic under a different name, which is required if a new topic
+has taken the old name. If you have permission to create ACLs, the ACLs for the old name
+then also apply to the new name.`,
+		Example: examples(
+			"mrctl topic undelete orders",
+			"mrctl topic undelete orders --as orders.old",
+		),
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 1) == (u.ID != 0) {
-				return usage(errors.New("topic undelete needs the name that the topic had, or its --id"))
+				return usage(errors.New("topic undelete needs either the name of the deleted topic or its --id"))
 			}
 			u.Name = strings.Join(args, "")
 			return o.undelete(cmd, u)
 		},
 	}
-	cmd.Flags().StringVar(&u.As, "as", "", "the name that it gets; without it the one that it had")
-	cmd.Flags().Uint64Var(&u.ID, "id", 0, "instead of NAME: the topic with this id")
+	cmd.Flags().StringVar(&u.As, "as", "", "restore the topic under this `name` (default: its original name)")
+	cmd.Flags().Uint64Var(&u.ID, "id", 0, "restore the deleted topic with this `ID` instead of NAME")
 	return cmd
 }
 
@@ -109,7 +128,7 @@ func (o *options) undelete(cmd *cobra.Command, u client.Undelete) error {
 			return err
 		}
 		if n := t.GetRulesLeft(); n > 0 {
-			fmt.Fprintf(o.stderr, "mrctl: rules that name %s do not hold for %s (%d): who may alter the cluster makes them anew, with mrctl acl\n", u.Name, t.GetName(), n)
+			fmt.Fprintf(o.stderr, "mrctl: %d ACLs for the topic's old name were not copied to %s; a user with the alter permission on the cluster can add them with mrctl acl\n", n, t.GetName())
 		}
 		v := struct {
 			Name  string `json:"name"`
@@ -124,7 +143,7 @@ func (o *options) undelete(cmd *cobra.Command, u client.Undelete) error {
 			fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\t%s\n", v.Name, status)
 		})
 		if err == nil && !v.Ready {
-			err = errors.New("the topic is there again, but some partition has no leader yet: see mrctl cluster health")
+			err = errors.New("the topic was undeleted, but at least one partition has no leader yet; see mrctl cluster health")
 		}
 		return err
 	})
@@ -160,7 +179,7 @@ func listDeletedText(w io.Writer, lines []deletedLine, list *multiraftv1.ListDel
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.Replicas, orDash(l.Deleted), orDash(l.Ends), l.RecordBytes)
 	}
 	if list.GetKeepMs() == 0 {
-		fmt.Fprintln(w, "\nThe cluster keeps no deleted topics: mrctl cluster keep-deleted 24h has it keep them for a day.")
+		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: mrctl cluster keep-deleted 24h")
 	}
 }
 
@@ -174,14 +193,21 @@ func dateText(millis int64) string {
 func newClusterKeepDeleted(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keep-deleted DURATION",
-		Short: "Set for how long deleted topics can be taken back",
-		Long: "Set for how long deleted topics can be taken back, in the whole cluster: a duration such as 24h, which it is from the\n" +
-			"start, or 0 for not at all. It holds for those that are deleted already, too: what is older then goes at once.",
+		Short: "Set how long deleted topics can be undeleted",
+		Long: `Set how long deleted topics can be undeleted. The setting applies to the whole cluster,
+and the default is 24h. With 0, every topic deletion is permanent.
+
+The new period also applies to topics that are already deleted: topics deleted longer
+ago than the new period are purged immediately.`,
+		Example: examples(
+			"mrctl cluster keep-deleted 72h",
+			"mrctl cluster keep-deleted 0",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keep, err := time.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
-				return usage(fmt.Errorf("%q: want a duration of whole milliseconds such as 24h or 90m, or 0", args[0]))
+				return usage(fmt.Errorf("invalid duration %q: want whole milliseconds, such as 24h or 90m, or 0", args[0]))
 			}
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {
@@ -192,10 +218,10 @@ func newClusterKeepDeleted(o *options) *cobra.Command {
 				}{keep.Milliseconds()}
 				return o.print(cmd.OutOrStdout(), v, func(w io.Writer) {
 					if keep == 0 {
-						fmt.Fprintln(w, "Who deletes a topic deletes it for good.")
+						fmt.Fprintln(w, "Topic deletion is now permanent: deleted topics cannot be undeleted.")
 						return
 					}
-					fmt.Fprintf(w, "Deleted topics can be taken back for %s.\n", ageText(v.KeepMs))
+					fmt.Fprintf(w, "Deleted topics can be undeleted for %s.\n", ageText(v.KeepMs))
 				})
 			})
 		},

@@ -11,7 +11,7 @@ func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
 	c.must("", "cluster", "keep-deleted", "24h")
 	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.must("a\nb\n", "append", "t")
-	if r := c.run(nil, "topic", "delete", "t"); r.code != exitDone || !strings.Contains(r.stderr, "for 24h it can be taken back: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
+	if r := c.run(nil, "topic", "delete", "t"); r.code != exitDone || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("%+v", r)
 	}
 	var list []deletedLine

@@ -18,16 +18,22 @@ func newTrace(o *options) *cobra.Command {
 	var jaeger string
 	cmd := &cobra.Command{
 		Use:   "trace ID",
-		Short: "Draw the spans of a trace, as the nodes remember them or as Jaeger has them",
-		Long: `Draw the spans of a trace: what was part of what, where it was done, how long it took and when.
+		Short: "Show the spans of a trace as a timeline",
+		Long: `Show the spans of a trace as a tree, with the node, duration and timeline of each span.
+To get a trace ID, run "mrctl append --trace".
 
-Every node remembers the latest sampled traces. With --jaeger the trace comes from there instead, with the spans
-of clients too. Exits with 1 when nobody has it.`,
+By default, mrctl fetches the spans from the nodes, which keep their most recent sampled
+traces. With --jaeger, mrctl fetches the trace from Jaeger instead, including client
+spans. The command exits with 1 if the trace is not found.`,
+		Example: examples(
+			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736",
+			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736 --jaeger http://127.0.0.1:16686",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := strings.ToLower(args[0])
 			if _, ok := trace.ParseID(id); !ok {
-				return usage(fmt.Errorf("a trace id has 32 hexadecimal digits, not %q", args[0]))
+				return usage(fmt.Errorf("invalid trace ID %q: want 32 hexadecimal digits", args[0]))
 			}
 			t, err := o.findTrace(cmd, id, jaeger)
 			if err != nil {
@@ -39,7 +45,7 @@ of clients too. Exits with 1 when nobody has it.`,
 			return t.draw(cmd.OutOrStdout(), barColumns())
 		},
 	}
-	cmd.Flags().StringVar(&jaeger, "jaeger", "", "URL of Jaeger's query API, such as http://127.0.0.1:16686")
+	cmd.Flags().StringVar(&jaeger, "jaeger", "", "fetch the trace from the Jaeger query API at this `URL`, such as http://127.0.0.1:16686")
 	return cmd
 }
 
@@ -62,9 +68,9 @@ func (o *options) findTrace(cmd *cobra.Command, id, jaeger string) (*traceTree, 
 		case errors.Is(silent, client.ErrUnreachable) && found == nil:
 			return silent
 		case len(found) == 0 && silent != nil:
-			return fmt.Errorf("no node that answers remembers trace %s: %v", id, silent)
+			return fmt.Errorf("trace %s not found on any reachable node: %v", id, silent)
 		case len(found) == 0:
-			return fmt.Errorf("no node remembers trace %s: it was not sampled, or later ones have taken its place", id)
+			return fmt.Errorf("trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", id)
 		}
 		t = fromNodes(id, found)
 		return nil

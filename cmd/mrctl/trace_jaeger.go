@@ -56,22 +56,22 @@ func askJaeger(ctx context.Context, base, id string) (*traceTree, error) {
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("asking Jaeger: %w", err)
+		return nil, fmt.Errorf("query Jaeger: %w", err)
 	}
 	defer resp.Body.Close() // read only
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
-		return nil, fmt.Errorf("jaeger at %s has no trace %s", base, id)
+		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	default:
-		return nil, fmt.Errorf("jaeger at %s answers %s", base, resp.Status)
+		return nil, fmt.Errorf("query Jaeger at %s: HTTP status %s", base, resp.Status)
 	}
 	var answer jaegerAnswer
 	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerBytesMax)).Decode(&answer); err != nil {
-		return nil, fmt.Errorf("reading Jaeger's answer: %w", err)
+		return nil, fmt.Errorf("decode the response from Jaeger: %w", err)
 	}
 	if len(answer.Data) == 0 || len(answer.Data[0].Spans) == 0 {
-		return nil, fmt.Errorf("jaeger at %s has no trace %s", base, id)
+		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	}
 	return answer.tree(id), nil
 }

@@ -15,7 +15,16 @@ import (
 )
 
 func newUser(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "user", Short: "Create, list and delete users, and change passwords and quotas", Args: cobra.NoArgs, RunE: needCommand}
+	cmd := &cobra.Command{
+		Use:   "user",
+		Short: "Manage users, passwords and quotas",
+		Example: examples(
+			"mrctl user create billing --read 'orders.*' --group billing",
+			"mrctl user list",
+		),
+		Args: cobra.NoArgs,
+		RunE: needCommand,
+	}
 	cmd.AddCommand(newUserCreate(o), newUserList(o), newUserDelete(o), newUserPassword(o), newUserQuota(o))
 	return cmd
 }
@@ -30,8 +39,8 @@ type newPassword struct {
 const passwordFlag = "password-file"
 
 func (p *newPassword) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` with the new password in one line; your own is that of --password-file before the command")
-	cmd.Flags().BoolVar(&p.generate, "generate", false, "make a random password and print it, once")
+	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; to authenticate yourself, put another --password-file before the word \"user\"")
+	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
 	cmd.MarkFlagsMutuallyExclusive(passwordFlag, "generate")
 }
 
@@ -44,9 +53,9 @@ func (p *newPassword) get(ctx context.Context, user string) (password string, ma
 		password, err = typed.Password(p.file)
 		return password, false, usage(err)
 	}
-	password, err = p.o.ask(ctx, "New password of "+user+" (none: a random one is made): ")
+	password, err = p.o.ask(ctx, "New password for "+user+" (leave empty to generate one): ")
 	if errors.Is(err, errNoTerminal) {
-		return "", false, usage(fmt.Errorf("%w: give --%s, or --generate", err, passwordFlag))
+		return "", false, usage(fmt.Errorf("%w: use --%s or --generate", err, passwordFlag))
 	}
 	if err != nil {
 		return "", false, err
@@ -54,9 +63,9 @@ func (p *newPassword) get(ctx context.Context, user string) (password string, ma
 	if password == "" {
 		return rand.Text(), true, nil
 	}
-	again, err := p.o.ask(ctx, "The same again: ")
+	again, err := p.o.ask(ctx, "Repeat the password: ")
 	if err == nil && again != password {
-		err = errors.New("the two are not the same")
+		err = errors.New("the passwords do not match")
 	}
 	return password, false, err
 }
@@ -72,7 +81,7 @@ type changedUser struct {
 // say prints a password that was made as the only line of stdout, which may become a file for --password-file.
 func (u *changedUser) say(o *options, cmd *cobra.Command) error {
 	if u.Password != "" && o.output == "text" {
-		fmt.Fprintf(o.stderr, "%s: %s; this is the password, which is never shown again:\n", u.Name, u.status)
+		fmt.Fprintf(o.stderr, "%s: %s; save the generated password, which cannot be shown again:\n", u.Name, u.status)
 	}
 	return o.print(cmd.OutOrStdout(), u, func(w io.Writer) {
 		if u.Password != "" {
@@ -89,14 +98,23 @@ func newUserCreate(o *options) *cobra.Command {
 	may := map[string]*[]string{"read": {}, "write": {}, "group": {}}
 	cmd := &cobra.Command{
 		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate]",
-		Short: "Create a user, and say what it may do",
-		Long: "Create a user, and say what it may do. A PATTERN is a name, or the beginning of names and a *: 'orders.*'. The same\n" +
-			"option may be there several times. Who reads as a member of a group of consumers needs --group as well as --read.\n" +
-			"More, and less: mrctl acl.\n\n" +
-			"The password is asked for, unless --password-file or --generate says where it comes from. The cluster is not told it,\n" +
-			"but what it takes to check it.",
-		Example: "  mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password\n" +
-			"  mrctl --user billing --password-file billing.password read orders.eu --group billing.eu",
+		Short: "Create a user and grant access to topics and consumer groups",
+		Long: `Create a user, and optionally grant access to topics and consumer groups.
+
+A PATTERN is a name, or a prefix followed by *, such as 'orders.*'. --read, --write and
+--group can be repeated. To consume in a consumer group, a user needs both --read and
+--group. Use "mrctl acl" to grant other permissions or to revoke them.
+
+mrctl prompts for the new password unless you pass --password-file, --generate or
+--certificate. Only salted SCRAM credentials are sent to the cluster, not the new
+password.
+
+After "user create", --password-file is the new user's password. To authenticate
+yourself, put --user and your own --password-file before "user create".`,
+		Example: examples(
+			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
+			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules := append(rulesFor(args[0], "read", "topic", *may["read"]), rulesFor(args[0], "write", "topic", *may["write"])...)
@@ -104,10 +122,10 @@ func newUserCreate(o *options) *cobra.Command {
 			return o.createUser(cmd, args[0], &password, certificate, rules)
 		},
 	}
-	cmd.Flags().StringArrayVar(may["read"], "read", nil, "`pattern` of topics that it may read")
-	cmd.Flags().StringArrayVar(may["write"], "write", nil, "`pattern` of topics that it may append to")
-	cmd.Flags().StringArrayVar(may["group"], "group", nil, "`pattern` of groups of consumers that it may be in")
-	cmd.Flags().BoolVar(&certificate, "certificate", false, "no password: it shows a certificate of that name (mrctl cert client)")
+	cmd.Flags().StringArrayVar(may["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(may["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(may["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
+	cmd.Flags().BoolVar(&certificate, "certificate", false, "create the user without a password, to authenticate with a client certificate for NAME (see mrctl cert client)")
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", passwordFlag)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
@@ -152,9 +170,16 @@ func newUserPassword(o *options) *cobra.Command {
 	from := newPassword{o: o}
 	cmd := &cobra.Command{
 		Use:   "password NAME [--generate]",
-		Short: "Change a user's password; your own takes no right",
-		Long: "Change a user's password; your own takes no right. What has logged in with the one before has to log in again, within\n" +
-			"seconds: give the new one to programs before, or make a second user for the time between.",
+		Short: "Change a user's password",
+		Long: `Change a user's password. Changing your own password requires no ACL.
+
+Clients that authenticated with the old password must authenticate again within seconds.
+To avoid an outage, give the new password to your applications first, or use a second
+user during the change.`,
+		Example: examples(
+			"mrctl user password billing",
+			"mrctl user password billing --generate > billing.password",
+		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.validate(); err != nil {
@@ -189,9 +214,10 @@ type userLine struct {
 
 func newUserList(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "List users",
-		Args:  cobra.NoArgs,
+		Use:     "list",
+		Short:   "List users with their authentication method, ACL count and quotas",
+		Example: examples("mrctl user list"),
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ListUsers(ctx)
@@ -199,7 +225,7 @@ func newUserList(o *options) *cobra.Command {
 					return err
 				}
 				if !resp.GetAuthorization() {
-					fmt.Fprintln(o.stderr, "mrctl: authorization is off, so everybody may do everything; mrctl cluster authorization on ends that")
+					fmt.Fprintln(o.stderr, "mrctl: authorization is disabled, so every client has full access; to enable it, run: mrctl cluster authorization on")
 				}
 				lines := make([]userLine, 0, len(resp.GetUsers()))
 				for _, u := range resp.GetUsers() {
@@ -222,9 +248,10 @@ func newUserList(o *options) *cobra.Command {
 
 func newUserDelete(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use:   "delete NAME",
-		Short: "Delete a user, and all rules that name it",
-		Args:  cobra.ExactArgs(1),
+		Use:     "delete NAME",
+		Short:   "Delete a user and all of the user's ACLs",
+		Example: examples("mrctl user delete billing"),
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				rules, err := c.DeleteUser(ctx, args[0])

@@ -100,18 +100,26 @@ func newUserQuota(o *options) *cobra.Command {
 	var ofAll bool
 	cmd := &cobra.Command{
 		Use:   "quota NAME|--all [--append 10MB] [--read 10MB]",
-		Short: "Show or change how much a user may append and read",
-		Long: "Show or change how much a user may append and read, in bytes per second: all its clients together, on each node.\n" +
-			"Who sends or reads more is slowed down. What is not given stays as it is.\n\n" +
-			"--all is for users that have no quota of their own, and for those who have not logged in, who share one.",
-		Example: "  mrctl user quota billing --append 10MB --read unlimited\n  mrctl user quota --all --append 1MB",
-		Args:    cobra.MaximumNArgs(1),
+		Short: "Show or change a user's produce and consume quotas",
+		Long: `Show or change a user's produce and consume quotas, in bytes per second.
+
+A quota applies on each node separately, to all of the user's clients combined. Clients
+that exceed the quota are throttled. A quota that you omit is unchanged.
+
+--all selects the default quota. The default applies to each user without a quota of
+their own, and to all unauthenticated clients combined.`,
+		Example: examples(
+			"mrctl user quota billing",
+			"mrctl user quota billing --append 10MB --read unlimited",
+			"mrctl user quota --all --append 1MB",
+		),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case ofAll == (len(args) == 1):
-				return usage(errors.New("want the name of a user, or --all"))
+				return usage(errors.New("user quota needs either a user name or --all"))
 			case ofAll && (typed.appends == asAll || typed.reads == asAll):
-				return usage(errors.New(asAll + " is what --all sets: want bytes per second, or " + unlimited))
+				return usage(errors.New("--all sets the default quota, so the value cannot be " + asAll + ": want bytes per second, or " + unlimited))
 			}
 			if err := typed.change(new(multiraftv1.UserQuota)); err != nil {
 				return err
@@ -119,9 +127,9 @@ func newUserQuota(o *options) *cobra.Command {
 			return o.quota(cmd, strings.Join(args, ""), typed)
 		},
 	}
-	cmd.Flags().StringVar(&typed.appends, "append", "", "`bytes` per second that it may append, "+unlimited+", or "+asAll+": as --all says")
-	cmd.Flags().StringVar(&typed.reads, "read", "", "`bytes` per second that it may read, likewise")
-	cmd.Flags().BoolVar(&ofAll, "all", false, "the quota of all that have none of their own")
+	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: `bytes` per second, "+unlimited+", or "+asAll+" to use the default quota")
+	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: `bytes` per second, "+unlimited+", or "+asAll+" to use the default quota")
+	cmd.Flags().BoolVar(&ofAll, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }
 

@@ -2,8 +2,8 @@ package main
 
 // otherWords are what commands are called elsewhere, in Kafka, rpk, NATS, etcd and shells. Who types one is told ours.
 var otherWords = map[string][]string{
-	"mrctl append":                    {"produce", "publish", "pub", "put", "send", "write"},
-	"mrctl read":                      {"consume", "subscribe", "sub", "get", "tail", "cat", "fetch"},
+	"mrctl append":                    {"publish", "pub", "put", "send", "write"},
+	"mrctl read":                      {"subscribe", "sub", "get", "tail", "cat", "fetch"},
 	"mrctl topic":                     {"stream", "streams"},
 	"mrctl topic create":              {"add", "new"},
 	"mrctl topic list":                {"ls"},

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// examples formats command lines for the Example field of a command.
+func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
+
+// builtinExamples holds the examples for the commands that cobra provides, by command path.
+var builtinExamples = map[string]string{
+	"mrctl help":                  "mrctl help topic create",
+	"mrctl completion":            "mrctl completion bash > /etc/bash_completion.d/mrctl",
+	"mrctl completion bash":       "mrctl completion bash > /etc/bash_completion.d/mrctl",
+	"mrctl completion zsh":        `mrctl completion zsh > "${fpath[1]}/_mrctl"`,
+	"mrctl completion fish":       "mrctl completion fish > ~/.config/fish/completions/mrctl.fish",
+	"mrctl completion powershell": "mrctl completion powershell | Out-String | Invoke-Expression",
+}
+
+// addBuiltins adds cobra's help and completion commands to root and gives each an example.
+func addBuiltins(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	eachCommand(root, func(cmd *cobra.Command) {
+		if line, ok := builtinExamples[cmd.CommandPath()]; ok {
+			cmd.Example = examples(line)
+		}
+	})
+}
+
+// eachCommand calls f for cmd and for every command below it.
+func eachCommand(cmd *cobra.Command, f func(*cobra.Command)) {
+	f(cmd)
+	for _, sub := range cmd.Commands() {
+		eachCommand(sub, f)
+	}
+}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// commandTree returns all commands as run sets them up.
+func commandTree() *cobra.Command {
+	root := newRoot(&options{stdout: &stdout{Writer: io.Discard}, stderr: &together{Writer: io.Discard}})
+	addBuiltins(root)
+	finish(root)
+	return root
+}
+
+// parseExample checks the command, flags and arguments of the mrctl call in a shell line, without
+// running it, and returns the path of the command.
+func parseExample(t *testing.T, line string) string {
+	t.Helper()
+	args := shellWords(line + "\n")
+	args = args[slices.Index(args, "mrctl")+1:]
+	if end := slices.IndexFunc(args, func(w string) bool { return slices.Contains([]string{"<", ">", "|", "#"}, w) }); end >= 0 {
+		args = args[:end]
+	}
+	root := commandTree()
+	find := root.Find
+	if hasTwoPasswords(root, args) {
+		find = root.Traverse
+	}
+	cmd, rest, err := find(args)
+	if err == nil {
+		err = cmd.ParseFlags(rest)
+	}
+	if err == nil {
+		err = cmd.ValidateArgs(cmd.Flags().Args())
+	}
+	if err == nil {
+		err = cmd.ValidateFlagGroups()
+	}
+	if err != nil {
+		t.Errorf("%s: %v", line, err)
+		return ""
+	}
+	return cmd.CommandPath()
+}
+
+// TestHelpHasValidExamples requires every visible command to have an example, and every example to
+// be a valid call of that command or of one of its subcommands.
+func TestHelpHasValidExamples(t *testing.T) {
+	eachCommand(commandTree(), func(cmd *cobra.Command) {
+		if !cmd.Hidden && cmd.Example == "" {
+			t.Errorf("%s has no example", cmd.CommandPath())
+		}
+		for line := range strings.Lines(cmd.Example) {
+			if path := parseExample(t, line); !strings.HasPrefix(path+" ", cmd.CommandPath()+" ") {
+				t.Errorf("the example %q does not call %s", line, cmd.CommandPath())
+			}
+		}
+	})
+}
+
+func TestPageHasValidExamples(t *testing.T) {
+	page, err := os.ReadFile("../../docs/mrctl.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	blocks := strings.Split(string(page), "```sh\n")[1:]
+	if len(blocks) == 0 {
+		t.Fatal("docs/mrctl.md has no sh blocks")
+	}
+	for _, block := range blocks {
+		block, _, _ = strings.Cut(block, "```")
+		for line := range strings.Lines(block) {
+			if strings.TrimSpace(line) != "" && !strings.HasPrefix(line, "#") {
+				parseExample(t, line)
+			}
+		}
+	}
+}

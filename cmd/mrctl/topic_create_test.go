@@ -1,0 +1,94 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// shapes parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
+func shapes(t *testing.T, list string) map[string]string {
+	t.Helper()
+	var topics []topicLine
+	if err := json.Unmarshal([]byte(list), &topics); err != nil {
+		t.Fatal(err)
+	}
+	byName := map[string]string{}
+	for _, topic := range topics {
+		byName[topic.Name] = fmt.Sprintf("%dx%d", topic.Partitions, topic.Replicas)
+	}
+	return byName
+}
+
+func TestTopicCreateDefaults(t *testing.T) {
+	for _, tt := range []struct {
+		nodes                int
+		flags                string
+		partitions, replicas int
+	}{
+		{1, "", 4, 1}, {2, "", 4, 2}, {3, "", 4, 3}, {5, "", 4, 3},
+		{1, "--partitions 2", 2, 1}, {3, "--replicas 2", 4, 2},
+	} {
+		c := start(t, tt.nodes)
+		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
+		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
+		if r.code != exitDone || words(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
+			t.Errorf("%+v: %+v", tt, r)
+		}
+		if got := c.must("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
+			t.Errorf("%+v: %s", tt, got)
+		}
+	}
+}
+
+// TestTopicCreateMatchesAutoCreation compares a topic created without flags with a topic that a
+// Kafka producer auto-creates in the same cluster.
+func TestTopicCreateMatchesAutoCreation(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 4} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			var kafkaAddrs []string
+			cluster := nodes.Start(t, size, func(cfg *node.Config) {
+				if cfg.ID == 1 {
+					kafkaAddrs = cfg.KafkaAddrs
+				}
+			})
+			producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...), kgo.AllowAutoTopicCreation())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer producer.Close()
+			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "auto"}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			g := &guarded{T: t, addr: cluster.Nodes[1].ClientAddr()}
+			if r := g.as("", "", "", "topic", "create", "manual"); r.code != exitDone {
+				t.Fatalf("%+v", r)
+			}
+			if got := shapes(t, g.as("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
+				t.Errorf("partitions x replicas: %v", got)
+			}
+		})
+	}
+}
+
+// TestTopicCreateCannotCountNodes covers a user who may create topics but not see the cluster
+// status, in a cluster that is too small for the default replication factor.
+func TestTopicCreateCannotCountNodes(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	password := g.file("app", g.asRoot("user", "create", "app", "--generate"))
+	g.asRoot("acl", "allow", "User:app", "create", "topic:t")
+	if r := g.as("app", password, "", "topic", "create", "t"); r.code != exitNotAllowed || !strings.Contains(r.stderr, "set one with --replicas") {
+		t.Errorf("without --replicas: %+v", r)
+	}
+	if r := g.as("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != exitDone {
+		t.Errorf("with --replicas: %+v", r)
+	}
+}
