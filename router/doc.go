@@ -1,11 +1,18 @@
-// Package router has the names with which a program puts a node's services on an address without package node: Serve and what
-// it takes. The packages below have what they stand for.
+// Package router serves a node's gRPC services and routes each request to the right replica.
 //
-//	client stream --> api: LogService --admit, as the disk gets on--> dispatch: Router actor --> Replica mailbox ... --> reply on the stream
-//	peer frame -----> dispatch: Core -------------------------------> Router actor --> Replica mailboxes
-//	peer RPC -------> api: Peers -----------------------------------> Router actor --> Replica mailbox
+// Most programs should use package node, which runs a complete node. Use this package to assemble
+// the parts yourself: start the actors with [StartCore], wrap them with [NewServices], and pass the
+// result to [Serve].
 //
-//	dispatch  the Router actor and its table
-//	api       the gRPC services in front of it
-//	refusal   the reasons for which a request is refused, for every protocol
+// Every request reaches a replica through the Router actor:
+//
+//	client request --> Services --> admission control --> Router actor --> replica mailbox
+//	peer frame ------> Core ----------------------------> Router actor --> replica mailboxes
+//	peer RPC --------> Peers ---------------------------> Router actor --> replica mailbox
+//
+// The types in this package are aliases. The implementation is in these subpackages:
+//
+//	dispatch  the Router actor and its routing table
+//	api       the gRPC services
+//	refusal   the error reasons that all protocols share
 package router

@@ -19,7 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/ports"
 )
 
-// alone is the outside world of a node without peers.
+// alone is the Sender and the clock of a node that has no peers.
 type alone struct{}
 
 func (alone) Send(raftcore.NodeID, *raftv1.Envelope)       {}
@@ -28,7 +28,7 @@ func (alone) SendControl(raftcore.NodeID, *raftv1.Control) {}
 func (alone) SendReport(raftcore.NodeID, *raftv1.NodeReport) {}
 func (alone) NowMillis() int64                               { return time.Now().UnixMilli() }
 
-// startAlone starts the actors of a node whose metadata group it is the only member of, on a store in memory.
+// startAlone starts the actors of a single-node cluster with an in-memory store.
 func startAlone(counters *router.Counters) (*router.Core, error) {
 	kv := store.NewMem()
 	b := new(store.Batch)
@@ -44,8 +44,8 @@ func startAlone(counters *router.Counters) (*router.Core, error) {
 	}), nil
 }
 
-// Serve any services on an address: here those of a node that is a cluster of its own. A program that wants a
-// whole node takes package node, which does this and more.
+// This example serves the gRPC services of a single-node cluster. To run a complete node, use
+// package node instead.
 func ExampleServe() {
 	var counters router.Counters
 	core, err := startAlone(&counters)

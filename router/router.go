@@ -11,56 +11,84 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// Serve runs services on an address until ctx ends: see ExampleServe.
+// Serve listens on addr and serves the given services until ctx is canceled, then shuts down
+// gracefully. It returns an error if it cannot listen on addr or accept connections.
 func Serve(ctx context.Context, addr string, services ...Service) error {
 	return api.Serve(ctx, addr, services...)
 }
 
-// The services, and what they are served with.
+// The gRPC services and their server.
 type (
-	Service        = api.Service
-	Services       = api.Services
+	// Service is a gRPC service that a [Server] can serve.
+	Service = api.Service
+	// Services implements the client-facing gRPC services of one node. It validates each request
+	// and passes it to a local replica, or forwards it to the node that can handle it.
+	Services = api.Services
+	// ServicesConfig holds the dependencies and limits of [Services].
 	ServicesConfig = api.ServicesConfig
-	TracingConfig  = api.TracingConfig
-	Traces         = api.Traces
-	Backend        = api.Backend
-	Peers          = api.Peers
-	Server         = api.Server
-	ServerConfig   = api.ServerConfig
+	// TracingConfig configures tracing for [Services]. The zero value disables tracing.
+	TracingConfig = api.TracingConfig
+	// Traces stores sampled traces.
+	Traces = api.Traces
+	// Backend is the subset of [Core] that [Services] depends on.
+	Backend = api.Backend
+	// Peers handles the Raft RPCs that other nodes send for a single Raft group, such as
+	// AppendEntries and RequestVote.
+	Peers = api.Peers
+	// Server is a gRPC server for a client address. It also serves grpc.health.v1 and reflection.
+	Server = api.Server
+	// ServerConfig holds the optional settings of a [Server]. The zero value is valid.
+	ServerConfig = api.ServerConfig
 )
 
-// The actors behind them.
+// The actors that handle the services' requests.
 type (
-	Core     = dispatch.Core
-	Config   = dispatch.Config
-	Sender   = dispatch.Sender
+	// Core is the deterministic part of a node: the Router actor and its children, which include
+	// the log writer, the clock and one actor per replica.
+	Core = dispatch.Core
+	// Config holds the dependencies and settings of a [Core].
+	Config = dispatch.Config
+	// Sender sends messages to other nodes. It may drop messages and must never block.
+	Sender = dispatch.Sender
+	// Counters holds the router metrics of one node.
 	Counters = dispatch.Counters
-	Tables   = dispatch.Tables
-	Table    = dispatch.Table
-	Hosted   = dispatch.Hosted
-	Routed   = dispatch.Routed
+	// Tables holds the latest [Table] that the Router actor published. Create it with [NewTables].
+	Tables = dispatch.Tables
+	// Table is an immutable snapshot of the routing state, including the cluster metadata and the
+	// replicas on this node.
+	Table = dispatch.Table
+	// Hosted is a handle to a replica on this node.
+	Hosted = dispatch.Hosted
+	// Routed is a message addressed to this node's replica of a Raft group. If the node has no such
+	// replica, the request fails with [ErrNotHosted].
+	Routed = dispatch.Routed
+	// Liveness is an immutable snapshot of how recently this node received a message from each of
+	// the other nodes.
 	Liveness = dispatch.Liveness
 )
 
-// ErrNotHosted: the group has no replica on this node.
+// ErrNotHosted is returned for a request to a Raft group that has no replica on this node.
 var ErrNotHosted = dispatch.ErrNotHosted
 
-// StartCore spawns the actors over what the store holds.
+// StartCore starts the Router actor, which starts the replicas that it finds in the node's store.
 func StartCore(cfg Config) *Core { return dispatch.StartCore(cfg) }
 
-// NewTables returns a place with an empty table.
+// NewTables returns a [Tables] that holds an empty routing table.
 func NewTables() *Tables { return dispatch.NewTables() }
 
-// NewServices returns the services of a node.
+// NewServices creates the gRPC services of a node.
 func NewServices(cfg ServicesConfig) *Services { return api.NewServices(cfg) }
 
-// NewServer returns a server on a listener, which it owns from then on.
+// NewServer creates a server for the given services. The server takes ownership of lis.
 func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server {
 	return api.NewServer(lis, cfg, services...)
 }
 
-// TraceCalls begins a span for each call that a client samples.
+// TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
+// sampled. The interceptor skips AppendOnce, which records its own spans.
 func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor { return api.TraceCalls(tracer) }
 
-// IsRetriable says whether the same request may succeed later, here or at another node.
+// IsRetriable reports whether a request that failed with err may succeed if it is sent again, to
+// this node or another. It treats an unknown outcome as retriable, so use it only for requests that
+// are safe to repeat.
 func IsRetriable(err error) bool { return api.IsRetriable(err) }

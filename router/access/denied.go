@@ -21,24 +21,25 @@ type Denied struct {
 }
 
 func (d *Denied) Error() string {
-	what := fmt.Sprintf("%s may not %s %s", d.Who, d.Operation, d.On)
+	what := fmt.Sprintf("%s is not authorized to %s %s", d.Who, d.Operation, d.On)
 	switch {
 	case d.Ended:
-		return fmt.Sprintf("%s has another password since, or is no user any more: log in again", d.Who)
+		return fmt.Sprintf("the password of %s was changed or the user was deleted; log in again", d.Who)
 	case d.Unsure:
-		return fmt.Sprintf("this node has not heard for long, or not since it started, whether it has all rules, so it can't know whether %s may %s %s", d.Who, d.Operation, d.On)
+		return fmt.Sprintf("cannot authorize %s to %s %s: this node has not recently confirmed with the metadata leader that its ACLs are current", d.Who, d.Operation, d.On)
 	case d.By != nil:
-		return what + ", by the rule: " + d.By.String()
+		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.By)
 	case d.Who == metadata.PrincipalOf(Nobody):
-		return what + ": no rule allows it to who has not logged in"
+		// Clients, including released ones, match "who has not logged in" to add advice.
+		return what + ": no ACL allows this for a user who has not logged in"
 	case d.On.Name == "":
-		return fmt.Sprintf("%s may %s no %s: no rule allows it. An admin can: mrctl acl allow %s %[2]s %[3]s:NAME", d.Who, d.Operation, d.On.Kind, quoted(d.Who))
+		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %[2]s %[3]s:NAME", d.Who, d.Operation, d.On.Kind, quoted(d.Who))
 	}
 	line := fmt.Sprintf("mrctl acl allow %s %s %s", quoted(d.Who), d.Operation, quoted(d.On.String()))
 	if d.Operation == rights.Describe && d.On.Kind == rights.Topic {
-		line += ", or read or write, which include it"
+		line += " (read and write also imply describe)"
 	}
-	return what + ": no rule allows it. An admin can: " + line
+	return what + ": no ACL allows it; to grant access, run: " + line
 }
 
 // bareWord needs no quotes in any shell.

@@ -27,14 +27,14 @@ func (c *QuotaCounters) note(use Use, bytes int, wait time.Duration) {
 // Each calls f for every counter.
 func (c *QuotaCounters) Each(f func(name, label, value, help string, v uint64)) {
 	for use := range uses {
-		f("quota_slowed_bytes_total", "use", use.String(), "Bytes of record batches of users that had to wait for their quota.", c.slowed[use].Load())
+		f("quota_slowed_bytes_total", "use", use.String(), "Record batch bytes that were throttled by a user quota.", c.slowed[use].Load())
 	}
 }
 
 // EachHistogram calls f for every histogram.
 func (c *QuotaCounters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
 	for use := range uses {
-		f("quota_wait_duration_seconds", "use", use.String(), "How long clients have to wait for their user's quota, once for each batch or answer.", c.waits[use].Read())
+		f("quota_wait_duration_seconds", "use", use.String(), "Throttle time imposed by user quotas, per batch or response.", c.waits[use].Read())
 	}
 }
 

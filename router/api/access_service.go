@@ -97,7 +97,7 @@ func (s *accessService) ChangeRules(ctx context.Context, req *multiraftv1.Change
 			return nil, err
 		}
 		if len(add)+len(remove) == 0 {
-			return nil, badField("add", "there is no rule, nor in remove")
+			return nil, badField("add", "the request has no ACLs to add or remove")
 		}
 		before, err := s.changed(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
 			return &metav1.ChangeAccess{Rules: add, Lifted: remove}, nil
@@ -151,7 +151,7 @@ func (s *accessService) ExplainAccess(_ context.Context, req *multiraftv1.Explai
 	r := metadata.RuleOf(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
-		return nil, badField("principal", "%s is everybody: name somebody", r.Principal)
+		return nil, badField("principal", "%s is a wildcard; specify a single user", r.Principal)
 	}
 	d, admin := s.cfg.Gate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.Gate.On()}
@@ -204,14 +204,14 @@ func (s *accessService) found(ctx context.Context, h *dispatch.Hosted, first *mu
 // mayAuthorize keeps a cluster from locking out its own nodes, or whoever asks for it.
 func (s *accessService) mayAuthorize(ctx context.Context) error {
 	if unproven := s.unproven(ctx); len(unproven) > 0 {
-		return fail(refusal.NodeUnproven, "nodes %v do not answer, or could not prove to the others which node they are: each needs --client-tls-ca, and a certificate of its own (mrctl cert node DIR ID HOST)", unproven)
+		return fail(refusal.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes; each node needs --client-tls-ca and its own node certificate (mrctl cert node DIR ID HOST)", unproven)
 	}
 	who, outside := access.Of(ctx)
 	if !outside || who.Node != 0 {
 		return nil
 	}
 	if d, _ := s.cfg.Gate.Explain(who, rights.Alter, rights.TheCluster); !d.Allowed {
-		return fail(refusal.NotAllowed, "%s could not take that back: ask as one of --admins of all nodes, or as somebody who may alter the cluster (mrctl --user, or --tls-cert)", who.Principal())
+		return fail(refusal.NotAllowed, "cannot enable authorization: %s would not be allowed to disable it again; authenticate (mrctl --user or --tls-cert) as a user listed in --admins on every node, or as a user with the alter permission on the cluster", who.Principal())
 	}
 	return nil
 }

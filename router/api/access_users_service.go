@@ -26,7 +26,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 		}
 		_, err = s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); ok {
-				return nil, fail(refusal.UserExists, "there is a user named %.80q", req.GetName())
+				return nil, fail(refusal.UserExists, "user %.80q already exists", req.GetName())
 			}
 			user := &metav1.User{Name: req.GetName(), Credentials: credentialsOf(req.GetKeys()), Quota: quotaOf(req.GetQuota())}
 			return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
@@ -41,7 +41,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 func (s *accessService) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
 	return manage(ctx, s, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
-			return nil, badField("keys", "nothing is to change: set them, or quota")
+			return nil, badField("keys", "nothing to change; set keys or quota")
 		}
 		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
 		return &multiraftv1.AlterUserResponse{}, err
@@ -94,7 +94,7 @@ func (s *accessService) DeleteUser(ctx context.Context, req *multiraftv1.DeleteU
 // ListUsers lists users: as the metadata leader knows them, or, when it can't be asked, as this node does.
 func (s *accessService) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
 	if req.GetWithKeys() && !s.mayHaveKeys(ctx) {
-		return nil, fail(refusal.NotAllowed, "only one of --admins is given the keys of passwords, and only in a cluster that asks who may do what: mrctl --user")
+		return nil, fail(refusal.NotAllowed, "reading SCRAM credentials requires authorization to be enabled and a user listed in --admins; log in with mrctl --user")
 	}
 	return look(ctx, s, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}
@@ -158,11 +158,11 @@ func rulesOf(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	kind, ok := rights.KindNamed(r.GetKind())
 	if !ok {
-		return nil, badField("kind", "%.40q is none of topic, group and cluster", r.GetKind())
+		return nil, badField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
 	}
 	operation, ok := rights.OperationNamed(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
-		return nil, badField("operation", "there is no %.40q on a %v: want one of %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
+		return nil, badField("operation", "%.40q is not a valid operation on a %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
 	rule := rights.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
 		Pattern: rights.Pattern{Resource: rights.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}

@@ -39,7 +39,7 @@ func (s *topicService) CreateTopic(ctx context.Context, req *multiraftv1.CreateT
 		return nil, s.refused(err)
 	}
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
-		return nil, badField("request_id", "%d bytes, want %d", n, metadata.RequestIDBytes)
+		return nil, badField("request_id", "got %d bytes, must be %d bytes", n, metadata.RequestIDBytes)
 	}
 	if err := cmp.Or(s.maySet(req.GetSettings()), s.mayBegin(req)); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (s *topicService) createHere(ctx context.Context, h *dispatch.Hosted, req *
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "the metadata machine answered CreateTopic with %T", o.Value)
+		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for CreateTopic", o.Value)
 	}
 	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.awaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
 }
@@ -220,7 +220,7 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 		{"client_addr", n.GetClientAddr() != ""}, {"peer_addr", n.GetPeerAddr() != ""},
 	} {
 		if !f.ok {
-			return badField(f.name, "it is required")
+			return badField(f.name, "this field is required")
 		}
 	}
 	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateStarts(n, earlier), checkKafkaAddrs(n.GetKafkaAddrs()))
@@ -229,11 +229,11 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 // checkKafkaAddrs is not part of the machine: replicas of earlier builds take whatever comes.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
-		return badField("kafka_addrs", "%d of them, at most %d", len(addrs), KafkaAddrsMax)
+		return badField("kafka_addrs", "%d entries exceed the limit of %d", len(addrs), KafkaAddrsMax)
 	}
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
-			return badField("kafka_addrs", "one has %d bytes, at most %d", len(a), metadata.NodeFieldBytesMax)
+			return badField("kafka_addrs", "an address of %d bytes exceeds the limit of %d bytes", len(a), metadata.NodeFieldBytesMax)
 		}
 	}
 	return nil
@@ -246,9 +246,9 @@ func (s *statusService) NodeStatus(ctx context.Context, req *multiraftv1.NodeSta
 	}
 	defer s.exit()
 	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
-		return nil, badField("group_ids", "%d of them, at most %d", n, metadata.GroupsMax)
+		return nil, badField("group_ids", "%d entries exceed the limit of %d", n, metadata.GroupsMax)
 	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
-		return nil, badField("detail", "it takes 1 to %d group_ids, not %d", detailedGroupsMax, n)
+		return nil, badField("detail", "requires 1 to %d group_ids, got %d", detailedGroupsMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -305,13 +305,13 @@ func (s *statusService) DescribeGroup(ctx context.Context, req *multiraftv1.Desc
 	defer cancel()
 	t, g := s.core.Table(), raftcore.GroupID(req.GetGroupId())
 	if g == 0 {
-		return nil, badField("group_id", "it is required")
+		return nil, badField("group_id", "this field is required")
 	}
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: uint64(g)}
 	if g != raftcore.MetadataGroup {
 		topic, partition, ok := t.Meta.Partition(g)
 		if !ok {
-			return nil, fail(refusal.UnknownGroup, "no group with id %d", g)
+			return nil, fail(refusal.UnknownGroup, "no Raft group with id %d", g)
 		}
 		resp.Topic, resp.Partition = topic.GetName(), partition
 		for _, c := range t.Meta.Cuts(g) {

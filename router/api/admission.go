@@ -56,7 +56,7 @@ func (g *gauge) take(bytes, bytesMax, itemsMax int64) bool {
 
 func (g *gauge) put(bytes int64) {
 	if g.bytes.Add(-bytes) < 0 || g.items.Add(-1) < 0 {
-		panic("admission went below zero")
+		panic("admission control: in-flight count is negative")
 	}
 }
 
@@ -147,7 +147,7 @@ type proposalEnd interface{ ended(actors.ProposeResult) }
 // Proposed, or through answer and release.
 func (p *proposal) admit(now time.Time) error {
 	if !p.node.take(p.bytes, p.node.bytesMax, nodeAppendsMax) {
-		return fail(refusal.Overloaded, "the node has %d bytes in %d appends in flight", p.node.bytes.Load(), p.node.items.Load())
+		return fail(refusal.Overloaded, "the node is overloaded: %d bytes in %d appends are in flight; retry later", p.node.bytes.Load(), p.node.items.Load())
 	}
 	p.since = now
 	if p.hosted == nil {
@@ -156,7 +156,7 @@ func (p *proposal) admit(now time.Time) error {
 	l := loadOf(p.hosted)
 	if !l.take(p.bytes, p.node.partitionBytesMax, partitionAppendsMax) {
 		p.node.put(p.bytes)
-		return fail(refusal.Overloaded, "the partition has %d bytes in %d appends in flight", l.bytes.Load(), l.items.Load())
+		return fail(refusal.Overloaded, "the partition is overloaded: %d bytes in %d appends are in flight; retry later", l.bytes.Load(), l.items.Load())
 	}
 	p.load = l
 	l.add(p)

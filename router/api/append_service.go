@@ -129,7 +129,7 @@ func (st *appendStream) leave() {
 	st.replies = nil
 }
 
-var errClientGone = errors.New("the client has gone")
+var errClientGone = errors.New("the client disconnected")
 
 func (st *appendStream) read() {
 	err := st.readAll()
@@ -162,7 +162,7 @@ func (st *appendStream) readOne() error {
 		return err
 	}
 	if n := len(req.GetItems()); n > streamItemsMax {
-		return badField("items", "%d in one message, at most %d", n, streamItemsMax)
+		return badField("items", "%d items in one message exceed the limit of %d", n, streamItemsMax)
 	}
 	if err := st.share.mustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
 		return err

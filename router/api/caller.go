@@ -48,7 +48,7 @@ func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error)
 		return who, claimed, err
 	}
 	if !shown.Encrypted && !net.ParseIP(who.Host).IsLoopback() {
-		return who, claimed, fail(refusal.LoginFailed, "a password came in plaintext from another host: this address takes passwords over TLS only")
+		return who, claimed, fail(refusal.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
 	}
 	user, err := s.cfg.Passwords.Check(claimed, password)
 	switch {
@@ -56,7 +56,7 @@ func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error)
 		who.User, who.Login = claimed, user
 		return who, claimed, nil
 	case s.core.Table().Meta.Access().Revision() == 0: // it is being founded, and its first user on the way
-		return who, claimed, fail(refusal.NoLeader, "nobody can log in yet: the cluster has no user")
+		return who, claimed, fail(refusal.NoLeader, "cannot log in: the cluster has no users yet")
 	default:
 		return who, claimed, fail(refusal.LoginFailed, "%v", err)
 	}
@@ -68,7 +68,7 @@ func basic(header string) (name, password string, err error) {
 	plain, err := base64.StdEncoding.Strict().DecodeString(token)
 	name, password, ok := strings.Cut(string(plain), ":")
 	if !strings.EqualFold(scheme, "basic") || err != nil || !ok {
-		return "", "", fail(refusal.LoginFailed, "the call's %s can't be read: want Basic and NAME:PASSWORD in base64", loginKey)
+		return "", "", fail(refusal.LoginFailed, "malformed %s header: expected Basic followed by NAME:PASSWORD in base64", loginKey)
 	}
 	return name, password, nil
 }

@@ -40,7 +40,7 @@ type nodeConn struct {
 	conn   *grpc.ClientConn
 }
 
-var errConnsClosed = errors.New("the node's connections are closed")
+var errConnsClosed = errors.New("this node's connections to other nodes are closed")
 
 func newConns(certs *tlsfiles.Files, proven func() bool) *conns {
 	return &conns{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, proven: proven}
@@ -112,7 +112,7 @@ func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn
 		return nil, errStopping()
 	}
 	if err != nil {
-		return nil, fail(refusal.NoLeader, "node %d at %s: %v", n, rec.GetClientAddr(), err)
+		return nil, fail(refusal.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
 	}
 	wait, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -132,7 +132,7 @@ func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn
 			if ctx.Err() != nil {
 				return nil, fromStatus(ctx.Err())
 			}
-			return nil, fail(refusal.NoLeader, "node %d at %s does not answer", n, rec.GetClientAddr())
+			return nil, fail(refusal.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
 		}
 	}
 }

@@ -46,15 +46,15 @@ func checkHeartbeat(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	leaves := req.GetMemberEpoch() == coordinator.EpochLeaves
 	switch {
 	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupBytesMax:
-		return badField("member_id", "it must have 1 to %d bytes", coordinator.GroupBytesMax)
+		return badField("member_id", "must be 1 to %d bytes long", coordinator.GroupBytesMax)
 	case len(req.GetClientId()) > coordinator.GroupBytesMax:
-		return badField("client_id", "it may have %d bytes", coordinator.GroupBytesMax)
+		return badField("client_id", "must be at most %d bytes long", coordinator.GroupBytesMax)
 	case req.GetMemberEpoch() < 0 && !leaves:
-		return badField("member_epoch", "%d is none", req.GetMemberEpoch())
+		return badField("member_epoch", "%d is not a valid member epoch", req.GetMemberEpoch())
 	case len(req.GetTopics()) == 0 && !leaves:
-		return badField("topics", "there are none")
+		return badField("topics", "at least one entry is required")
 	case req.GetReleaseTimeoutMs() == 0 && !leaves:
-		return badField("release_timeout_ms", "it is required")
+		return badField("release_timeout_ms", "this field is required")
 	}
 	return nil
 }
@@ -85,9 +85,9 @@ func memberFailure(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch), errors.Is(err, coordinator.ErrStaleEpoch),
 		errors.Is(err, coordinator.ErrOldGeneration): // of a group that has forgotten its members
-		return fail(refusal.ConsumerReplaced, "the consumer group has gone on without this member: %v", err)
+		return fail(refusal.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrOtherProtocol):
-		return fail(refusal.ConsumerGroupInUse, "%v, and share out their work by themselves: join another group", err)
+		return fail(refusal.ConsumerGroupInUse, "cannot join: %v; use a different consumer group", err)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func (s *consumerService) ListConsumerGroups(ctx context.Context, req *multiraft
 	case len(all) == 0:
 		return nil, errNoCoordinators()
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
-		return nil, badField("coordinator", "there are %d, from 0 on", len(all))
+		return nil, badField("coordinator", "must be less than %d, the number of coordinators", len(all))
 	case req.Coordinator != nil:
 		return s.listed(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
@@ -104,7 +104,7 @@ func (s *consumerService) CommitOffsets(ctx context.Context, req *multiraftv1.Co
 
 func (s *consumerService) committedOf(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
-		return nil, badField("offsets", "there are none")
+		return nil, badField("offsets", "at least one entry is required")
 	}
 	table := s.core.Table()
 	for _, o := range req.GetOffsets() {
@@ -112,7 +112,7 @@ func (s *consumerService) committedOf(req *multiraftv1.CommitOffsetsRequest) (al
 			return nil, s.refused(err)
 		}
 		if o.GetOffset() < 0 {
-			return nil, badField("offset", "%d is none", o.GetOffset())
+			return nil, badField("offset", "%d is negative", o.GetOffset())
 		}
 		// The epoch is not known: with any other, Java's clients would ask for one that nobody knows, and begin anew.
 		all = append(all, &coordinatorv1.Committed{TopicId: o.GetTopicId(), Partition: o.GetPartition(), Offset: o.GetOffset(), LeaderEpoch: -1, Metadata: o.GetMetadata()})

@@ -82,7 +82,7 @@ func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
 	testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
 		h, err := c.nodes[1].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && slices.ContainsFunc(h.GetReasons(), func(r *multiraftv1.HealthReason) bool {
-			return strings.HasSuffix(r.GetWhat(), "(coordinator 0 of consumer groups) is under-replicated")
+			return strings.HasSuffix(r.GetWhat(), "(consumer group coordinator 0) is under-replicated")
 		})
 	})
 }

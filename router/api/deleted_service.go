@@ -147,15 +147,15 @@ func (s *topicService) undeleteHere(ctx context.Context, h *dispatch.Hosted, req
 	old := was.GetTopic().GetName()
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
-		return nil, fail(refusal.TopicExists, "there is a topic named %s now: take the deleted one back under another name, with mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
+		return nil, fail(refusal.TopicExists, "topic %s already exists; undelete the deleted topic under a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
 	case errors.Is(err, metadata.ErrNotDeleted):
-		return nil, fail(refusal.UnknownTopic, "no deleted topic with id %d can be taken back: mrctl topic list --deleted shows those that can", id)
+		return nil, fail(refusal.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
 	case err != nil:
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "the metadata machine answered UndeleteTopic with %T", o.Value)
+		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
 	}
 	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.awaitLeaders(ctx, topic)}
 	if was != nil && !c.GetRules() && old != topic.GetName() {
@@ -170,11 +170,11 @@ func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (
 		return id, nil
 	}
 	if req.GetName() == "" {
-		return 0, badField("topic", "neither name nor topic_id is set")
+		return 0, badField("topic", "name or topic_id is required")
 	}
 	had := table.Meta.DeletedNamed(req.GetName())
 	if len(had) == 0 {
-		return 0, noTopic(table, "no deleted topic named %.80q can be taken back: mrctl topic list --deleted shows those that can", req.GetName())
+		return 0, noTopic(table, "no deleted topic named %.80q is available to undelete; list deleted topics with: mrctl topic list --deleted", req.GetName())
 	}
 	return had[0].GetTopic().GetTopicId(), nil
 }

@@ -62,7 +62,7 @@ func (s *recordService) unconfirmed(err error) error {
 	}
 	f := s.explain(err)
 	if f.reason == refusal.NotLeader || f.reason == refusal.ReplicaFailed {
-		return fail(refusal.NoLeader, "no leader confirms the end of a partition: %s", f.message)
+		return fail(refusal.NoLeader, "cannot get the end offset of a partition from its leader: %s", f.message)
 	}
 	return f
 }
@@ -80,7 +80,7 @@ func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav
 		}
 		return nil, unknownID(table, by.TopicId)
 	default:
-		return nil, badField("topic", "neither name nor topic_id is set")
+		return nil, badField("topic", "name or topic_id is required")
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *viewService) confirmAt(ctx context.Context, o origin, n raftcore.NodeID
 		return err
 	}
 	if len(resp.GetPartitions()) != len(infos) {
-		return fail(refusal.NoLeader, "node %d described %d of %d partitions", n, len(resp.GetPartitions()), len(infos))
+		return fail(refusal.NoLeader, "node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
 	}
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
@@ -282,7 +282,7 @@ func (s *recordService) linearizable(ctx context.Context, g raftcore.GroupID, to
 				return bounds{}, err
 			}
 			if len(resp.GetPartitions()) != 1 {
-				return bounds{}, fail(refusal.NoLeader, "the leader of group %d described %d partitions", g, len(resp.GetPartitions()))
+				return bounds{}, fail(refusal.NoLeader, "the leader of Raft group %d returned offsets for %d partitions, expected 1", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
 			return bounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil

@@ -261,7 +261,7 @@ func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err erro
 // reading is for a leader that has applied an entry of its own term, and so all that was committed before.
 func (l *Led) reading(ctx context.Context) (*reading, error) {
 	if st := l.hosted.Board.Load(); st.AppliedTerm != st.Term {
-		return nil, fail(refusal.NoLeader, "the leader of group %d has just been elected", l.hosted.Group)
+		return nil, fail(refusal.NoLeader, "the leader of Raft group %d was just elected and is not ready yet", l.hosted.Group)
 	}
 	return &reading{s: l.s, ctx: ctx, h: l.hosted, partition: l.number, end: -1}, nil
 }

@@ -55,7 +55,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 		return leader != 0 && !d.s.core.Liveness().MayBeDown(leader)
 	})
 	if leader == 0 {
-		return 0, fail(refusal.NoLeader, "the coordinator of the group is being elected")
+		return 0, fail(refusal.NoLeader, "the consumer group's coordinator is unavailable: a leader election is in progress")
 	}
 	return leader, nil
 }
@@ -68,5 +68,5 @@ func (d *Direct) Coordinates(group string) bool {
 }
 
 func errNoCoordinators() error {
-	return fail(refusal.NoLeader, "the coordinators of consumer groups are being made: they are as soon as all nodes that found the cluster are there")
+	return fail(refusal.NoLeader, "consumer group coordinators are not available yet: they are created once all bootstrap nodes have started")
 }

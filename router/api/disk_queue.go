@@ -145,7 +145,7 @@ func (q *diskQueue) take() []*proposal {
 func (q *diskQueue) expire(now time.Time) {
 	for _, p := range q.late(now.Add(-queueTimeout)) {
 		if q.depart(p) {
-			actors.End(&p.msg, fail(refusal.Overloaded, "the log of the partition's leader is more than %v behind", queueTimeout))
+			actors.End(&p.msg, fail(refusal.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
 		}
 	}
 }

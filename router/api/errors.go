@@ -218,7 +218,7 @@ func explain(err error, m *metadata.State) *failure {
 	case errors.As(err, &badMeta):
 		return badField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
-		return badField(limit.What, "the cluster keeps at most %d", limit.Max)
+		return badField(limit.What, "the cluster's limit of %d would be exceeded", limit.Max)
 	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
 		return fail(refusal.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):
@@ -274,9 +274,9 @@ func notAllowed(d *access.Denied) *failure {
 // leaderElsewhere is NOT_LEADER with the way to the leader, or NO_LEADER.
 func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *failure {
 	if leader == 0 {
-		return fail(refusal.NoLeader, "the group has no leader in term %d", term)
+		return fail(refusal.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
 	}
-	f := fail(refusal.NotLeader, "node %d leads in term %d", leader, term)
+	f := fail(refusal.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
 	f.metadata = map[string]string{"leader_id": strconv.FormatUint(uint64(leader), 10), "term": strconv.FormatUint(term, 10)}
 	if n, ok := m.Node(leader); ok {
 		f.metadata["leader_addr"] = n.GetClientAddr()
@@ -285,7 +285,7 @@ func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *fa
 }
 
 func outOfRange(e *partition.OutOfRangeError) *failure {
-	f := fail(refusal.OffsetOutOfRange, "offset %d: the log holds %d to %d, exclusive", e.Offset, e.LogStart, e.HighWatermark)
+	f := fail(refusal.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
 	f.metadata = map[string]string{
 		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
 		"high_watermark": strconv.FormatInt(int64(e.HighWatermark), 10),
@@ -308,9 +308,9 @@ func judged(o raftcore.Outcome) error {
 		return err
 	}
 	if r, ok := verdictReasons[o.Verdict]; ok {
-		return fail(r, "the partition refused the batch: %v", o.Verdict)
+		return fail(r, "the partition rejected the batch: %v", o.Verdict)
 	}
-	return fail(refusal.InvalidArgument, "refused: %v", o.Verdict)
+	return fail(refusal.InvalidArgument, "request rejected: %v", o.Verdict)
 }
 
 // IsRetriable says whether the same request may succeed later, here or at another node. It is meant for

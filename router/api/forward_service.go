@@ -187,7 +187,7 @@ func (f *forwardStream) answered(r *multiraftv1.AppendResult) {
 	case *multiraftv1.AppendResult_Error:
 		sl.finish(nil, secondHand(f.node, fromItem(o.Error)))
 	default:
-		sl.finish(nil, fail(refusal.OutcomeUnknown, "node %d answered without an outcome", f.node))
+		sl.finish(nil, fail(refusal.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
 	}
 }
 
@@ -209,10 +209,10 @@ func (f *forwardStream) end(err error) {
 		sl := f.slots[id]
 		sl.release()
 		if id <= taken {
-			sl.finish(nil, fail(refusal.OutcomeUnknown, "node %d, to which this was forwarded, was lost: %v", f.node, err))
+			sl.finish(nil, fail(refusal.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
 			continue
 		}
-		sl.finish(nil, fail(refusal.NoLeader, "not forwarded to node %d: %v", f.node, err))
+		sl.finish(nil, fail(refusal.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
 	}
 	clear(f.slots)
 }

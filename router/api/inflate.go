@@ -26,7 +26,7 @@ func (s *seam) takesCompressed() bool { return s.core.Version() >= raftcore.Vers
 // which offsets they get: were that wrong, no reader would get past it. It returns what was unpacked.
 func (s *recordService) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if !s.takesCompressed() {
-		return nil, fail(refusal.UpgradeIncomplete, "compressed batches are taken from version %d of the cluster on, and it has version %d: mrctl cluster finalize", raftcore.Version4, s.core.Version())
+		return nil, fail(refusal.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.Version4, s.core.Version())
 	}
 	if len(b) > lim.BatchBytesMax {
 		return nil, s.sized(recordbatch.ErrBatchTooLarge, lim)

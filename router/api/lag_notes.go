@@ -94,42 +94,42 @@ func (b *behind) add(p *multiraftv1.ConsumerPosition) {
 func (b *behind) note(to *reasonList) {
 	g := b.of
 	group, age, topic, member := g.GetGroup(), lagText(b.age), b.topic, b.member.GetMemberId()
-	program := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "the program"), cmp.Or(hostOf(b.member), "its host"))
-	lacks := fmt.Sprintf("%d records of %s wait for it", b.records, b.where())
+	program := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "the consumer"), cmp.Or(hostOf(b.member), "its host"))
+	lacks := fmt.Sprintf("the lag is %d records on %s", b.records, b.where())
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
-		why, try := "the group has no members", fmt.Sprintf("start its consumers again; if it is not needed any more: mrctl consumer delete %s", group)
+		why, try := "the consumer group has no members", fmt.Sprintf("restart the consumers, or delete the consumer group if it is no longer needed: mrctl consumer delete %s", group)
 		if n := len(g.GetMembers()); n > 0 {
-			why, try = fmt.Sprintf("none of its %d members was given them", n), fmt.Sprintf("have its members subscribe to %s too; if they are not to read it any more, nothing is wrong", topic)
+			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned to read them", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
-		to.add(fmt.Sprintf("consumer group %s is %s behind in topic %s: nobody reads it", group, age, topic), lacks+", and "+why, try)
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), lacks+", and "+why, try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
-		to.add(fmt.Sprintf("consumer group %s is %s behind in topic %s: member %s does not fetch", group, age, topic, member),
-			lacks+", and the member says that it is alive, but asks for none of them",
-			fmt.Sprintf("look at what %s is doing, and restart it: it hangs on a record that it has, or has paused the partition", program))
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching", group, age, topic, member),
+			lacks+", and the member sends heartbeats but no fetch requests",
+			fmt.Sprintf("check whether %s is stuck on a record or has paused the partition, then restart it", program))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
-		to.add(fmt.Sprintf("consumer group %s is %s behind in topic %s: member %s does not commit", group, age, topic, member),
-			lacks+", and the member fetches, but does not commit what it has done: if it stops, who takes over reads all of them again",
-			fmt.Sprintf("have %s commit after its work (enable.auto.commit, or a commit of its own); if it does, it fails at the same record again and again: see what it logs", program))
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets", group, age, topic, member),
+			lacks+", and the member fetches but does not commit offsets; if it stops, the next consumer will read these records again",
+			fmt.Sprintf("make %s commit offsets after processing (enable.auto.commit or an explicit commit); if it already does, check its log for repeated failures on one record", program))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
-		to.add(fmt.Sprintf("consumer group %s is %s behind in topic %s: its members come and go", group, age, topic),
-			fmt.Sprintf("%s, and %d members have come within minutes, none for a minute", lacks, arrivalsMax),
-			fmt.Sprintf("see why they stop, in what %s logs and what its system says (out of memory?); one that works on a record for longer than its timeouts is sent away too", program))
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
+			fmt.Sprintf("%s, and %d members joined within a few minutes, each staying less than a minute", lacks, arrivalsMax),
+			fmt.Sprintf("check the application and system logs of %s for crashes or out-of-memory kills; a consumer is also removed when processing a record exceeds its timeouts", program))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
-		why := ", and more come than the member gets done: it never catches up like this"
+		why := ", and records arrive faster than the member consumes them, so it will not catch up"
 		if b.catchesUp > 0 {
-			why = fmt.Sprintf(", and if all goes on like this it has caught up in %s", lagText(b.catchesUp))
+			why = fmt.Sprintf(", and at the current rate the member will catch up in %s", lagText(b.catchesUp))
 		}
-		to.add(fmt.Sprintf("consumer group %s is %s behind in topic %s: member %s is too slow", group, age, topic, member), lacks+why, b.hurry(program))
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow", group, age, topic, member), lacks+why, b.hurry(program))
 	}
 }
 
 // hurry is what makes a group faster: another member, as long as there is something for it to take over.
 func (b *behind) hurry(program string) string {
 	if len(b.member.GetPartitions()) > 1 {
-		return fmt.Sprintf("start another consumer of the group, which takes some of the %d partitions that %s reads; or see what takes its time", len(b.member.GetPartitions()), program)
+		return fmt.Sprintf("start another consumer in the consumer group to share the %d partitions that %s reads, or speed up its processing", len(b.member.GetPartitions()), program)
 	}
-	return fmt.Sprintf("see what takes the time of %s: it reads one partition alone, and another consumer could not help", program)
+	return fmt.Sprintf("speed up the processing in %s; it reads only one partition, so adding a consumer would not help", program)
 }
 
 // where names the partitions, as far as they fit on a line.

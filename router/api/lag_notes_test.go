@@ -44,9 +44,9 @@ func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
 	}
 	notes := of(lagging(0, slow, time.Minute, 20*time.Minute, 0), lagging(1, 0, time.Hour, 0, 0), lagging(2, slow, 2*time.Minute, 3*time.Hour, 0),
 		lagging(3, noMember, 50*time.Hour, 0, 0))
-	if len(notes) != 2 || notes[1].What != "consumer group billing is 2d2h behind in topic orders: nobody reads it" ||
-		notes[0].What != "consumer group billing is 2m behind in topic orders: member m1 is too slow" ||
-		notes[0].Why != "14 records of partitions 0, 2 wait for it, and if all goes on like this it has caught up in 3h0m" ||
+	if len(notes) != 2 || notes[1].What != "consumer group billing is 2d2h behind on topic orders: no consumer is reading" ||
+		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
+		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the member will catch up in 3h0m" ||
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
 		t.Errorf("%q", notes)
 	}
@@ -59,7 +59,7 @@ func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
 	for p := range uint32(12) {
 		many = append(many, lagging(p, slow, time.Minute, 0, 0))
 	}
-	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") || !strings.Contains(notes[0].Why, "never catches up") {
+	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") || !strings.Contains(notes[0].Why, "will not catch up") {
 		t.Errorf("%q", notes)
 	}
 }
@@ -99,7 +99,7 @@ func TestWhereThereAreMoreGroupsThanAnybodyReadsAboutTheyAreCounted(t *testing.T
 	}
 	w.remember(append(groups, billingWith(lagging(0, notFetching, 20*time.Minute, 0, 0))), nil, 0)
 	notes, more := w.notes()
-	if len(notes) != reasonsPerKindMax || more != 51-reasonsPerKindMax || !strings.Contains(notes[0].What, "does not fetch") {
+	if len(notes) != reasonsPerKindMax || more != 51-reasonsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
 		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
 	}
 	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}

@@ -62,7 +62,7 @@ func (s *recordService) nextProducer(ctx context.Context, h *dispatch.Hosted) (i
 		}
 		r, ok := o.Value.(*metadata.ProducerRange)
 		if !ok {
-			return 0, fail(refusal.ReplicaFailed, "the metadata machine answered AllocateProducers with %T", o.Value)
+			return 0, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
 		}
 		p.next, p.end = r.First, r.First+r.Count
 	}
@@ -151,7 +151,7 @@ func groupIn(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, part
 }
 
 func errUnknownPartition(t *metav1.Topic, partition uint32) *failure {
-	return fail(refusal.UnknownPartition, "topic %s has partitions 0 to %d, not %d", t.GetName(), len(t.GetPartitions())-1, partition)
+	return fail(refusal.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist", t.GetName(), len(t.GetPartitions())-1, partition)
 }
 
 // batchOf checks an item's batch, or encodes its records. A batch that passes can be stored and read by anybody.
@@ -172,7 +172,7 @@ func (s *recordService) batchOf(it *multiraftv1.AppendItem) ([]byte, error) {
 		_, err = recordbatch.Validate(batch, lim)
 		return batch, s.sized(err, lim)
 	default:
-		return nil, badField("content", "neither batch nor records are set")
+		return nil, badField("content", "batch or records is required")
 	}
 }
 
@@ -218,10 +218,10 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 	f := s.explain(err)
 	switch f.reason {
 	case refusal.RecordTooLarge:
-		f.message += "; this node takes records of at most " + bytesOf(lim.RecordBytesMax)
+		f.message += "; this node accepts records of at most " + bytesOf(lim.RecordBytesMax)
 	case refusal.BatchTooLarge:
-		if f.message += "; this node takes batches of at most " + bytesOf(lim.BatchBytesMax); lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.message += " for this topic, which has " + settings.MaxMessageBytes
+		if f.message += "; this node accepts batches of at most " + bytesOf(lim.BatchBytesMax); lim.BatchBytesMax < s.cfg.BatchBytesMax {
+			f.message += " for this topic because of its setting " + settings.MaxMessageBytes
 		}
 	}
 	return f
@@ -229,7 +229,7 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 
 func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) {
 	if len(list) == 0 {
-		return nil, badField("records", "at least one is needed")
+		return nil, badField("records", "at least one record is required")
 	}
 	records := make([]recordbatch.Record, len(list))
 	for i, r := range list {

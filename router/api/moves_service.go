@@ -29,11 +29,11 @@ func (s *placementService) MovePartition(ctx context.Context, req *multiraftv1.M
 	defer cancel()
 	switch n := len(req.GetNodes()); {
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0): // an earlier build that leads would move it
-		return nil, badField("cancel", "it goes without nodes and target_id")
+		return nil, badField("cancel", "cannot be combined with nodes or target_id")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
-		return nil, badField("nodes", "at least one is required")
+		return nil, badField("nodes", "at least one node is required")
 	case n > metadata.ReplicasMax:
-		return nil, badField("nodes", "%d of them, at most %d", n, metadata.ReplicasMax)
+		return nil, badField("nodes", "%d entries exceed the limit of %d", n, metadata.ReplicasMax)
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
@@ -100,7 +100,7 @@ func (s *placementService) setTarget(ctx context.Context, h *dispatch.Hosted, re
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 	var open *metadata.TargetOpenError
 	if errors.As(err, &open) {
-		return 0, fail(refusal.MoveUnderWay, "partition %d of topic %s is on its way to nodes %v: wait for that, or take it back with mrctl partition move %s %d --cancel",
+		return 0, fail(refusal.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
 			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *placementService) setTarget(ctx context.Context, h *dispatch.Hosted, re
 	}
 	target, ok := o.Value.(*metadata.Target)
 	if !ok {
-		return 0, fail(refusal.ReplicaFailed, "the metadata machine answered SetTarget with %T", o.Value)
+		return 0, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
 	}
 	return target.ID, nil
 }
@@ -162,7 +162,7 @@ func (s *placementService) moveState(ctx context.Context, g raftcore.GroupID, id
 		return resp
 	}
 	resp.Voters, resp.Learners = leader.GetVoters(), leader.GetLearners()
-	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to see it")
+	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
 	for _, n := range resp.GetLearners() {
 		if !s.core.Liveness().Alive(raftcore.NodeID(n)) {
 			resp.Waits = fmt.Sprintf("node %d, which is not alive", n)

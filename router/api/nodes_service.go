@@ -30,7 +30,7 @@ func (s *nodeService) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeReq
 		{"store_id", req.GetStoreId()}, {"client_addr", req.GetClientAddr()}, {"peer_addr", req.GetPeerAddr()},
 	} {
 		if f.value == "" {
-			return nil, badField(f.name, "it is required")
+			return nil, badField(f.name, "this field is required")
 		}
 	}
 	// The log is kept clean of what the metadata machine would only refuse there.
@@ -52,7 +52,7 @@ func joining(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 
 func (s *nodeService) joinHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
-		return nil, fail(refusal.NoLeader, "this node leads the metadata group and has not registered yet: who joins now could not answer it")
+		return nil, fail(refusal.NoLeader, "cannot add a node yet: the metadata leader has not registered its own addresses; retry shortly")
 	}
 	if err := s.recordVoters(ctx, h); err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (s *nodeService) joinHere(ctx context.Context, h *dispatch.Hosted, req *mul
 	}
 	node, ok := o.Value.(*metav1.Node)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "the metadata machine answered JoinNode with %T", o.Value)
+		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
 	}
 	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.Cluster, Recovery: s.cfg.Recovery, NodeId: node.GetNodeId()}
 	for _, n := range s.core.Table().Meta.Nodes() {
@@ -79,7 +79,7 @@ func (s *nodeService) recordVoters(ctx context.Context, h *dispatch.Hosted) erro
 	}
 	st := h.Board.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
-		return fail(refusal.NoLeader, "the members of the metadata group are not known yet")
+		return fail(refusal.NoLeader, "the members of the metadata Raft group are not known yet")
 	}
 	_, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
 		GroupId: uint64(raftcore.MetadataGroup), Voters: numbers(st.Voters)}}})
@@ -95,7 +95,7 @@ func (s *nodeService) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeR
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	if req.GetNodeId() == 0 {
-		return nil, badField("node_id", "it is required")
+		return nil, badField("node_id", "this field is required")
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
@@ -162,7 +162,7 @@ func (s *nodeService) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNod
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	if req.GetNodeId() == 0 {
-		return nil, badField("node_id", "it is required")
+		return nil, badField("node_id", "this field is required")
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {

@@ -109,7 +109,7 @@ func (s *share) mustTake(n int64) error {
 	if s.tryTake(n) {
 		return nil
 	}
-	return fail(refusal.Overloaded, "what was made for clients of this node waits to be taken by them: there is no room for more")
+	return fail(refusal.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
 }
 
 // take waits for room. A call that waits must hold nothing that only its own client can release, or all might wait for each
@@ -129,7 +129,7 @@ func (s *share) await(ctx context.Context, n int64) error {
 	}
 	defer s.of.count(-1)
 	if s.of.count(1) > outflowWaitingMax {
-		return fail(refusal.Overloaded, "%d calls wait for clients to take what was made for them", outflowWaitingMax)
+		return fail(refusal.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", outflowWaitingMax)
 	}
 	return s.wait(ctx, n, false)
 }
@@ -192,7 +192,7 @@ func (s *share) add(n int64) {
 		delete(s.of.byHost, s.host)
 	}
 	if s.bytes < 0 || s.of.bytes < 0 {
-		panic("outflow went below zero")
+		panic("response buffer: reserved byte count is negative")
 	}
 	if n < 0 && len(s.of.turns) > 0 {
 		s.of.serve(false)

@@ -47,7 +47,7 @@ func (s *topicService) addHere(ctx context.Context, h *dispatch.Hosted, req *mul
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "the metadata machine answered AddPartitions with %T", o.Value)
+		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for AddPartitions", o.Value)
 	}
 	return &multiraftv1.AddPartitionsResponse{TopicId: id, Partitions: uint32(len(topic.GetPartitions())), Ready: s.awaitLeaders(ctx, topic)}, nil
 }

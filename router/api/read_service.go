@@ -103,17 +103,17 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 		}
 	case *multiraftv1.ReadRequest_Position:
 		if p := from.Position; p != multiraftv1.Position_POSITION_START && p != multiraftv1.Position_POSITION_END {
-			return badField("position", "%v is neither start nor end", p)
+			return badField("position", "must be POSITION_START or POSITION_END, got %v", p)
 		}
 	case *multiraftv1.ReadRequest_TimestampMs:
 	default:
-		return badField("from", "it is required: an offset, a position or a timestamp")
+		return badField("from", "an offset, a position or a timestamp is required")
 	}
 	if req.ToOffset == nil {
 		return nil
 	}
 	if req.GetFollow() {
-		return badField("to_offset", "follow excludes it")
+		return badField("to_offset", "cannot be combined with follow")
 	}
 	if req.GetToOffset() < 0 {
 		return badField("to_offset", "%d is negative", req.GetToOffset())
@@ -124,9 +124,9 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 // readElsewhere passes on what another node reads.
 func (s *recordService) readElsewhere(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, rpc readServer) error {
 	o := originOf(ctx)
-	otherwise := fail(refusal.NotLeader, "group %d has no replica on node %d", g, s.core.Node())
+	otherwise := fail(refusal.NotLeader, "Raft group %d has no replica on node %d", g, s.core.Node())
 	if st != nil {
-		otherwise = fail(refusal.ReplicaFailed, "the replica of group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
+		otherwise = fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
 	}
 	r, err := s.aside(t, g, o, otherwise)
 	if err != nil {
@@ -396,9 +396,9 @@ func (r *reading) awaitReadable(o raftcore.Offset) error {
 func (r *reading) giveUp(o raftcore.Offset, st *actors.Status, waited, leaderless time.Duration) error {
 	switch {
 	case st.Failure != "":
-		return fail(refusal.ReplicaFailed, "the replica of group %d on node %d has failed: %s", r.h.Group, r.s.core.Node(), st.Failure)
+		return fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.h.Group, r.s.core.Node(), st.Failure)
 	case o < r.known && waited > catchUpTimeout:
-		return fail(refusal.NoLeader, "the replica on node %d is behind: it has records up to %d, not %d", r.s.core.Node(), st.HighWatermark, o)
+		return fail(refusal.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.s.core.Node(), st.HighWatermark, o)
 	case leaderless > readPatience*r.s.cfg.ElectionTimeout:
 		return fail(refusal.NoLeader, "the replica on node %d has no leader", r.s.core.Node())
 	}

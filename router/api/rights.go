@@ -168,7 +168,7 @@ func (q *asking) ask(method string, req any) error {
 	}
 	n, ok := needs[method]
 	if !ok {
-		return fail(refusal.NotAllowed, "nobody knows who may call %s", method)
+		return fail(refusal.NotAllowed, "access denied: no permission is defined for method %s", method)
 	}
 	return n.may(q, req)
 }
@@ -250,7 +250,7 @@ func (q *asking) namedTopic(op rights.Operation, r topicNamer) error {
 }
 
 func unknownID(table *dispatch.Table, id uint64) *failure {
-	return noTopic(table, "no topic with id %d: it has been deleted, or there never was one", id)
+	return noTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
 }
 
 // seeGroup leaves out the topics that somebody may not know of, though a group reads them.

@@ -78,14 +78,14 @@ func (s *seam) leaderOf(t *dispatch.Table, g raftcore.GroupID, o origin) (route,
 	self := s.core.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
-		return s.aside(t, g, o, fail(refusal.NotLeader, "group %d has no replica on node %d", g, self))
+		return s.aside(t, g, o, fail(refusal.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 	st := h.Board.Load()
 	switch {
 	case st == nil:
-		return route{}, fail(refusal.NoLeader, "the replica of group %d is starting", g)
+		return route{}, fail(refusal.NoLeader, "the replica of Raft group %d is still starting", g)
 	case st.Failure != "":
-		return s.aside(t, g, o, fail(refusal.ReplicaFailed, "the replica of group %d on node %d has failed: %s", g, self, st.Failure))
+		return s.aside(t, g, o, fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
 		return route{here: h}, nil
 	case st.Leader == 0:
@@ -191,7 +191,7 @@ func broken(ctx context.Context, n raftcore.NodeID, err error, cut lost) *failur
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
-		return fail(refusal.Reason(cut), "node %d, to which this was forwarded, was lost: %s", n, f.message)
+		return fail(refusal.Reason(cut), "the request was forwarded to node %d, but the call failed: %s", n, f.message)
 	default:
 		return f
 	}
@@ -202,9 +202,9 @@ func broken(ctx context.Context, n raftcore.NodeID, err error, cut lost) *failur
 func secondHand(n raftcore.NodeID, f *failure) *failure {
 	switch f.reason {
 	case refusal.Stopping:
-		return fail(refusal.NoLeader, "node %d, which leads, is stopping", n)
+		return fail(refusal.NoLeader, "the leader, node %d, is shutting down", n)
 	case refusal.WrongCluster:
-		return fail(refusal.NoLeader, "another cluster has the address of node %d: %s", n, f.message)
+		return fail(refusal.NoLeader, "the address of node %d now belongs to a different cluster: %s", n, f.message)
 	}
 	return f
 }
@@ -218,5 +218,5 @@ func noTopic(t *dispatch.Table, format string, args ...any) *failure {
 			return fail(refusal.UnknownTopic, format, args...)
 		}
 	}
-	return fail(refusal.NoLeader, "this node has just started, or lost the leader of the metadata group, and does not know all topics yet")
+	return fail(refusal.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
 }

@@ -76,7 +76,7 @@ func (s *seam) enterRead() error {
 	}
 	if s.reads.Add(1) > s.readsMax {
 		s.exitRead()
-		return fail(refusal.Overloaded, "the node has %d reads under way", s.readsMax)
+		return fail(refusal.Overloaded, "the node is overloaded: %d reads are in progress; retry later", s.readsMax)
 	}
 	return nil
 }

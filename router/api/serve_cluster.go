@@ -69,13 +69,14 @@ func (c cluster) meet(ctx context.Context) error {
 func (c cluster) mayServe(md metadata.MD) error {
 	for _, met := range md.Get(recoveryKey) {
 		if later, err := strconv.ParseUint(met, 10, 64); err == nil && later > c.recovery {
-			f := fail(refusal.WrongCluster, "cluster %q was recovered without this node's disk, which must not be used any more", c.id)
+			f := fail(refusal.WrongCluster, "cluster %q went through disaster recovery without this node; this node's data directory must not be used again", c.id)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}
 	}
 	for _, wanted := range md.Get(clusterKey) {
 		if wanted != "" && wanted != c.id {
+			// Clients, including released ones, match "and the call is for cluster" to add advice.
 			f := fail(refusal.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f

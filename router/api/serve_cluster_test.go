@@ -85,7 +85,7 @@ func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
 	testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
 		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
 		f := fromStatus(err)
-		return f.reason == refusal.NoLeader && strings.Contains(f.message, "another cluster has the address")
+		return f.reason == refusal.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
 	})
 	rpc, err := other.log.Append(ctx)
 	must(t, err)

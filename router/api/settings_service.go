@@ -31,7 +31,7 @@ func (s *topicService) renewSettings(ctx context.Context, topic *metav1.Topic) e
 	}) {
 		return nil
 	}
-	return fail(refusal.NoLeader, "the retention of topic %s is changed, but no leader has taken note of it yet for %s: until one has, records may go there by the one before",
+	return fail(refusal.NoLeader, "the retention of topic %s was changed, but no leader has confirmed the change for %s; until then, the previous retention may still delete records there",
 		topic.GetName(), partitionList(left))
 }
 

@@ -147,16 +147,16 @@ func (s *viewService) census(ctx context.Context) *census {
 		}
 		c.groups = append(c.groups, g)
 	}
-	count(groupState{id: raftcore.MetadataGroup, what: "the metadata group"})
+	count(groupState{id: raftcore.MetadataGroup, what: "the metadata Raft group"})
 	for _, topic := range t.Meta.Topics() {
 		for i, p := range topic.GetPartitions() {
 			count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
-				what: fmt.Sprintf("group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
+				what: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
 		}
 	}
 	for i, p := range t.Meta.Coordinators().GetPartitions() {
 		count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
-			what: fmt.Sprintf("group %d (coordinator %d of consumer groups)", p.GetGroupId(), i)})
+			what: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
 	}
 	slices.SortFunc(c.groups, func(a, b groupState) int { return cmp.Compare(a.id, b.id) })
 	return c

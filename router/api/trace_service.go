@@ -256,7 +256,7 @@ func splitMethod(full string) (service, method string) {
 func (s *statusService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
 	if !ok {
-		return nil, badField("trace_id", "%q: want 32 hexadecimal digits in lower case, not all 0", req.GetTraceId())
+		return nil, badField("trace_id", "%q is invalid; must be 32 lowercase hexadecimal digits, not all zero", req.GetTraceId())
 	}
 	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.core.Node())}
 	if s.cfg.Tracing.Traces == nil {
@@ -302,7 +302,7 @@ func (sl *slot) answer(receipt *multiraftv1.Receipt, err error) {
 	if err == nil {
 		sl.span.Set(receiptAttrs(receipt)...)
 	}
-	sl.st.s.cfg.Logger.Debug("append answered", "topic", sl.lane.key.topic, "partition", sl.lane.key.partition, "offset", receipt.GetFirstOffset(),
+	sl.st.s.cfg.Logger.Debug("append completed", "topic", sl.lane.key.topic, "partition", sl.lane.key.partition, "offset", receipt.GetFirstOffset(),
 		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", sl.span.At().ID())
 	sl.span.Fail(err)
 	sl.forwarding.Fail(err)

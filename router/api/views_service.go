@@ -89,7 +89,7 @@ func asLeaderSees[T any](ctx context.Context, s *seam, ask func(context.Context,
 		}
 	}
 	if o.hops > 0 {
-		return resp, false, fail(refusal.NoLeader, "node %d does not reach the leader of the metadata group", s.core.Node())
+		return resp, false, fail(refusal.NoLeader, "node %d cannot reach the leader of the metadata Raft group", s.core.Node())
 	}
 	return resp, false, nil
 }

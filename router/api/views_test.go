@@ -54,7 +54,7 @@ func TestACutLinkIsNamedAlikeByEveryNode(t *testing.T) {
 	c.nodes[1].createTopic(ctx, "t", 3, 3)
 	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
 	c.part(1, 2)
-	const link = "the link between nodes 1 and 2 is cut"
+	const link = "the network link between nodes 1 and 2 is down"
 	testkit.Eventually(t, "all say the same, and that it is the link", func() bool {
 		first, try := c.nodes[1].health(ctx)
 		for id := raftcore.NodeID(2); id <= 3; id++ {
@@ -86,7 +86,7 @@ func TestANodeThatIsCutOffSaysSoAndRemovesNobody(t *testing.T) {
 	c.part(1, 3)
 	testkit.Eventually(t, "node 1 says that it is alone", func() bool {
 		what, try := c.nodes[1].health(ctx)
-		return slices.Contains(what, "node 1 does not reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
+		return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 	})
 	testkit.Eventually(t, "the others say that it is not alive", func() bool {
 		what, try := c.nodes[2].health(ctx)

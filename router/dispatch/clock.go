@@ -134,8 +134,8 @@ func (h *hearing) watchClock() {
 		return
 	}
 	if !t.Agreed {
-		h.cfg.Replica.Logger.Warn("the clocks of the nodes are far apart, and no majority agrees: records are not dropped for their age: see to NTP on all of them")
+		h.cfg.Replica.Logger.Warn("clock skew: no majority of nodes agrees on the time, so time-based retention is paused; check NTP on all nodes")
 		return
 	}
-	h.cfg.Replica.Logger.Warn("the clock of this node is far from those of most nodes, which are used in its place: see to its NTP", "ahead_seconds", (own-t.Millis)/1000)
+	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from the majority of nodes, so the majority's time is used; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
 }

@@ -42,25 +42,25 @@ func (c *Counters) Now() int64 {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("append_duration_seconds", "", "", "From the admission of an append that a client streamed to this node until its acknowledgement was known here; forwarded ones included.", c.Append.Read())
-	f("log_read_duration_seconds", "", "", "Reading one chunk of records from the store.", c.Read.Read())
-	f("log_read_end_duration_seconds", "", "", "Asking leaders here for the linearizable ends of their logs.", c.ReadEnd.Read())
+	f("append_duration_seconds", "", "", "Latency of streamed appends on this node, from admission to acknowledgment, including forwarded appends.", c.Append.Read())
+	f("log_read_duration_seconds", "", "", "Time to read one chunk of records from storage.", c.Read.Read())
+	f("log_read_end_duration_seconds", "", "", "Time to get linearizable log end offsets from the leaders on this node.", c.ReadEnd.Read())
 }
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	f("router_messages_unknown_group_total", "", "", "Groups in frames from peers that have no replica here.", c.UnknownGroup.Load())
-	f("router_peer_group_unknown_total", "", "", "Times that a peer said it has no replica of a group.", c.PeerGroupUnknown.Load())
-	f("router_peer_replica_failed_total", "", "", "Times that a peer said its replica has failed.", c.PeerReplicaFailed.Load())
-	f("router_replicas_failed_total", "", "", "Replicas here that broke an invariant and were stopped.", c.ReplicasFailed.Load())
-	f("router_replicas_damaged_total", "", "", "Replicas here that were stopped for good because something that they had stored is damaged.", c.ReplicasDamaged.Load())
-	f("router_replicas_deleted_total", "", "", "Replicas deleted here because metadata ordered it.", c.ReplicasDeleted.Load())
-	f("router_appends_admitted_total", "", "", "Appends admitted to a replica here.", c.AppendsAdmitted.Load())
+	f("router_messages_unknown_group_total", "", "", "Times that a peer's frame addressed a Raft group with no replica on this node.", c.UnknownGroup.Load())
+	f("router_peer_group_unknown_total", "", "", "Times that a peer reported having no replica of a Raft group.", c.PeerGroupUnknown.Load())
+	f("router_peer_replica_failed_total", "", "", "Times that a peer reported that its replica had failed.", c.PeerReplicaFailed.Load())
+	f("router_replicas_failed_total", "", "", "Replicas on this node that were stopped after an invariant violation.", c.ReplicasFailed.Load())
+	f("router_replicas_damaged_total", "", "", "Replicas on this node that were permanently stopped because their stored data is corrupt.", c.ReplicasDamaged.Load())
+	f("router_replicas_deleted_total", "", "", "Replicas deleted from this node after a change in the cluster metadata.", c.ReplicasDeleted.Load())
+	f("router_appends_admitted_total", "", "", "Appends admitted to a replica on this node.", c.AppendsAdmitted.Load())
 	for r := range refusal.Count {
-		f("router_appends_failed_total", "reason", r.Label(), "Appends answered with an error here.", c.AppendsRefused[r].Load())
+		f("router_appends_failed_total", "reason", r.Label(), "Appends for which this node returned an error.", c.AppendsRefused[r].Load())
 	}
 	f("router_forwarded_total", "", "", "Calls and append items forwarded to another node.", c.Forwarded.Load())
-	f("router_proposals_abandoned_total", "", "", "Proposals ended here because their replica did not.", c.Abandoned.Load())
+	f("router_proposals_abandoned_total", "", "", "Proposals that this node gave up on because the replica returned no result.", c.Abandoned.Load())
 	c.Shed.Each("router", f)
 	f("log_read_batches_total", "", "", "Record batches read by clients.", c.ReadBatches.Load())
 	f("log_read_bytes_total", "", "", "Bytes of record batches read by clients.", c.ReadBytes.Load())

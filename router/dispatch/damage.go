@@ -49,7 +49,7 @@ func awaitsReplacement(s *actors.Status) bool {
 func (b *births) damaged(h *Hosted, d *store.DamageError) {
 	h.damage = d
 	b.cfg.Counters.ReplicasDamaged.Add(1)
-	b.cfg.Replica.Logger.Error("replica is damaged, and never runs again", "group", h.Group, "what", b.nameOf(h.Group), "file", d.File, "err", d)
+	b.cfg.Replica.Logger.Error("replica is corrupt; it was stopped and must be replaced", "group", h.Group, "what", b.nameOf(h.Group), "file", d.File, "err", d)
 }
 
 // nameOf says to people what a group is.
@@ -57,11 +57,11 @@ func (r *roster) nameOf(g raftcore.GroupID) string {
 	t, partition, ok := r.meta.Partition(g)
 	switch {
 	case g == raftcore.MetadataGroup:
-		return "the metadata group"
+		return "the metadata Raft group"
 	case !ok:
-		return "of no topic that this node knows"
+		return "unknown topic"
 	case t == r.meta.Coordinators():
-		return fmt.Sprintf("coordinator %d of consumer groups", partition)
+		return fmt.Sprintf("consumer group coordinator %d", partition)
 	}
 	return fmt.Sprintf("topic %s partition %d", t.GetName(), partition)
 }
@@ -78,7 +78,7 @@ func (b *births) wasMarked(m store.Mark) {
 	h := b.groups[m.Group]
 	switch {
 	case m.Group == raftcore.MetadataGroup:
-		b.cfg.Writer.OnFailure(fmt.Errorf("the metadata group: %w", h.damage))
+		b.cfg.Writer.OnFailure(fmt.Errorf("the metadata Raft group: %w", h.damage))
 	case h != nil && h.Replica == m.Replica: // else it has been deleted meanwhile
 		h.Board.Mark(m, b.cfg.Replica.Node)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotHosted: the group has no replica on this node.
-var ErrNotHosted = errors.New("the group has no replica on this node")
+var ErrNotHosted = errors.New("the Raft group has no replica on this node")
 
 // Frame is a frame from a peer whose connection passed the handshake. Done, unless it is nil, is called once,
 // when nothing of the frame is in a mailbox any more; not by a Router that has been stopped.

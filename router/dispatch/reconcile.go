@@ -137,7 +137,7 @@ func (b *births) place(ctx actor.Context, p *metav1.Partition) {
 	} else {
 		store.PutJoin(w.Batch, g.ID, me.ID)
 		w.Done = &born{g.ID, me.ID, false}
-		b.cfg.Replica.Logger.Info("replica placed here", "group", g.ID, "replica", me.ID)
+		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
 	b.birth[g.ID] = true
 	ctx.Send(b.writer, w)
@@ -218,14 +218,14 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 		b.bury(ctx, order)
 	case here == order.Replica && order.Group != raftcore.MetadataGroup:
 		b.removing[order.Group] = &removing{order, beingStopped}
-		b.cfg.Replica.Logger.Info("replica is ordered deleted", "group", order.Group, "replica", order.Replica)
+		b.cfg.Replica.Logger.Info("deleting replica", "group", order.Group, "replica", order.Replica)
 		if h.ended {
 			b.ended(ctx, h)
 			return
 		}
 		ctx.Stop(h.PID)
 	default:
-		b.cfg.Replica.Logger.Error("the order to delete a replica fits none here", "group", order.Group, "replica", order.Replica, "here", here)
+		b.cfg.Replica.Logger.Error("cannot delete replica: the deletion request does not match the replica on this node", "group", order.Group, "replica", order.Replica, "here", here)
 	}
 }
 

@@ -68,7 +68,7 @@ func (b *births) suspend(h *Hosted, d *store.DamageError) bool {
 		return false
 	}
 	h.suspended = d
-	b.cfg.Replica.Logger.Warn("replica stops until a corrupt entry is repaired", "group", h.Group, "what", b.nameOf(h.Group), "err", d)
+	b.cfg.Replica.Logger.Warn("replica paused until a corrupt log entry is repaired", "group", h.Group, "what", b.nameOf(h.Group), "err", d)
 	return true
 }
 

@@ -133,7 +133,7 @@ func (r *Router) start(ctx actor.Context) {
 	r.reports.startController(ctx)
 	stored, marks, rest, err := r.stored()
 	if err != nil {
-		r.cfg.Writer.OnFailure(fmt.Errorf("reading which groups are stored: %w", err))
+		r.cfg.Writer.OnFailure(fmt.Errorf("listing the stored Raft groups: %w", err))
 		return
 	}
 	for _, g := range stored {

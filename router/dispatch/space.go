@@ -54,10 +54,10 @@ func (c *Core) RoomFor(h *Hosted) error {
 	}
 	switch {
 	case !quorumHasRoom(full, voters):
-		return diskFullError("the disks of nodes %v are nearly full, which leaves no majority of %v: appends are refused until there is room", full, voters)
+		return diskFullError("the disks of nodes %v are nearly full, so no majority of the replicas on nodes %v can store records; appends are rejected until disk space is freed", full, voters)
 	case level != actors.SpaceEnough:
 		c.Dispatch(Routed{h.Group, &actors.Transfer{Avoid: full}})
-		return diskFullError("the disk of node %d is nearly full (%v): a node that has room is asked to lead the partition", c.Node(), level)
+		return diskFullError("the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space", c.Node(), level)
 	default:
 		return nil
 	}

@@ -63,10 +63,10 @@ func MessageBytesMax(c *metav1.TopicConfig) int {
 func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
 	for i, c := range changes {
 		if _, ok := Find(c.GetName()); !ok {
-			return nil, refused(c.GetName(), "is none of the settings that topics have in Kafka 4.1")
+			return nil, refused(c.GetName(), "is not a Kafka 4.1 topic setting")
 		}
 		if slices.ContainsFunc(changes[:i], func(o *metav1.TopicSetting) bool { return o.GetName() == c.GetName() }) {
-			return nil, refused(c.GetName(), "is there twice")
+			return nil, refused(c.GetName(), "is specified more than once")
 		}
 	}
 	next := proto.CloneOf(t.Config)
@@ -87,7 +87,7 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 	}
 	keep(t.Config, next, changes)
 	if policy, _ := metadata.SettingOf(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, refused(metadata.CleanupPolicy, "can't be compact together with a retention: all records of such a topic stay. Set %s=-1 and %s=-1 with it", RetentionMs, RetentionBytes)
+		return nil, refused(metadata.CleanupPolicy, "cannot be compact while a retention limit is set, because a compact topic keeps all records; also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, nil
 }
@@ -99,9 +99,9 @@ func (t Topic) mayBe(name, value string) error {
 		return nil
 	}
 	if s.Standing == Refused {
-		return refused(name, "can't be %.40q, here it is always %q. %s", value, s.holds(t), s.Means)
+		return refused(name, "cannot be %.40q; the only supported value is %q. %s", value, s.holds(t), s.Means)
 	}
-	return refused(name, "can't be %.40q. %s", value, s.Means)
+	return refused(name, "cannot be %.40q. %s", value, s.Means)
 }
 
 // keep sets how long records are kept, which has fields of its own. Where nobody has said it, that goes by the policy.

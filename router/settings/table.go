@@ -69,50 +69,50 @@ const RetentionDefault = 7 * 24 * time.Hour
 const (
 	unlimited  = "-1"
 	never      = "9223372036854775807"
-	files      = "Records are not kept in Kafka's files: nothing that can be seen from outside depends on it."
-	noRemote   = "There is no remote storage: all records are on the nodes."
-	asTheyCome = "Batches are stored as producers have compressed them."
+	files      = "This setting has no effect, because records are not stored in Kafka's segment files."
+	noRemote   = "Tiered storage is not supported; all records are stored on the nodes."
+	asTheyCome = "Batches are stored with the compression that the producer chose."
 )
 
 // All has every setting that Kafka 4.1 has, by name.
 var All = []Setting{
-	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "delete: records go when their retention is over. compact: all records stay, the latest of each key among them, and a retention is refused. Both together can't be had.",
+	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "With delete, retention removes old records. With compact, all records are kept (no compaction runs) and retention limits are rejected. The two policies cannot be combined.",
 		is("delete"), oneOf("delete", metadata.CompactedPolicy)},
 	{"compression.gzip.level", "compression.gzip.level", Int, Refused, asTheyCome, is("-1"), nil},
 	{"compression.lz4.level", "compression.lz4.level", Int, Refused, asTheyCome, is("9"), nil},
 	{"compression.type", "compression.type", String, Refused, asTheyCome, is("producer"), nil},
 	{"compression.zstd.level", "compression.zstd.level", Int, Refused, asTheyCome, is("3"), nil},
-	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, Promised, "Tombstones stay as long as other records do, for good where the policy is compact.", is("86400000"), atLeast(0)},
+	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, Promised, "Tombstones are kept as long as other records, which is forever if cleanup.policy is compact.", is("86400000"), atLeast(0)},
 	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, Promised, files, is("60000"), atLeast(0)},
-	{"flush.messages", "log.flush.interval.messages", Long, Promised, "Every record is fsynced on a majority before it is acknowledged.", is("1"), atLeast(1)},
-	{"flush.ms", "log.flush.interval.ms", Long, Promised, "Every record is fsynced on a majority before it is acknowledged.", is("0"), atLeast(0)},
-	{"follower.replication.throttled.replicas", "", List, Refused, "Copies to new replicas are bounded for each node, by --snapshot-rate.", is(""), nil},
+	{"flush.messages", "log.flush.interval.messages", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", is("1"), atLeast(1)},
+	{"flush.ms", "log.flush.interval.ms", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", is("0"), atLeast(0)},
+	{"follower.replication.throttled.replicas", "", List, Refused, "Replication to new replicas is throttled per node with --snapshot-rate.", is(""), nil},
 	{"index.interval.bytes", "log.index.interval.bytes", Int, Promised, files, is("4096"), atLeast(0)},
 	{"internal.segment.bytes", "", Int, Promised, files, is("1073741824"), atLeast(1)},
-	{"leader.replication.throttled.replicas", "", List, Refused, "Copies to new replicas are bounded for each node, by --snapshot-rate.", is(""), nil},
+	{"leader.replication.throttled.replicas", "", List, Refused, "Replication to new replicas is throttled per node with --snapshot-rate.", is(""), nil},
 	{"local.retention.bytes", "log.local.retention.bytes", Long, Refused, noRemote, is("-2"), nil},
 	{"local.retention.ms", "log.local.retention.ms", Long, Refused, noRemote, is("-2"), nil},
-	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Refused, "No record goes because there is a later one of its key.", is(never), nil},
-	{MaxMessageBytes, "message.max.bytes", Int, Acts, "The largest batch that is taken, as it comes, compressed or not. No more than --record-bytes-max of the nodes.",
+	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", is(never), nil},
+	{MaxMessageBytes, "message.max.bytes", Int, Acts, "The maximum size of a record batch as sent, after any compression. The value cannot exceed the nodes' --record-bytes-max.",
 		func(t Topic) string { return strconv.Itoa(t.BytesMax) }, func(t Topic, v string) bool { return atLeast(1)(t, v) && number(v) <= int64(t.BytesMax) }},
-	{"message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", Long, Refused, "Records are taken whatever their timestamps are.", is(never), nil},
-	{"message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", Long, Refused, "Records are taken whatever their timestamps are.", is(never), nil},
-	{"message.timestamp.type", "log.message.timestamp.type", String, Refused, "Records keep the timestamps that producers give them.", is("CreateTime"), nil},
-	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Refused, "No record goes because there is a later one of its key.", is("0.5"), nil},
-	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, Promised, "No record goes because there is a later one of its key.", is("0"), atLeast(0)},
-	{MinInsync, "min.insync.replicas", Int, Promised, "A record is acknowledged when a majority of the replicas has it on disk, whatever acks says; more can't be had.",
+	{"message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", is(never), nil},
+	{"message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", is(never), nil},
+	{"message.timestamp.type", "log.message.timestamp.type", String, Refused, "Records always keep the timestamp that the producer set.", is("CreateTime"), nil},
+	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", is("0.5"), nil},
+	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, Promised, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", is("0"), atLeast(0)},
+	{MinInsync, "min.insync.replicas", Int, Promised, "A record is acknowledged once a majority of replicas has it on disk, regardless of acks. Values above the majority are rejected.",
 		func(t Topic) string { return strconv.Itoa(t.majority()) }, func(t Topic, v string) bool { return atLeast(1)(t, v) && number(v) <= int64(t.majority()) }},
 	{"preallocate", "log.preallocate", Boolean, Promised, files, is("false"), oneOf("false", "true")},
 	{"remote.log.copy.disable", "", Boolean, Promised, noRemote, is("false"), oneOf("false", "true")},
 	{"remote.log.delete.on.disable", "", Boolean, Promised, noRemote, is("false"), oneOf("false", "true")},
 	{"remote.storage.enable", "", Boolean, Refused, noRemote, is("false"), nil},
-	{RetentionBytes, "log.retention.bytes", Long, Acts, "The oldest records of a partition go while it has more bytes than this; -1 = however many.", is(unlimited), kept},
-	{RetentionMs, "log.retention.ms", Long, Acts, "Records older than this go, by the time at which they were stored; -1 = whatever their age.", func(t Topic) string { return defaultAge(t.Config) }, kept},
+	{RetentionBytes, "log.retention.bytes", Long, Acts, "The oldest records are deleted while a partition is larger than this many bytes; -1 means no size limit.", is(unlimited), kept},
+	{RetentionMs, "log.retention.ms", Long, Acts, "Records are deleted this many milliseconds after they were stored; -1 means no time limit.", func(t Topic) string { return defaultAge(t.Config) }, kept},
 	{"segment.bytes", "log.segment.bytes", Int, Promised, files, is("1073741824"), atLeast(1)},
 	{"segment.index.bytes", "log.index.size.max.bytes", Int, Promised, files, is("10485760"), atLeast(0)},
 	{"segment.jitter.ms", "log.roll.jitter.ms", Long, Promised, files, is("0"), atLeast(0)},
 	{"segment.ms", "log.roll.ms", Long, Promised, files, is("604800000"), atLeast(1)},
-	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Refused, "Only a replica that has all acknowledged records is elected.", is("false"), nil},
+	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Refused, "Only a replica that has all acknowledged records can become the leader.", is("false"), nil},
 }
 
 func (t Topic) majority() int { return t.Replicas/2 + 1 }

@@ -55,7 +55,7 @@ func (c *Checker) Watch(ctx context.Context) {
 		next := lookInterval
 		if err := c.look(ctx); err != nil && ctx.Err() == nil {
 			next = retryInterval
-			c.cfg.Logger.Warn("the keys of tokens can't be had: those from before stay in use", "from", c.cfg.Keys, "err", err)
+			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use", "from", c.cfg.Keys, "err", err)
 		}
 		if !c.rest(ctx, next) {
 			return
@@ -99,7 +99,7 @@ func invalid(format string, args ...any) error {
 func (c *Checker) Check(token string) (h Holder, err error) {
 	t, err := jwt.ParseSigned(token, algorithms)
 	if err != nil || len(t.Headers) != 1 {
-		return h, invalid("it is no JSON Web Token that is signed with a private key (RS, PS, ES or EdDSA)")
+		return h, invalid("the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
 	}
 	all := map[string]any{}
 	if err := c.verify(t, &all); err != nil {
@@ -107,14 +107,14 @@ func (c *Checker) Check(token string) (h Holder, err error) {
 	}
 	var claims jwt.Claims
 	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil { // the signature is right
-		return h, invalid("its claims can't be read: %v", err)
+		return h, invalid("cannot parse the token's claims: %v", err)
 	}
 	if err := c.judge(claims, time.Now()); err != nil {
 		return h, err
 	}
 	name, ok := all[c.cfg.UserClaim].(string)
 	if !ok || name == "" {
-		return h, invalid("it has no name in its claim %s", c.cfg.UserClaim)
+		return h, invalid("the token has no user name in claim %s", c.cfg.UserClaim)
 	}
 	return Holder{name, claims.Expiry.Time()}, nil
 }
@@ -123,7 +123,7 @@ func (c *Checker) Check(token string) (h Holder, err error) {
 func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 	keys := c.keys.Load()
 	if keys == nil {
-		return invalid("the node has no keys yet to check it with")
+		return invalid("cannot verify the token: the node has not loaded the issuer's signing keys yet")
 	}
 	id := t.Headers[0].KeyID
 	candidates := named(*keys, id)
@@ -133,31 +133,31 @@ func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 		}
 	}
 	if len(candidates) > 0 {
-		return invalid("its signature is wrong")
+		return invalid("the token's signature is invalid")
 	}
 	select {
 	case c.wanted <- struct{}{}:
 	default: // it is known already
 	}
-	return invalid("it is signed with the key %.80q, which is not among those of the issuer; they are looked at again within %v", id, retryInterval)
+	return invalid("the token is signed with unknown key %.80q; the node reloads the issuer's keys within %v", id, retryInterval)
 }
 
 // judge says what is wrong with the claims of a token.
 func (c *Checker) judge(claims jwt.Claims, now time.Time) error {
 	if claims.Expiry == nil {
-		return invalid("it never expires")
+		return invalid("the token has no expiration time (exp claim)")
 	}
 	if !now.Before(claims.Expiry.Time()) {
-		return invalid("it has expired")
+		return invalid("the token has expired")
 	}
 	err := claims.ValidateWithLeeway(jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
 	switch {
 	case errors.Is(err, jwt.ErrInvalidIssuer):
-		return invalid("it is from another issuer, %.80q", claims.Issuer)
+		return invalid("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
 	case errors.Is(err, jwt.ErrInvalidAudience):
-		return invalid("it is for another audience, %.80q", []string(claims.Audience))
+		return invalid("the token's audience %.80q does not include --oauth-audience", []string(claims.Audience))
 	case err != nil:
-		return invalid("it is not valid yet")
+		return invalid("the token is not valid yet")
 	}
 	return nil
 }

@@ -29,15 +29,15 @@ type Config struct {
 func (c Config) Validate(bad func(string, ...any)) {
 	if c.Keys == "" {
 		if c.Issuer != "" || c.Audience != "" {
-			bad("--oauth-keys is missing: without it no token can be checked")
+			bad("--oauth-keys is missing: the node needs the issuer's signing keys to verify tokens")
 		}
 		return
 	}
 	if c.Issuer == "" {
-		bad("--oauth-issuer is missing: with --oauth-keys it says whose tokens are taken")
+		bad("--oauth-issuer is missing: --oauth-keys requires the issuer whose tokens the node accepts")
 	}
 	if c.Audience == "" {
-		bad("--oauth-audience is missing: with --oauth-keys it says which tokens are for this cluster, and not for other services")
+		bad("--oauth-audience is missing: --oauth-keys requires the audience that identifies tokens issued for this cluster")
 	}
 	if !isURL(c.Keys) {
 		if _, err := c.load(context.Background()); err != nil {
@@ -47,7 +47,7 @@ func (c Config) Validate(bad func(string, ...any)) {
 	}
 	u, err := url.Parse(c.Keys)
 	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || !isLoopback(u.Hostname())) {
-		bad("--oauth-keys %q: want a file, or an URL that begins with https://", c.Keys)
+		bad("--oauth-keys %q: must be a file or an https:// URL", c.Keys)
 	}
 }
 

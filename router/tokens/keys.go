@@ -27,10 +27,10 @@ func readKeys(text []byte) ([]jose.JSONWebKey, error) {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("tokens: no JSON Web Key Set: %w", err)
+		return nil, fmt.Errorf("tokens: invalid JSON Web Key Set: %w", err)
 	}
 	if len(set.Keys) > keysMax {
-		return nil, fmt.Errorf("tokens: %d keys, at most %d are read", len(set.Keys), keysMax)
+		return nil, fmt.Errorf("tokens: the key set has %d keys; the limit is %d", len(set.Keys), keysMax)
 	}
 	var keys []jose.JSONWebKey
 	for _, raw := range set.Keys {
@@ -40,7 +40,7 @@ func readKeys(text []byte) ([]jose.JSONWebKey, error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("tokens: of %d keys none is public and for signatures", len(set.Keys))
+		return nil, fmt.Errorf("tokens: none of the %d keys in the key set is a public signing key", len(set.Keys))
 	}
 	return keys, nil
 }
@@ -56,7 +56,7 @@ func (c Config) load(ctx context.Context) ([]jose.JSONWebKey, error) {
 		return nil, err
 	}
 	if len(text) > keysBytesMax {
-		return nil, fmt.Errorf("tokens: more than %d bytes of keys", keysBytesMax)
+		return nil, fmt.Errorf("tokens: the key set is larger than %d bytes", keysBytesMax)
 	}
 	return readKeys(text)
 }
@@ -76,7 +76,7 @@ func (c Config) open(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, errors.Join(fmt.Errorf("tokens: %s answers %s", c.Keys, resp.Status), resp.Body.Close())
+		return nil, errors.Join(fmt.Errorf("tokens: fetching the key set from %s returned HTTP status %s", c.Keys, resp.Status), resp.Body.Close())
 	}
 	return resp.Body, nil
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // ErrMalformed: a client's message is not one of OAUTHBEARER.
-var ErrMalformed = errors.New("tokens: the client's message can't be read: want a bearer token, as RFC 7628 has it")
+var ErrMalformed = errors.New("tokens: malformed SASL OAUTHBEARER message: expected a bearer token as specified in RFC 7628")
 
 // Carried returns the token in a client's first message of SASL's OAUTHBEARER, and as whom the client wants to act; empty = as who the token
 // is about. What else the message has, such as Kafka's extensions, is left out.

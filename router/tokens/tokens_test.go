@@ -88,20 +88,20 @@ func TestATokenIsTakenForWhatTheIssuerHasSigned(t *testing.T) {
 		{signed(t, jose.ES256, key, "one", claims(nil)), "ada", ""},
 		{signed(t, jose.ES256, key, "", claims(map[string]any{"aud": "multiraftd"})), "ada", ""},
 		{signed(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
-		{signed(t, jose.ES256, other, "one", claims(nil)), "", "signature is wrong"},
-		{signed(t, jose.ES256, other, "two", claims(nil)), "", `the key "two"`},
-		{signed(t, jose.HS256, secret, "shared", claims(nil)), "", "signed with a private key"},
-		{unsigned, "", "signed with a private key"},
-		{"x.y.z", "", "no JSON Web Token"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": "https://issuer/"})), "", "another issuer"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": nil})), "", "another issuer"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": "else"})), "", "another audience"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": nil})), "", "another audience"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"exp": nil})), "", "never expires"},
+		{signed(t, jose.ES256, other, "one", claims(nil)), "", "signature is invalid"},
+		{signed(t, jose.ES256, other, "two", claims(nil)), "", `unknown key "two"`},
+		{signed(t, jose.HS256, secret, "shared", claims(nil)), "", "signed with an asymmetric algorithm"},
+		{unsigned, "", "signed with an asymmetric algorithm"},
+		{"x.y.z", "", "not a JSON Web Token"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": "else"})), "", "does not include --oauth-audience"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": nil})), "", "does not include --oauth-audience"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"exp": nil})), "", "no expiration time"},
 		{signed(t, jose.ES256, key, "one", claims(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
 		{signed(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": nil})), "", "no name in its claim sub"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": 7})), "", "can't be read"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": nil})), "", "no user name in claim sub"},
+		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": 7})), "", "cannot parse"},
 	} {
 		h, err := c.Check(tt.token)
 		if (err == nil) != (tt.says == "") || h.User != tt.user || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
@@ -129,12 +129,12 @@ func TestKeysOfAnURLAreFetchedWithinBounds(t *testing.T) {
 		"a set": {func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(right) }, ""},
 		"a set that is too big": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(append(right, make([]byte, keysBytesMax)...))
-		}, "more than"},
+		}, "larger than"},
 		"another page": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/else", http.StatusFound) }, "302"},
 		"an error":     {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) }, "500"},
 		"nothing of use": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}]}`))
-		}, "none is public"},
+		}, "is a public signing key"},
 	} { // in any order
 		server := httptest.NewServer(http.HandlerFunc(tt.answer))
 		keys, err := Config{Keys: server.URL}.load(t.Context())
@@ -182,7 +182,7 @@ func TestConfigurationsThatWouldTakeTooMuchAreRefused(t *testing.T) {
 		"--oauth-keys is missing":     {Issuer: "i"},
 		"--oauth-issuer is missing":   {Keys: "https://host/keys", Audience: "a"},
 		"--oauth-audience is missing": {Keys: "https://host/keys", Issuer: "i"},
-		"begins with https://":        {Keys: "http://host/keys", Issuer: "i", Audience: "a"},
+		"or an https:// URL":          {Keys: "http://host/keys", Issuer: "i", Audience: "a"},
 		"no such file":                {Keys: filepath.Join(t.TempDir(), "none"), Issuer: "i", Audience: "a"},
 	} { // in any order
 		var faults []string
