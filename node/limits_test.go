@@ -15,17 +15,19 @@ func TestTheCommittedLimitsOfTopicsAndRecordsAreThese(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, want := range map[string]string{
-		"Name of a topic":                      fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
-		"Partitions of a topic":                thousands(metadata.PartitionsMax),
-		"Partitions of all topics":             thousands(metadata.GroupsMax),
-		"Replicas of a partition":              fmt.Sprint(metadata.ReplicasMax),
-		"Nodes":                                thousands(metadata.NodesMax),
-		"A record: key, value and headers":     fmt.Sprintf("%d MiB | `--record-bytes-max`, up to %d MiB", recordBytesMaxDefault>>20, recordBytesMaxLimit>>20),
-		"A batch, an `Append` item":            fmt.Sprintf("%d MiB", appendBytesMax>>20),
-		"Producers that a partition remembers": "a million, for 7 days",
+		"Topic name length":                          fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
+		"Partitions per topic":                       thousands(metadata.PartitionsMax),
+		"Partitions per cluster":                     thousands(metadata.GroupsMax),
+		"Replication factor":                         fmt.Sprint(metadata.ReplicasMax),
+		"Nodes per cluster":                          thousands(metadata.NodesMax),
+		"Users per cluster":                          thousands(metadata.UsersMax),
+		"ACLs per cluster":                           thousands(metadata.RulesMax),
+		"Record size (key, value and headers)":       fmt.Sprintf("%d MiB | `--record-bytes-max` can raise the limit to %d MiB.", recordBytesMaxDefault>>20, recordBytesMaxLimit>>20),
+		"Batch size (one `Append` item)":             fmt.Sprintf("%d MiB", appendBytesMax>>20),
+		"Idempotent producers tracked per partition": "about 1 million, for 7 days",
 	} {
-		if !strings.Contains(string(page), "\n| "+what+" | "+want) {
-			t.Errorf("docs/limits.md does not say %q of %q", want, what)
+		if !strings.Contains(string(page), "\n| "+what+" | "+want+" |") {
+			t.Errorf("docs/limits.md does not list %q for %q", want, what)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -340,28 +341,38 @@ func TestTheCommittedLimitsOfThePeerAddressAreThese(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if offencesMax != 128 || offencesPerSecond != 4 {
-		t.Error("docs/limits.md says that offences are limited as on the client address, to 128 at once, 4 a second")
-	}
-	if nodeConnectionsMax != 64 {
-		t.Error("docs/limits.md says that hosts of nodes have 64 places above the limit")
-	}
 	frame := withDefaults(Config{})
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 	for what, want := range map[string]string{
-		"Connections": fmt.Sprintf("%d, %d from one host", connectionsMax, connectionsPerHostMax), "Time to finish HTTP/2's handshake, and TLS's": seconds(handshakeTimeout),
-		"New connections from one host":  fmt.Sprintf("%d at once, %d a second", connectionsPerHostMax, connectionsPerSecond),
-		"Calls that one host breaks off": fmt.Sprintf("%d at once, %d a second", resetsMax, resetsPerSecond),
-		"Calls on one connection":        fmt.Sprint(streamsPerConnMax), "Calls in all": fmt.Sprintf("%d, beyond that %d", streamsMax, streamsFloor),
-		"Headers of a call": fmt.Sprintf("%d KiB", headerListBytesMax>>10), "A message": fmt.Sprintf("%d MiB", frame.FrameBytesMax()>>20), "Pings": "one in " + seconds(serverPingMin),
-		"Messages that have begun and not ended, all connections together": fmt.Sprintf("%d MiB", partialBytesMax>>20),
-		"What a stream may hold that nobody has read":                      fmt.Sprintf("%d MiB, or its message", receiveWindowBytes>>20),
-		"Time to take something of what is written":                        seconds(writeTimeout), "Idle, without a call": fmt.Sprintf("%.0f min", connectionIdleMax.Minutes()),
-		"What compressed messages under way inflate to": fmt.Sprintf("%d MiB, half for one host", inflatedBytesMax>>20),
-		"Exchanges of nodes that nobody has registered": fmt.Sprint(strangersMax), "\"Group unknown\" for one peer": fmt.Sprintf("%d different ones waiting", controlsMax),
+		"Connections":                        fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
+		"New connections per host":           fmt.Sprintf("%d per second, burst of %d", connectionsPerSecond, connectionsPerHostMax),
+		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", offencesPerSecond, offencesMax),
+		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
+		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
+		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
+		"Header size per call":               fmt.Sprintf("%d KiB", headerListBytesMax>>10),
+		"Message size":                       fmt.Sprintf("%d MiB", frame.FrameBytesMax()>>20),
+		"Minimum ping interval":              seconds(serverPingMin),
+		"Unread data per stream":             fmt.Sprintf("%d MiB or one message", receiveWindowBytes>>20),
+		"Time that a write can stay blocked": seconds(writeTimeout),
+		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleMax.Minutes()),
+
+		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialBytesMax>>20),
+		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", inflatedBytesMax>>20),
 	} {
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(what) + ` \|[^|]*\| ` + regexp.QuoteMeta(want) + ` \|`).Match(page) {
-			t.Errorf("docs/limits.md does not say %q of %q", want, what)
+			t.Errorf("docs/limits.md does not list %q for %q", want, what)
+		}
+	}
+	// These rows are in tables that have no column for the client address.
+	for what, want := range map[string]int{
+		"Peer": nodeConnectionsMax,
+		"`Exchange` streams from unregistered nodes":            strangersMax,
+		`Distinct "unknown Raft group" notices queued per peer`: controlsMax,
+	} {
+		if row := fmt.Sprintf("\n| %s | %d |", what, want); !strings.Contains(string(page), row) {
+			t.Errorf("docs/limits.md does not list %d for %q", want, what)
 		}
 	}
 }

@@ -14,17 +14,19 @@ func TestThePageOnLimitsSaysWhatACoordinatorKeeps(t *testing.T) {
 	}
 	l := Limits{}.withDefaults()
 	for what, most := range map[string]string{
-		"Members": fmt.Sprint(l.Members), "Groups": fmt.Sprint(l.Groups), "Committed offsets": fmt.Sprint(l.Offsets),
-		"What the members of one group say, and are told to read": fmt.Sprintf("%d MiB", l.GenerationBytes>>20),
-		"A group's id":                            fmt.Sprintf("%d bytes", GroupBytesMax),
-		"What a client notes with an offset":      fmt.Sprintf("%d bytes", NoteBytesMax),
-		"A session where the coordinator assigns": fmt.Sprintf("%d s", l.SessionMillis/1000),
-		"A pattern for names of topics":           fmt.Sprintf("%d bytes", patternBytesMax),
-		"A session":                               fmt.Sprintf("%d s to %d min", SessionMillisMin/1000, SessionMillisMax/60_000),
-		"Offsets of a group without members":      fmt.Sprintf("%d days", OffsetMillisMax/(24*60*60_000)),
+		"Members per coordinator":                            fmt.Sprint(l.Members),
+		"Consumer groups per coordinator":                    fmt.Sprint(l.Groups),
+		"Committed offsets per coordinator":                  fmt.Sprint(l.Offsets),
+		"Member metadata and assignments per consumer group": fmt.Sprintf("%d MiB", l.GenerationBytes>>20),
+		"Consumer group ID length":                           fmt.Sprintf("%d bytes", GroupBytesMax),
+		"Metadata per committed offset":                      fmt.Sprintf("%d bytes", NoteBytesMax),
+		"Session timeout, server-side assignment":            fmt.Sprintf("%d s", l.SessionMillis/1000),
+		"Topic subscription pattern length":                  fmt.Sprintf("%d bytes", patternBytesMax),
+		"Session timeout, classic protocol":                  fmt.Sprintf("%d s to %d min", SessionMillisMin/1000, SessionMillisMax/60_000),
+		"Offset retention for an empty consumer group":       fmt.Sprintf("%d days", OffsetMillisMax/(24*60*60_000)),
 	} {
 		if row := "\n| " + what + " | " + most + " |\n"; !strings.Contains(string(page), row) {
-			t.Errorf("docs/limits.md should say %s", row)
+			t.Errorf("docs/limits.md lacks the row %s", row)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-var update = flag.Bool("update", false, "write the table of rights in docs/permissions.md anew")
+var update = flag.Bool("update", false, "regenerate the table of RPCs in docs/permissions.md")
 
 // guarded is a cluster of one node in which rules are asked. root is its admin, and ada a user.
 type guarded struct {
@@ -198,7 +198,10 @@ func (g *guarded) check(t *testing.T, a asked) {
 }
 
 // otherwise says what a second call of an RPC asks for.
-var otherwise = map[string]string{"AdminService.AlterTopic": " for another number of replicas", "AdminService.UndeleteTopic": " under another name"}
+var otherwise = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name"}
+
+// placeholders maps the names that some test calls use to the names that the page explains.
+var placeholders = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
 
 func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
 	t.Parallel()
@@ -209,9 +212,9 @@ func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
 		t.Run(a.rpc, func(t *testing.T) { g.check(t, a) })
 		seenBefore := seen[a.rpc]
 		seen[a.rpc] = true
-		needs := "nothing: it shows what the caller may describe"
+		needs := "none; lists only resources that the caller can describe"
 		if len(a.needs) > 0 {
-			needs = "`" + strings.Join(a.needs, "` `") + "`"
+			needs = placeholders.Replace("`" + strings.Join(a.needs, "` `") + "`")
 		}
 		name := "`" + a.rpc + "`"
 		if seenBefore {
@@ -242,7 +245,7 @@ func holdPage(t *testing.T, table string) {
 	t.Helper()
 	page, err := os.ReadFile(rightsPage)
 	must(t, err)
-	const begin, end = "| RPC | Rights |\n|---|---|\n", "\n## "
+	const begin, end = "| RPC | Permissions |\n|---|---|\n", "\n## "
 	head, rest, found := strings.Cut(string(page), begin)
 	was, tail, more := strings.Cut(rest, end)
 	if !found || !more {

@@ -245,23 +245,32 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 	must(t, err)
 	mib := func(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
 	if operatorsMax != 64 || nodesMax != 64 {
-		t.Error("docs/limits.md says that there are 64 places above the limit, and 64 for nodes")
+		t.Error("docs/limits.md lists 64 reserved slots for any host and 64 for hosts of nodes")
 	}
 	for what, want := range map[string]string{
-		"Connections": "`client-connections-max`", "Time to finish HTTP/2's handshake, and TLS's": seconds(handshakeTimeout),
-		"New connections from one host":  fmt.Sprintf("as many at once, %d a second", connectionsPerSecond),
-		"Calls that one host breaks off": fmt.Sprintf("%d at once, %d a second", resetsMax, resetsPerSecond),
-		"Offences of one host":           fmt.Sprintf("%d at once, %d a second", offencesMax, offencesPerSecond),
-		"Calls on one connection":        fmt.Sprint(connStreamsMax), "Calls in all": fmt.Sprintf("%d, beyond that %d for each connection", streamsMax, streamsFloor),
-		"Headers of a call": fmt.Sprintf("%d KiB", headerListMax>>10), "A message": mib(requestBytesMax), "Pings": "one in " + seconds(pingIntervalMin),
-		"Messages that have begun and not ended, all connections together": mib(partialBytesMax), "Idle, without a call": fmt.Sprintf("%.0f min", idleConnectionMax.Minutes()),
-		"What a stream may hold that nobody has read": fmt.Sprintf("%d KiB, or its message", streamWindowBytes>>10), "Time to take something of what is written": seconds(writeTimeout),
-		"Reads and Describes under way": fmt.Sprint(readStreamsMax), "What waits for clients to take it": mib(outflowBytesMax) + ", " + mib(outflowHostBytesMax) + " for one host",
-		"What compressed messages under way inflate to": mib(inflatedBytesMax) + ", half for one host",
-		"Calls that wait for that room":                 fmt.Sprint(outflowWaitingMax), "Items of one Append stream without a result taken": fmt.Sprint(streamItemsMax),
+		"Connections":                        "`--client-connections-max`",
+		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", connectionsPerSecond),
+		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", offencesPerSecond, offencesMax),
+		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
+		"Concurrent calls per connection":    fmt.Sprint(connStreamsMax),
+		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
+		"Header size per call":               fmt.Sprintf("%d KiB", headerListMax>>10),
+		"Message size":                       mib(requestBytesMax),
+		"Minimum ping interval":              seconds(pingIntervalMin),
+		"Idle time without a call":           fmt.Sprintf("%.0f min", idleConnectionMax.Minutes()),
+		"Unread data per stream":             fmt.Sprintf("%d KiB or one message", streamWindowBytes>>10),
+		"Time that a write can stay blocked": seconds(writeTimeout),
+
+		"Partially received messages, across all connections":        mib(partialBytesMax),
+		"Decompressed size of all compressed messages in flight":     mib(inflatedBytesMax) + ", half of that per host",
+		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(readStreamsMax),
+		"Response buffer (responses that clients have not read yet)": mib(outflowBytesMax) + ", " + mib(outflowHostBytesMax) + " per host",
+		"Calls waiting for response buffer space":                    fmt.Sprint(outflowWaitingMax),
+		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" | ") {
-			t.Errorf("docs/limits.md does not say %q of %q", want, what)
+			t.Errorf("docs/limits.md does not list %q for %q", want, what)
 		}
 	}
 }
@@ -269,17 +278,17 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 func seconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 
 func TestThePageOnTheProtocolSaysHowLargeMessagesMayBe(t *testing.T) {
-	page, err := os.ReadFile("../../docs/go-client.md")
+	page, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	for _, want := range []string{
-		fmt.Sprintf("A request may have %d MiB, an answer %d MiB", requestBytesMax>>20, messageBytesMax>>20),
+		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB", requestBytesMax>>20, messageBytesMax>>20),
 		fmt.Sprintf("A node sends %d MiB of batches at a time", readBytesDefault>>20),
 		fmt.Sprintf("MaxCallRecvMsgSize(%d << 20)", messageBytesMax>>20),
 		fmt.Sprintf(`("grpc.max_receive_message_length", %d << 20)`, messageBytesMax>>20), // the client in Python
 		fmt.Sprintf("-max-msg-sz %d`", messageBytesMax),
 	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/go-client.md does not say %q", want)
+			t.Errorf("docs/grpc.md does not contain %q", want)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func errorRows(t *testing.T) map[string]string {
 
 func TestEveryRPCHasARowInTheTableOfErrorsAndEveryRowAnRPC(t *testing.T) {
 	rows := errorRows(t)
-	protocol, err := os.ReadFile("../../docs/go-client.md")
+	protocol, err := os.ReadFile("../../docs/grpc.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestEveryRPCHasARowInTheTableOfErrorsAndEveryRowAnRPC(t *testing.T) {
 					t.Errorf("docs/errors.md has no row for %s", rpc)
 				}
 				if f.Package() == "multiraft.v1" && !strings.Contains(string(protocol), "`"+rpc+"`") {
-					t.Errorf("docs/go-client.md does not say what %s is for", rpc)
+					t.Errorf("docs/grpc.md does not describe %s", rpc)
 				}
 			}
 		}
