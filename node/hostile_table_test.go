@@ -212,7 +212,7 @@ func TestEveryRPCHasItsRowsInTheCommittedTable(t *testing.T) {
 		for _, m := range methods {
 			for _, input := range []string{notAMessage, tooLong, inflated} {
 				if _, ok := rows[fmt.Sprintf("%s.%s: %s", s.name, m, input)]; !ok {
-					t.Errorf("testdata/hostile.md does not say what %s.%s does about %s", s.name, m, input)
+					t.Errorf("testdata/hostile.md has no row for %s.%s: %s", s.name, m, input)
 				}
 			}
 		}
