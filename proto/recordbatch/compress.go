@@ -45,7 +45,7 @@ func ParseCodec(name string) (Codec, error) {
 	if i := slices.Index(codecNames, name); i >= 0 {
 		return Codec(i), nil
 	}
-	return Plain, fmt.Errorf("record batch: %.40q is no compression: none, gzip, snappy, lz4 or zstd", name)
+	return Plain, fmt.Errorf("record batch: unknown compression codec %.40q: use none, gzip, snappy, lz4 or zstd", name)
 }
 
 // Compress returns a batch that is not compressed as one that is: Inflate makes the same of it again. It returns b itself where that is
@@ -57,7 +57,7 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))
 	out.Write(b[:HeaderBytes])
 	if err := deflate(out, c, b[HeaderBytes:]); err != nil {
-		return nil, fmt.Errorf("record batch: %v: %w", c, err)
+		return nil, fmt.Errorf("record batch: compress with %v: %w", c, err)
 	}
 	if out.Len() >= len(b) {
 		return b, nil
@@ -89,7 +89,7 @@ func deflate(out *bytes.Buffer, c Codec, records []byte) error {
 		}
 		return err
 	default:
-		return errors.New("there is no such codec")
+		return errors.New("unknown compression codec")
 	}
 }
 

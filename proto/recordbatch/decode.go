@@ -187,17 +187,17 @@ func (rec *record) readHeaders() []Header {
 // check is called after the headers have been taken from rec: then nothing may be left in it.
 func (rec *record) check(r *reader, i int) error {
 	if r.bad || rec.body.bad || len(rec.body.rest) != 0 {
-		return malformed("records", "record %d does not match its length", i)
+		return malformed("records", "record %d does not match its length field", i)
 	}
 	if rec.offsetDelta != int64(i) {
-		return malformed("records", "record %d has offset delta %d", i, rec.offsetDelta)
+		return malformed("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
 	}
 	return nil
 }
 
 func (r *reader) checkEnd() error {
 	if len(r.rest) != 0 {
-		return malformed("records", "%d bytes after the last one", len(r.rest))
+		return malformed("records", "%d extra bytes after the last record", len(r.rest))
 	}
 	return nil
 }

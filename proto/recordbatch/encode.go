@@ -45,17 +45,17 @@ func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
 
 func checkEncode(p Producer, count int) error {
 	if count == 0 || count > math.MaxInt32 {
-		return malformed("record count", "%d", count)
+		return malformed("record count", "%d is out of range", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformed("producer", "id %d with epoch %d and base sequence %d", p.ID, p.Epoch, p.Sequence)
+		return malformed("producer", "invalid combination of ID %d, epoch %d and base sequence %d", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }
 
 func checkSize(bytesMax int) error {
 	if bytesMax > math.MaxInt32 {
-		return fmt.Errorf("%w: up to %d bytes, the format ends at %d", ErrBatchTooLarge, bytesMax, math.MaxInt32)
+		return fmt.Errorf("%w: the batch may need %d bytes, but the format allows at most %d", ErrBatchTooLarge, bytesMax, math.MaxInt32)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func Inflate(b []byte) ([]byte, error) {
 	if err := inflate(out, Codec(info.Compression), b[HeaderBytes:]); errors.Is(err, ErrBatchTooLarge) {
 		return nil, err
 	} else if err != nil {
-		return nil, malformed("records", "they can't be decompressed (codec %d): %v", info.Compression, err)
+		return nil, malformed("records", "cannot decompress with codec %d: %v", info.Compression, err)
 	}
 	return seal(out.Bytes(), Plain), nil
 }
@@ -67,7 +67,7 @@ func drain(out *bytes.Buffer, r io.Reader) error {
 }
 
 func errInflated() error {
-	return fmt.Errorf("%w: without compression it has more than %d bytes", ErrBatchTooLarge, InflatedBytesMax)
+	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, InflatedBytesMax)
 }
 
 // zstdWindowMax is that of the highest levels. Nobody allocates it: what is decoded goes into scratch.

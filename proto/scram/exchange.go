@@ -21,7 +21,7 @@ type Exchange struct {
 
 var (
 	// ErrMalformed: a message is not one of SCRAM's, or not the one that is due.
-	ErrMalformed = errors.New("scram: the client's message can't be read")
+	ErrMalformed = errors.New("scram: malformed client message")
 	// ErrRefused: the client has not proved that it knows the password.
 	ErrRefused = errors.New("scram: user or password is wrong")
 )
@@ -34,7 +34,7 @@ func malformed(format string, args ...any) error {
 func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	parts := strings.SplitN(string(first), ",", 3)
 	if len(parts) < 3 {
-		return nil, malformed("it has no header")
+		return nil, malformed("missing GS2 header")
 	}
 	x := &Exchange{mechanism: m, header: parts[0] + "," + parts[1] + ",", bare: parts[2]}
 	if err := x.readBare(); err != nil {
@@ -49,15 +49,15 @@ func Begin(m Mechanism, first []byte) (*Exchange, error) {
 func (x *Exchange) readBare() (err error) {
 	fields := strings.Split(x.bare, ",")
 	if len(fields) < 2 || !strings.HasPrefix(fields[0], "n=") || !strings.HasPrefix(fields[1], "r=") {
-		return malformed("it names no user, or has no nonce")
+		return malformed("missing user name or nonce")
 	}
 	for _, more := range fields[2:] {
 		if strings.HasPrefix(more, "tokenauth=") {
-			return malformed("it wants to log in by a delegation token, and there are none")
+			return malformed("delegation tokens are not supported")
 		}
 	}
 	if x.nonce = fields[1][2:]; x.nonce == "" {
-		return malformed("its nonce is empty")
+		return malformed("empty nonce")
 	}
 	x.user, err = unescape(fields[0][2:])
 	return err
@@ -66,14 +66,14 @@ func (x *Exchange) readBare() (err error) {
 // checkHeader judges what GS2 adds: a client may name the user once more as the one that it wants to be.
 func (x *Exchange) checkHeader(binding, wanted string) error {
 	if binding != "n" && binding != "y" {
-		return malformed("it wants channel binding, or its header is wrong: %.20q", binding)
+		return malformed("invalid GS2 flag %.20q: channel binding is not supported", binding)
 	}
 	if wanted == "" {
 		return nil
 	}
 	name, ok := strings.CutPrefix(wanted, "a=")
 	if other, err := unescape(name); !ok || err != nil || other != x.user {
-		return malformed("nobody can log in for somebody else")
+		return malformed("the authorization identity must match the user name")
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (x *Exchange) checkHeader(binding, wanted string) error {
 func unescape(name string) (string, error) {
 	plain := strings.NewReplacer("=2C", ",", "=3D", "").Replace(name)
 	if name == "" || strings.Contains(plain, "=") {
-		return "", malformed("%.80q is no name", name)
+		return "", malformed("invalid user name %.80q", name)
 	}
 	return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(name), nil
 }
@@ -102,19 +102,19 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	said, proof, ok := strings.Cut(string(last), ",p=")
 	fields := strings.Split(said, ",")
 	if !ok || len(fields) < 2 || !strings.HasPrefix(fields[0], "c=") || !strings.HasPrefix(fields[1], "r=") {
-		return nil, malformed("it has no proof")
+		return nil, malformed("missing proof, nonce or channel binding field")
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.header {
-		return nil, malformed("it repeats another header than it began with")
+		return nil, malformed("the GS2 header differs from the header in the first message")
 	}
 	// librdkafka before 2.6.1 puts its own part of the nonce in front once more.
 	if !strings.HasSuffix(fields[1][2:], x.nonce) {
-		return nil, malformed("its nonce is not the one that it was given")
+		return nil, malformed("the nonce does not match the server's nonce")
 	}
 	proved, err := base64.StdEncoding.DecodeString(proof)
 	if err != nil || len(proved) != len(x.keys.Stored) {
-		return nil, malformed("its proof has another length")
+		return nil, malformed("the proof has an invalid encoding or length")
 	}
 	text := x.bare + "," + x.challenge + "," + said
 	subtle.XORBytes(proved, proved, x.mechanism.mac(x.keys.Stored, text))

@@ -72,7 +72,7 @@ func (m Mechanism) New(password string) (Keys, error) {
 func (m Mechanism) Keys(password string, salt []byte, iterations int) (Keys, error) {
 	salted, err := pbkdf2.Key(m.hash, password, salt, iterations, m.hash().Size())
 	if err != nil {
-		return Keys{}, fmt.Errorf("scram: %w", err)
+		return Keys{}, fmt.Errorf("scram: derive keys: %w", err)
 	}
 	return m.Salted(salted, salt, iterations), nil
 }
