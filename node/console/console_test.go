@@ -99,9 +99,9 @@ func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
 	r := newRig(t, func(*node.Config) {})
 	id := r.topic("orders", "a", "b")
 	must(t, r.client.CommitOffsets(r.ctx, "<b>billing</b>", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 1}))
-	r.until("/", "<b>Healthy.</b>", ">orders</a>", "this one")
+	r.until("/", "<b>Healthy.</b>", ">orders</a>", "this node</small>")
 	r.until("/groups", "&lt;b&gt;billing&lt;/b&gt;")
-	r.until("/?q=nothing", "No topic has “nothing” in its name")
+	r.until("/?q=nothing", "No topic name contains “nothing”")
 }
 
 func TestWithoutAuthorizationRecordsAndChangesAreForTheNodesOwnHost(t *testing.T) {
@@ -152,7 +152,7 @@ func TestWithAuthorizationThePageShowsWhatItsReaderMaySee(t *testing.T) {
 		t.Error("a wrong password does")
 	}
 	r.user = "ada:pw"
-	r.until("/", ">orders</a>", "You see what you may see.")
+	r.until("/", ">orders</a>", "Limited view.")
 	if _, page := r.ask("/", nil); strings.Contains(page, "salaries") {
 		t.Error("ada sees a topic that she may not describe")
 	}
@@ -188,7 +188,7 @@ func TestAGroupGoesOnWhereThePlanSays(t *testing.T) {
 			t.Errorf("to %s: %d, not %s:\n%s", to, code, want, page)
 		}
 	}
-	if code, page := r.ask("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The group goes on from there.") {
+	if code, page := r.ask("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
 		t.Errorf("%d: %s", code, page)
 	}
 	g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
@@ -207,10 +207,10 @@ func TestASearchGoesOnWhereItStopped(t *testing.T) {
 	}
 	r.topic("hay", values...)
 	_, page := r.ask("/topic?name=hay&find=needle", nil)
-	if !strings.Contains(page, "25 records searched, 25 found. Next is offset 25 of 40 in partition 0.") {
+	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 of 40 in partition 0.") {
 		t.Fatal(page)
 	}
-	if _, page = r.ask("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found: this is the end") {
+	if _, page = r.ask("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
 		t.Fatal(page)
 	}
 }

@@ -29,9 +29,9 @@ func (v *visitor) seesGroup(name string) bool {
 }
 
 // errOutside is for who may look, and no more.
-var errOutside = errors.New("records are shown, and changes taken, on the node's own host only, because this cluster asks nobody who he is")
+var errOutside = errors.New("while authorization is disabled, the web console shows records and accepts changes only for clients on the node's own host")
 
-var errNobody = errors.New("log in with a user of the cluster")
+var errNobody = errors.New("authentication required: log in with the name and password of a cluster user")
 
 // visit finds out who sends a request. With rules, browsers are to ask for a name and a password.
 func (c *Console) visit(r *http.Request) (*visitor, error) {

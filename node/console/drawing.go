@@ -73,7 +73,7 @@ func (c *Console) trace(_ http.ResponseWriter, r *http.Request, v *visitor) (*sh
 		}
 	}
 	d.draw(spans[:min(len(spans), spansMax)])
-	return &show{page: "trace", title: "One append", live: true, with: d}, nil
+	return &show{page: "trace", title: "Append trace", live: true, with: d}, nil
 }
 
 // draw lays the spans out, each under the one that it is part of.

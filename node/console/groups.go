@@ -27,7 +27,7 @@ type lag struct {
 // because says whose fault it is that a group is so far behind in a topic.
 func because(t *multiraftv1.TopicLag) string {
 	if t.GetLagMs() < usualMs {
-		return "it keeps up"
+		return "the consumer is keeping up"
 	}
 	return causes[t.GetCause()]
 }
@@ -68,20 +68,20 @@ func (s *standings) inTopic(v *visitor, topic string) *lag {
 
 // causes say whose fault it is that a group stays behind.
 var causes = map[multiraftv1.LagCause]string{
-	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "not judged yet: members are watched for a minute first",
-	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "nobody reads it: the consumers do not run",
-	multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:   "its consumer lives and asks for no records: it hangs in its own work",
-	multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING: "its consumer gets records and commits nothing",
-	multiraftv1.LagCause_LAG_CAUSE_SLOW:           "its consumer is too slow",
-	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "its consumers come and go",
+	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "the cause is not determined yet",
+	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "no active consumer is assigned",
+	multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:   "the consumer sends heartbeats but does not fetch records",
+	multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING: "the consumer fetches records but does not commit offsets",
+	multiraftv1.LagCause_LAG_CAUSE_SLOW:           "the consumer is too slow",
+	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving",
 }
 
 // groupStates are what the members of a group are about.
 var groupStates = map[multiraftv1.ConsumerGroupState]string{
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_UNSPECIFIED:          "not known",
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY:                "no members",
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE:  "members join",
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE: "members share out the partitions",
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE:               "reads",
-	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING:          "members share out the partitions",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_UNSPECIFIED:          "Unknown",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY:                "Empty",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE:  "Preparing rebalance",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE: "Completing rebalance",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE:               "Stable",
+	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING:          "Reconciling",
 }

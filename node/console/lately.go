@@ -77,13 +77,13 @@ func (l *lately) noteNodes(c *Console, now time.Time) {
 		switch {
 		case l.alive == nil:
 		case !known:
-			l.add(now, false, "node %d has joined", id)
+			l.add(now, false, "node %d joined the cluster", id)
 		case starts[id] > l.starts[id]:
-			l.add(now, false, "node %d has restarted", id)
+			l.add(now, false, "node %d restarted", id)
 		case was && !alive[id]:
-			l.add(now, true, "node %d is not heard any more", id)
+			l.add(now, true, "node %d became unreachable", id)
 		case !was && alive[id]:
-			l.add(now, false, "node %d is heard again", id)
+			l.add(now, false, "node %d is reachable again", id)
 		}
 	}
 	for id := range l.alive {
@@ -111,11 +111,11 @@ func (l *lately) noteLeaders(before, now []api.Standing, at time.Time) {
 	for _, m := range all {
 		switch n := moves[m]; {
 		case m.to == 0:
-			l.add(at, true, "%s without a leader: it was node %d", count(n, "group"), m.from)
+			l.add(at, true, "%s became leaderless (previous leader: node %d)", count(n, "Raft group"), m.from)
 		case m.from == 0:
-			l.add(at, false, "%s led again, by node %d", count(n, "group"), m.to)
+			l.add(at, false, "node %d became the leader of %s", m.to, count(n, "leaderless Raft group"))
 		default:
-			l.add(at, false, "%s moved from node %d to node %d", count(n, "leader"), m.from, m.to)
+			l.add(at, false, "leadership of %s moved from node %d to node %d", count(n, "Raft group"), m.from, m.to)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (l *lately) noteDisks(nodes []node, now time.Time) {
 		if was := max(l.disks[id], multiraftv1.DiskSpace_DISK_SPACE_ENOUGH); space > was {
 			l.add(now, true, "the disk of node %d is nearly full", id)
 		} else if space < was {
-			l.add(now, false, "the disk of node %d has more room again", id)
+			l.add(now, false, "the disk of node %d has more free space again", id)
 		}
 		l.disks[id] = space
 	}

@@ -24,7 +24,7 @@ const (
 	atShift // so many records from where somebody is
 )
 
-const placesSay = "want start, end, an offset, a time such as 2026-01-31 12:00 (UTC), or how long ago: 90s, 15m, 2h"
+const placesSay = "enter start, end, an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
 
 // parsePlace reads what people type. Empty is what is newest.
 func parsePlace(s string, now time.Time) (place, error) {
@@ -51,14 +51,14 @@ func parsePlace(s string, now time.Time) (place, error) {
 			return place{atTime, t.UnixMilli()}, nil
 		}
 	}
-	return place{}, usageError(fmt.Sprintf("%.40q: %s", s, placesSay))
+	return place{}, usageError(fmt.Sprintf("invalid position %.40q: %s", s, placesSay))
 }
 
 // String says where, behind "the first records".
 func (p place) String() string {
 	switch p.kind {
 	case atOffset:
-		return " from offset " + number(p.n) + " on"
+		return " from offset " + number(p.n)
 	case atTime:
 		return " stored since " + moment(p.n) + " UTC"
 	}

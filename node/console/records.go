@@ -60,13 +60,13 @@ func (c *Console) find(r *http.Request, v *visitor, t *metav1.Topic, split []par
 	case place.kind == atEnd:
 		place.kind = atNewest
 	case place.kind == atShift:
-		err = usageError(placesSay)
+		err = usageError("relative offsets are not supported when browsing records: " + placesSay)
 	}
 	if err == nil {
 		split, err = chosen(split, f.Partition)
 	}
 	if err == nil && len(f.Query) > recordWordsMax {
-		err = usageError(fmt.Sprintf("search for %d bytes at most", recordWordsMax))
+		err = usageError(fmt.Sprintf("the search text is longer than the limit of %d bytes", recordWordsMax))
 	}
 	if err != nil {
 		f.Problems = append(f.Problems, err.Error())
@@ -95,7 +95,7 @@ func chosen(split []partition, number string) ([]partition, error) {
 	}
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 0 || n >= len(split) {
-		return nil, usageError(fmt.Sprintf("there is no partition %.20q: they go from 0 to %d", number, len(split)-1))
+		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d", number, len(split)-1))
 	}
 	return split[n : n+1], nil
 }
@@ -125,7 +125,7 @@ func (p *partition) request(t *metav1.Topic, at place, most int) *multiraftv1.Re
 // browse has a page of one partition, with the ones before and after it.
 func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at place, f *finding) {
 	f.Records = c.some(v, t, p, at, recordsMax, f)
-	f.What = fmt.Sprintf("Partition %d has the offsets %s to %s", p.Number, number(p.Start), number(p.End-1))
+	f.What = fmt.Sprintf("Partition %d: start offset %s, end offset %s", p.Number, number(p.Start), number(p.End))
 	if p.End == p.Start {
 		f.What = fmt.Sprintf("Partition %d has no records", p.Number)
 	}
@@ -161,9 +161,10 @@ func (c *Console) sample(v *visitor, t *metav1.Topic, split []partition, at plac
 	case len(some) == 0:
 		f.What = "The topic has no records"
 	case len(some) == 1:
-		f.What = fmt.Sprintf("The %s %s%s", order, count(len(f.Records), "record"), at)
+		f.What = fmt.Sprintf("Showing the %s %s%s", order, count(len(f.Records), "record"), at)
 	default:
-		f.What = fmt.Sprintf("The %s %d of each of %s%s. Choose one to go on in it", order, each, count(len(some), "partition"), at)
+		f.What = fmt.Sprintf("Showing the %s %s%s in each of %s. Select a partition to page through its records",
+			order, count(each, "record"), at, count(len(some), "partition"))
 	}
 }
 
@@ -181,7 +182,7 @@ func (c *Console) some(v *visitor, t *metav1.Topic, p *partition, at place, most
 		return len(all) < most && bytes < pageBytesMax
 	})
 	if err != nil {
-		f.Problems = append(f.Problems, fmt.Sprintf("partition %d: %s", p.Number, reason(err)))
+		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", p.Number, reason(err)))
 	}
 	return all
 }
@@ -231,7 +232,7 @@ func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at plac
 	var from, offset int64 = 0, -1
 	if on != "" {
 		if _, err := fmt.Sscanf(on, "%d.%d", &from, &offset); err != nil {
-			f.Problems = append(f.Problems, "the place to go on at can't be read: search anew")
+			f.Problems = append(f.Problems, "cannot continue the search from this link; start a new search")
 			return
 		}
 	}
@@ -247,11 +248,11 @@ func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at plac
 		}
 		if next, whole := s.partition(p, here); !whole {
 			f.GoOn = fmt.Sprintf("%d.%d", p.Number, next)
-			f.What = fmt.Sprintf("%s searched, %d found. Next is offset %s of %s in partition %d", count(int(s.seen), "record"), len(f.Records), number(max(next, p.Start)), number(p.End), p.Number)
+			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s of %s in partition %d", count(int(s.seen), "record"), len(f.Records), number(max(next, p.Start)), number(p.End), p.Number)
 			return
 		}
 	}
-	f.What = fmt.Sprintf("%s searched, %d found: this is the end", count(int(s.seen), "record"), len(f.Records))
+	f.What = fmt.Sprintf("%s searched, %d found. The search is complete", count(int(s.seen), "record"), len(f.Records))
 }
 
 // searching is a search under way.
@@ -282,7 +283,7 @@ func (s *searching) partition(p *partition, at place) (next int64, whole bool) {
 		return len(s.f.Records) < recordsMax && time.Now().Before(s.until)
 	})
 	if err != nil {
-		s.f.Problems = append(s.f.Problems, fmt.Sprintf("partition %d was not searched to its end: %s", p.Number, reason(err)))
+		s.f.Problems = append(s.f.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.Number, reason(err)))
 		return p.End, true
 	}
 	return next, next >= p.End

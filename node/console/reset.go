@@ -47,7 +47,8 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		return nil, err
 	}
 	if to.kind == atNewest {
-		return nil, usageError("where to? " + placesSay + ", or +100 and -100 for so many records further or back")
+		return nil, usageError("the new position is missing: " + placesSay +
+			", or shift the offsets by a number of records (+100, -100)")
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, resetTimeout)
 	defer cancel()
@@ -75,7 +76,7 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		p.Skipped, p.Again = p.Skipped+max(m.Moved(), 0), p.Again+max(-m.Moved(), 0)
 		p.Moves = append(p.Moves, m)
 	}
-	return &show{page: "reset", title: "Set the position of " + p.Group, with: p}, nil
+	return &show{page: "reset", title: "Reset offsets of " + p.Group, with: p}, nil
 }
 
 // target is where a place is in a partition. What is not stored there becomes the next offset that is, or the end.
@@ -112,7 +113,7 @@ func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*sh
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
 		if _, err := fmt.Sscanf(to, "%d:%d", &o.Partition, &o.Offset); err != nil {
-			return nil, usageError(fmt.Sprintf("%.40q is no partition with an offset", to))
+			return nil, usageError(fmt.Sprintf("invalid reset target %.40q: expected PARTITION:OFFSET", to))
 		}
 		req.Offsets = append(req.Offsets, o)
 	}

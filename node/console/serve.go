@@ -96,7 +96,7 @@ func (c *Console) open(page func(http.ResponseWriter, *http.Request, *visitor) (
 		r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 		s, err := page(w, r.WithContext(v.ctx), v)
 		if err != nil {
-			s = &show{page: "error", title: "This did not work", with: failure{Why: reason(err), Outside: errors.Is(err, errOutside), Addr: r.Host}, code: codeOf(err)}
+			s = &show{page: "error", title: "Request failed", with: failure{Why: reason(err), Outside: errors.Is(err, errOutside), Addr: r.Host}, code: codeOf(err)}
 		}
 		if s != nil {
 			c.write(w, v, s)
@@ -114,7 +114,7 @@ func (c *Console) write(w http.ResponseWriter, v *visitor, s *show) {
 	}
 	var b bytes.Buffer
 	if err := templates[s.page].Execute(&b, f); err != nil {
-		http.Error(w, "the page can't be written: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "cannot render the page: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

@@ -76,7 +76,7 @@ func (c *Console) named(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	}
 	t, ok := c.cfg.Meta().TopicByName(name)
 	if !ok {
-		return nil, usageError(fmt.Sprintf("there is no topic %.80q, or not yet on this node", name))
+		return nil, usageError(fmt.Sprintf("topic %.80q does not exist, or this node has not received its metadata yet", name))
 	}
 	return t, nil
 }
@@ -150,13 +150,13 @@ func keeps(cfg *metav1.TopicConfig) string {
 	age, bytes := lasts(time.Duration(cfg.GetRetentionMs())*time.Millisecond), size(cfg.GetRetentionBytes())
 	switch {
 	case cfg.GetRetentionMs() == 0 && cfg.GetRetentionBytes() == 0:
-		return "for good"
+		return "unlimited"
 	case cfg.GetRetentionBytes() == 0:
-		return "for " + age
+		return age
 	case cfg.GetRetentionMs() == 0:
-		return "up to " + bytes + " a partition"
+		return bytes + " per partition"
 	}
-	return "for " + age + ", up to " + bytes + " a partition"
+	return age + ", up to " + bytes + " per partition"
 }
 
 // newTopic is what a form for a new one begins with. After a refusal that is what was typed.
@@ -182,7 +182,7 @@ func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*s
 	}
 	again := s.with.(home)
 	again.Create = newTopic{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), reason(err)}
-	return &show{page: s.page, title: "This did not work", with: again, code: codeOf(err)}, nil
+	return &show{page: s.page, title: "Cannot create the topic", with: again, code: codeOf(err)}, nil
 }
 
 // createAsked creates the topic that a form asks for.
@@ -212,7 +212,7 @@ func (c *Console) createAsked(r *http.Request, v *visitor) error {
 func whole(r *http.Request, field string, least, most int64) (int64, error) {
 	n, err := strconv.ParseInt(cmp.Or(r.FormValue(field), "0"), 10, 64)
 	if err != nil || n < least || n > most {
-		return 0, usageError(fmt.Sprintf("%s: want a number from %d to %d, not %.40q", field, least, most, r.FormValue(field)))
+		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q", field, least, most, r.FormValue(field)))
 	}
 	return n, nil
 }
@@ -275,6 +275,6 @@ func (c *Console) turn(ctx context.Context) (done func(), err error) {
 	case c.readers <- struct{}{}:
 		return func() { <-c.readers }, nil
 	case <-ctx.Done():
-		return nil, usageError("too many others read records on this page: try again")
+		return nil, usageError("the web console is serving too many record reads; try again")
 	}
 }

@@ -16,7 +16,7 @@ import (
 var words = template.FuncMap{
 	"number": number, "count": count, "bytes": size, "rate": rate, "ago": ago, "because": because, "lasts": lasts, "clock": clock, "commands": commands,
 	"query": query, "ms": func(ms int64) string { return lasts(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
-	"moment": moment, "upper": upper, "before": before,
+	"moment": moment, "upper": upper,
 }
 
 // number is a whole number with its thousands apart.
@@ -27,9 +27,6 @@ func number(n any) string {
 	}
 	return s
 }
-
-// before is the last offset below an end.
-func before(end int64) int64 { return end - 1 }
 
 func count(n int, what string) string {
 	if n == 1 {

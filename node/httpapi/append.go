@@ -60,7 +60,7 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 	body, err := readBody(w, r, uploadTimeout)
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {
-		http.Error(w, "the body is longer than 8 MiB: send it in parts", http.StatusRequestEntityTooLarge)
+		http.Error(w, "the request body exceeds the limit of 8 MiB; send the records in several requests", http.StatusRequestEntityTooLarge)
 		return nil, false
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -76,7 +76,7 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 		return [][]byte{body}, true
 	case "lines":
 		if body = bytes.TrimSuffix(body, []byte("\n")); len(body) == 0 {
-			bad(w, "there is no line in the body")
+			bad(w, "the request body is empty, but split=lines requires at least one line")
 			return nil, false
 		}
 		for line := range bytes.SplitSeq(body, []byte("\n")) {
@@ -84,7 +84,7 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 		}
 		return values, true
 	default:
-		bad(w, "split=%s: want lines, or nothing for one record", split)
+		bad(w, "invalid parameter split=%s: use split=lines, or omit split to store the body as one record", split)
 		return nil, false
 	}
 }

@@ -67,7 +67,8 @@ func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want reading) {
 
 func checkFollowed(t *multiraftv1.DescribeResponse, partitions int) error {
 	if partitions > followedMax {
-		return status.Errorf(codes.InvalidArgument, "topic %s has %d partitions: at most %d are followed at once, so name one (partition=0)", t.GetName(), partitions, followedMax)
+		return status.Errorf(codes.InvalidArgument, "cannot follow topic %s: the topic has %d partitions, but one request can follow "+
+			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, followedMax)
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (s *stream) tail(ctx context.Context, want reading, index, partition int, b
 		return nil
 	}, func(r *recordbatch.Record) error { return pass(event{partition: index, record: r, next: r.Offset + 1}) })
 	if err == nil {
-		err = status.Errorf(codes.Unavailable, "the read of partition %d has ended", partition)
+		err = status.Errorf(codes.Unavailable, "the stream of partition %d ended unexpectedly; reconnect to resume", partition)
 	}
 	if !started {
 		begun <- event{err: err}
@@ -210,7 +211,7 @@ func placesAfter(id string, want reading) ([]place, error) {
 	places := make([]place, len(want.partitions))
 	parts := strings.Split(id, ",")
 	if len(parts) > len(places) {
-		return nil, fmt.Errorf("the Last-Event-ID has %d partitions, and %d are read", len(parts), len(places))
+		return nil, fmt.Errorf("the Last-Event-ID header has offsets for %d partitions, but the request reads only %d", len(parts), len(places))
 	}
 	for i := range places {
 		switch {
@@ -221,7 +222,7 @@ func placesAfter(id string, want reading) ([]place, error) {
 		default:
 			n, err := strconv.ParseInt(parts[i], 10, 64)
 			if err != nil || n < 0 {
-				return nil, fmt.Errorf("the Last-Event-ID has %q in place of an offset", parts[i])
+				return nil, fmt.Errorf("the Last-Event-ID header contains the invalid offset %q", parts[i])
 			}
 			places[i] = func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 				r.From = &multiraftv1.ReadRequest_Offset{Offset: n}

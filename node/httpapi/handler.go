@@ -50,7 +50,7 @@ func few(turns chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
 			serve(w, r)
 		default:
 			w.Header().Set("Retry-After", "1")
-			Reject(w, r, fmt.Sprintf("%d such requests are under way: this address takes no more at once", cap(turns)), http.StatusTooManyRequests)
+			Reject(w, r, fmt.Sprintf("too many concurrent HTTP requests of this type on this node (limit %d); retry later", cap(turns)), http.StatusTooManyRequests)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (h *Handler) describe(r *http.Request) (t *multiraftv1.DescribeResponse, pa
 	}
 	partition, err = strconv.Atoi(text)
 	if err != nil || partition < 0 || partition >= len(t.GetPartitions()) {
-		return nil, 0, status.Errorf(codes.InvalidArgument, "partition=%s: topic %s has partitions 0 to %d", text, t.GetName(), len(t.GetPartitions())-1)
+		return nil, 0, status.Errorf(codes.InvalidArgument, "invalid parameter partition=%s: topic %s has partitions 0 to %d", text, t.GetName(), len(t.GetPartitions())-1)
 	}
 	return t, partition, nil
 }

@@ -108,10 +108,10 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 	s := start(t)
 	s.want("GET", "/v1/topics/none/records", "", 404, "none")
 	s.want("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
-	s.want("POST", "/v1/topics/t/records?split=words", "x", 400, "want lines")
-	s.want("POST", "/v1/topics/t/records?split=lines", "", 400, "no line")
-	s.want("GET", "/v1/topics/t/records?from=yesterday", "", 400, "want start, end, an offset")
-	s.want("GET", "/v1/topics/t/records?limit=many", "", 400, "want a number")
+	s.want("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
+	s.want("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
+	s.want("GET", "/v1/topics/t/records?from=yesterday", "", 400, "use start, end, an offset")
+	s.want("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
 	s.want("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
 	s.want("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
 	s.want("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
@@ -123,7 +123,7 @@ func TestPagesOfOthersAreKeptOut(t *testing.T) {
 	t.Parallel()
 	s := start(t)
 	s.want("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
-	s.want("GET", "/v1/topics", "", 403, "ask for localhost", "Host", "elsewhere.example")
+	s.want("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
 	s.want("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 }
 

@@ -40,7 +40,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if want.limit, err = strconv.Atoi(orDefault(q.Get("limit"), "0")); err != nil || want.limit < 0 {
-		bad(w, "limit=%s: want a number of records", q.Get("limit"))
+		bad(w, "invalid parameter limit=%s: use a non-negative number of records", q.Get("limit"))
 		return
 	}
 	follows := q.Get("follow") == "true" || acceptsEvents(r)
@@ -49,7 +49,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 		start = "end"
 	}
 	if want.from, err = parsePlace(orDefault(q.Get("from"), start)); err != nil {
-		bad(w, "from=%s: %v", q.Get("from"), err)
+		bad(w, "invalid parameter from=%s: %v", q.Get("from"), err)
 		return
 	}
 	if follows {

@@ -85,7 +85,7 @@ func (r *rig) records() {
 	must(r, r.browser.Eval(`[...document.querySelectorAll(".records details")].find(d => d.innerText.includes("customer-1")).open = true`, nil))
 	r.until("\"amount\": 12,\n")
 	r.open(r.url(2, "/topic?name=orders&find=CUSTOMER-2"))
-	r.until("3 records searched, 1 found: this is the end")
+	r.until("3 records searched, 1 found. The search is complete")
 	r.quiet()
 }
 
@@ -117,12 +117,12 @@ func (r *rig) markup() {
 // changes sets a group's position, and appends a record, as somebody does who clicks.
 func (r *rig) changes() {
 	r.open(r.url(1, "/reset?to=end&topic=marked&group="+escaped(markup)))
-	r.until("It will never see 2 records.")
+	r.until("The consumer group will skip 2 records.")
 	must(r, r.browser.Eval(`document.querySelector("button.do").click()`, nil))
-	r.until("The group goes on from there.")
+	r.until("The consumer group will resume from the new offsets.")
 	r.open(r.url(1, "/topic?name=orders"))
 	must(r, r.browser.Eval(`document.querySelector("#append textarea").value = "by hand"; document.querySelector("#append form").requestSubmit()`, nil))
-	r.until("acknowledged when the disks of nodes")
+	r.until("acknowledged after the quorum of nodes")
 	r.until("fsync")
 	r.picture("append", desk)
 	r.quiet()
@@ -157,7 +157,7 @@ func (r *rig) nodeKilled() {
 	r.open(r.url(1, "/"))
 	r.until("Node 3 is not alive.")
 	r.until("mrctl node remove 3 --force")
-	r.until("1 of 3 without leader")
+	r.until("1 of 3 partitions leaderless")
 	took := r.median(r.url(1, "/"))
 	r.Logf("with a node down: %v", took)
 	if took > enough {
@@ -173,7 +173,7 @@ func (r *rig) noMajority() {
 	_, err := r.cluster.Kill(2)
 	must(r, err)
 	r.open(r.url(1, "/"))
-	r.until("Node 1 does not reach a majority of the nodes.")
+	r.until("Node 1 cannot reach a majority of the nodes.")
 	r.Logf("without a majority: %v", r.median(r.url(1, "/")))
 	r.picture("alone", desk)
 	r.quiet()
@@ -183,7 +183,7 @@ func (r *rig) noMajority() {
 func (r *rig) ownNodeKilled() {
 	_, err := r.cluster.Kill(1)
 	must(r, err)
-	r.until("This node does not answer.")
+	r.until("This node is not responding.")
 	must(r, r.browser.Until(`getComputedStyle(document.getElementById("health")).opacity < 1`, time.Second))
 	r.picture("own-node-killed", desk)
 }

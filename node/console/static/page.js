@@ -1,17 +1,18 @@
-// The pages work without this. It puts a newer page in the place of the one that is shown, section by section, and has / go to the search.
+// Refreshes the web console section by section, and focuses the search box when "/" is pressed.
+// The console also works without this script.
 "use strict";
 
 const every = 5000;
 let heard = Date.now();
 
-// busy says that somebody is in the midst of something there.
+// busy reports whether the user is typing, selecting text or using a form in the section.
 function busy(section) {
   const chosen = getSelection();
   return section.contains(document.activeElement) && document.activeElement.matches("input, select, textarea") ||
     !chosen.isCollapsed && section.contains(chosen.anchorNode) || section.querySelector("details[open] form");
 }
 
-// replace takes over a newer section, with what was opened in the old one and where the keyboard was.
+// replace swaps in the new section, and keeps the open details, scroll position and focus.
 function replace(old, young) {
   const open = new Set([...old.querySelectorAll("details[open]")].map(name));
   for (const d of young.querySelectorAll("details")) d.open = open.has(name(d));
@@ -22,7 +23,7 @@ function replace(old, young) {
   if (at >= 0) young.querySelectorAll("a, button, summary")[at]?.focus({ preventScroll: true });
 }
 
-// name tells the details of a section apart: by id, or, of a record, by where it is stored.
+// name identifies a details element by its ID, or by its record's partition and offset.
 const name = (d) => d.id || d.querySelector(".at")?.textContent;
 
 async function renew() {
@@ -37,7 +38,7 @@ async function renew() {
       }
       fails = false;
     }
-  } catch { /* said below */ }
+  } catch { /* reported by the banner below */ }
   const stale = document.getElementById("stale");
   stale.hidden = !fails;
   if (!fails) heard = Date.now();
