@@ -1,5 +1,6 @@
-// Package protocol runs the Python client of docs/go-client.md, taken from the page, on stubs generated as the page says,
-// against three real processes of which the leader is killed: what a client in another language is told works.
+// Package protocol checks that the Python example in docs/grpc.md works. The test extracts the
+// example, generates the stubs with the page's command, and runs the client against three node
+// processes while it kills the partition leader.
 //
 // It has no code outside its tests.
 package protocol

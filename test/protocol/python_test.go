@@ -42,7 +42,7 @@ func block(t *testing.T, page, language string) string {
 // installed generates the stubs and writes the client into a folder.
 func installed(t *testing.T) (dir string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/go-client.md")
+	text, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	dir = t.TempDir()
 	_, protoc, ok := strings.Cut(block(t, string(text), "sh"), "\nprotoc ")
