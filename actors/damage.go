@@ -44,6 +44,15 @@ func (m *member) noteDamage(err error) {
 	m.unsound = damage
 }
 
+// ownRepair returns the state of the repair of this replica's log. The Repairer keeps reporting the
+// entries of a replaced replica until it next reads them, and those must not get this one replaced too.
+func (m *member) ownRepair() RepairStatus {
+	if m.repair.State == NoRepair || m.repair.Generation != m.log.Generation() {
+		return RepairStatus{}
+	}
+	return m.repair
+}
+
 // endRolledBack retires a replica whose disk went back in time. It has lost what it acknowledged,
 // and after a restart it could vote before its leader notices. A replica of the metadata group only
 // stops, since a mark there ends the node. So does one of two voters: the other has everything that
@@ -103,7 +112,7 @@ func (l *soundLog) Term(i uint64) (uint64, error) {
 
 // Snapshot is part of raft.Storage. A snapshot contains the whole log, so it would fail at a corrupt entry.
 func (l *soundLog) Snapshot() (*raftpb.Snapshot, error) {
-	if l.readFailed || l.member.repair.State != NoRepair {
+	if l.readFailed || l.member.ownRepair().State != NoRepair {
 		l.readFailed = false
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}

@@ -59,11 +59,20 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 
 func TestRepairStatusIsPublished(t *testing.T) {
 	r := newRig(t, nil)
-	for _, want := range []RepairStatus{{rigGroup, Repairing, rot.File}, {rigGroup, RepairStalled, rot.File}, {Group: rigGroup}} {
+	for _, want := range []RepairStatus{{rigGroup, Repairing, rot.File, r.self.log.Generation()}, {rigGroup, RepairStalled, rot.File, r.self.log.Generation()}, {Group: rigGroup}} {
 		r.tell(&want)
 		if r.run(); r.status().Repair != want.State || r.status().Damage != want.File {
 			t.Errorf("after %+v the status is %+v", want, r.status())
 		}
+	}
+}
+
+// A stalled repair of the replica that this one has replaced does not make this one corrupt.
+func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
+	r := newRig(t, nil)
+	r.tell(&RepairStatus{rigGroup, RepairStalled, rot.File, r.self.log.Generation() + 1})
+	if r.run(); r.status().Repair != NoRepair || r.status().Damage != "" {
+		t.Errorf("the status is %+v", r.status())
 	}
 }
 

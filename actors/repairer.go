@@ -39,7 +39,9 @@ const (
 type RepairStatus struct {
 	Group raftcore.GroupID
 	State RepairState
-	File  string // that holds a corrupt entry; empty with NoRepair
+	// File and Generation locate a corrupt entry. They are zero with NoRepair.
+	File       string
+	Generation uint64
 }
 
 // Repair asks the Repairer to repair a corrupt entry. It always responds with a RepairStatus.
@@ -88,6 +90,7 @@ type repairer struct {
 // groupRepair is the progress of one group that has corrupt entries.
 type groupRepair struct {
 	file           string
+	generation     uint64 // of the entry that was tracked last
 	left, repaired int
 	progressed     int // the latest tick at which an entry was repaired or a peer did not respond
 }
@@ -147,8 +150,11 @@ func (r *repairer) track(m *Repair) {
 			return
 		}
 		if g == nil {
-			g = &groupRepair{file: m.Damage.File, progressed: r.now}
+			g = &groupRepair{}
 			r.groups[ref.Group] = g
+		}
+		if g.left == 0 || g.generation != ref.Generation {
+			g.file, g.generation, g.progressed = m.Damage.File, ref.Generation, r.now
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Damage.File, "err", m.Damage)
 		}
@@ -284,7 +290,7 @@ func (r *repairer) tick(ctx actor.Context) {
 func (r *repairer) report(ctx actor.Context, id raftcore.GroupID) {
 	status := &RepairStatus{Group: id}
 	if g := r.groups[id]; g != nil {
-		status.State, status.File = Repairing, g.file
+		status.State, status.File, status.Generation = Repairing, g.file, g.generation
 		if r.now-g.progressed >= repairStallTimeouts*r.cfg.ElectionTicks {
 			status.State = RepairStalled
 		}

@@ -100,7 +100,8 @@ func (r *Replica) publish() {
 	}
 	s.Version, s.MachineHash = r.state.Version, r.state.MachineHash
 	s.LogStart, s.HighWatermark = r.machine.Bounds()
-	if s.Damage, s.Repair = r.repair.File, r.repair.State; r.unsound != nil {
+	repair := r.ownRepair()
+	if s.Damage, s.Repair = repair.File, repair.State; r.unsound != nil {
 		s.Damage, s.Repair = r.unsound.File, NoRepair
 	}
 	s.FirstIndex, s.Stalled = r.state.Truncated.Index+1, r.disk.standstill >= r.cfg.ElectionTicks

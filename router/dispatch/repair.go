@@ -81,7 +81,7 @@ func (b *births) repairProgressed(ctx actor.Context, m *actors.RepairStatus) {
 		b.layDown(ctx, h)
 	case h.ended && h.suspended != nil:
 		h.Board.ShowRepair(*m)
-	case h.repair.State != m.State: // otherwise a quiet group stays quiet
+	case h.repair.State != m.State || h.repair.Generation != m.Generation: // otherwise a quiet group stays quiet
 		h.repair = *m
 		ctx.Send(h.PID, m)
 	}
