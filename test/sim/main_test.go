@@ -214,6 +214,21 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	}
 }
 
+// Mutations replace exact source text, so any edit can make one stale.
+func TestMutationsMatchSource(t *testing.T) {
+	root, err := projectRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	bugs, err := planted.Bugs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := planted.Overlay(root, t.TempDir(), bugs); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestABugThatDoesNotFitTheSourceIsAnError(t *testing.T) {
 	root, err := projectRoot()
 	if err != nil {

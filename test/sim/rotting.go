@@ -55,6 +55,10 @@ func (w *world) rot() {
 		stopping = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	shared := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
+	if stopping != 0 && rnd.IntN(2) == 0 {
+		w.corruptAllButOne(s, shared, stopping)
+		return
+	}
 	for _, id := range s.Voters {
 		if n := w.node(id); n != nil && (id == stopping || rnd.IntN(3) > 0) {
 			w.corrupt(n, s, shared, id == stopping)
@@ -62,12 +66,35 @@ func (w *world) rot() {
 	}
 }
 
+// corruption describes a run of entries to corrupt on one node.
+type corruption struct {
+	first, last  raftcore.Index
+	mayStop      bool // includes entries that are not applied, without which the replica cannot run
+	unrepairable bool
+	scrubAfter   time.Duration
+}
+
+// corruptAllButOne leaves the only intact copy of entry shared on a replica that must be replaced
+// because of another entry. The other replicas find their corruption late, so the replacement
+// usually starts first and depends on the data of the replaced replica.
+func (w *world) corruptAllButOne(leader *actors.Status, shared raftcore.Index, replaced raftcore.NodeID) {
+	for _, id := range leader.Voters {
+		c := corruption{first: shared, last: shared, scrubAfter: 10 * electionTimeout}
+		if id == replaced {
+			c = corruption{first: shared + 1, last: shared + 1, mayStop: true, unrepairable: true}
+		}
+		if n := w.node(id); n != nil {
+			w.applyCorruption(n, leader, c)
+		}
+	}
+}
+
 // corrupt corrupts a run of entries on one node. It starts at shared for about half of the
 // replicas, so that the same entries are hit more than once. leader is the leader's status.
 func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
-	rnd, g := w.rotting.rnd, leader.Group
-	s, err := store.Inspect(n.mem.Synced(), g)
-	if err != nil || s.Last == s.Truncated || !slices.Contains(leader.VoterIDs, s.Replica) {
+	rnd := w.rotting.rnd
+	s, err := store.Inspect(n.mem.Synced(), leader.Group)
+	if err != nil || s.Last == s.Truncated {
 		return
 	}
 	first := shared
@@ -76,13 +103,26 @@ func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, m
 	} else if mayStop || rnd.IntN(2) == 0 {
 		first = s.Truncated + 1 + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.Truncated)))
 	}
+	w.applyCorruption(n, leader, corruption{
+		first: first, last: first + raftcore.Index(rnd.IntN(8)), mayStop: mayStop, unrepairable: mayStop && rnd.IntN(2) == 0,
+		scrubAfter: time.Duration(rnd.Int64N(int64(6 * electionTimeout))),
+	})
+}
+
+// applyCorruption corrupts those entries of c that keep an intact copy on another voter.
+func (w *world) applyCorruption(n *node, leader *actors.Status, c corruption) {
+	g := leader.Group
+	s, err := store.Inspect(n.mem.Synced(), g)
+	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
+		return
+	}
 	live := n.liveView() // an unsynced commit may have deleted the entries
 	defer live.Close()
-	unrepairable, hit := mayStop && rnd.IntN(2) == 0, 0
-	for i, last := first, first+raftcore.Index(rnd.IntN(8)); i <= last; i++ {
+	hit := 0
+	for i := c.first; i <= c.last; i++ {
 		key := entryKey(g, s.Generation, i)
-		if (mayStop || i <= s.Applied) && n.hasIntact(n.mem.Synced(), key) && n.hasIntact(live, key) && w.keepsCopy(n, leader, i) {
-			n.lost[key] = loss{unrepairable}
+		if (c.mayStop || i <= s.Applied) && n.hasIntact(n.mem.Synced(), key) && n.hasIntact(live, key) && w.keepsCopy(n, leader, i) {
+			n.lost[key] = loss{c.unrepairable}
 			hit++
 		}
 	}
@@ -90,11 +130,11 @@ func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, m
 		return
 	}
 	key := replicaKey{g, s.Replica}
-	if w.rotting.hit[key] = true; unrepairable {
+	if w.rotting.hit[key] = true; c.unrepairable {
 		w.rotting.missed[key] = true
 	}
-	w.fire(rotted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, first, g, s.Replica, unrepairable)
-	w.after(time.Duration(rnd.Int64N(int64(6*electionTimeout))), func() { n.scrub(g) })
+	w.fire(rotted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.first, g, s.Replica, c.unrepairable)
+	w.after(c.scrubAfter, func() { n.scrub(g) })
 }
 
 // liveView returns a view of the node's disk with its unsynced commits, if it still has them.
