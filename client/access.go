@@ -14,8 +14,12 @@ import (
 	"github.com/multiraftd/multiraftd/proto/scram"
 )
 
-// Allow returns a rule that lets a user do something: Allow("billing", "read", "topic:orders.*"). The resource is topic:NAME, group:NAME or
-// cluster; a last * means all whose names begin so, and "*" as the user everybody. Operations are those of AccessRule.
+// Allow returns an ACL that allows a user to perform an operation on a resource, for example
+// Allow("billing", "read", "topic:orders.*").
+//
+// The resource is "topic:NAME", "group:NAME" (a consumer group) or "cluster". A trailing * in NAME
+// matches every name with that prefix. The user "*" matches all users. [multiraftv1.AccessRule]
+// lists the operations.
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, name, _ := strings.Cut(resource, ":")
 	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind, Name: name}
@@ -25,7 +29,8 @@ func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	return r
 }
 
-// Deny is Allow for a rule that forbids, which counts more than all that allow.
+// Deny returns an ACL that denies an operation. It takes the same arguments as [Allow]. A deny ACL
+// takes precedence over all allow ACLs.
 func Deny(user, operation, resource string) *multiraftv1.AccessRule {
 	r := Allow(user, operation, resource)
 	r.Deny = true
@@ -44,8 +49,11 @@ func keysOf(password string) (all []*multiraftv1.PasswordKeys, err error) {
 	return all, nil
 }
 
-// CreateUser makes a user, and rules with it, or nothing. Without a password it is for who shows a certificate of that name. UserExists: there
-// is one. OutcomeUnknown: there is one, and an attempt whose answer was lost may have made it.
+// CreateUser creates a user and the given ACLs atomically. A user with an empty password can
+// authenticate only with a client certificate issued for that name.
+//
+// The error is [UserExists] if the user already exists. It is [OutcomeUnknown] if the user exists
+// and may have been created by an earlier attempt of this call whose response was lost.
 func (c *Client) CreateUser(ctx context.Context, name, password string, rules ...*multiraftv1.AccessRule) error {
 	req := &multiraftv1.CreateUserRequest{Name: name, Rules: rules}
 	if password != "" {
@@ -58,7 +66,8 @@ func (c *Client) CreateUser(ctx context.Context, name, password string, rules ..
 	return c.CreateUserOf(ctx, req)
 }
 
-// CreateUserOf is CreateUser for who has what the cluster keeps of a password, and not the password: from UsersWithKeys.
+// CreateUserOf is like [Client.CreateUser], but takes salted SCRAM keys instead of a password.
+// [Client.UsersWithKeys] returns such keys.
 func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRequest) error {
 	op := "create user " + req.GetName()
 	lost, err := c.changeUsers(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
@@ -66,7 +75,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		return err
 	})
 	if lost && errors.Is(err, UserExists) {
-		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "there is a user of that name, and an attempt whose answer was lost may have made it"}
+		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the user exists, and may have been created by an earlier attempt whose response was lost"}
 	}
 	return err
 }
@@ -84,7 +93,8 @@ func (c *Client) changeUsers(ctx context.Context, op string, call func(context.C
 	return lost, err
 }
 
-// SetPassword gives a user another password, which ends what has logged in with the one before. Everybody may do so for himself.
+// SetPassword changes a user's password and ends the sessions that authenticated with the old
+// password. Users need no ACL to change their own password.
 func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	keys, err := keysOf(password)
 	if err != nil {
@@ -96,16 +106,17 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	})
 }
 
-// SetQuota bounds what all clients of a user append to each node and read from it. Without a name it is for all users that have no quota of
-// their own, and for who has not logged in.
+// SetQuota limits the combined produce and consume byte rates of a user's clients on each node. An
+// empty name sets the default quota, which applies to users without their own quota and to
+// unauthenticated clients.
 func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQuota) error {
-	return c.onAccess(ctx, "set the quota of "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.onAccess(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
 		return err
 	})
 }
 
-// DeleteUser deletes a user with all rules that name it, and returns how many those were.
+// DeleteUser deletes a user and all ACLs for that user. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (rules uint32, err error) {
 	lost, err := c.changeUsers(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
 		resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name}, opts...)
@@ -118,7 +129,7 @@ func (c *Client) DeleteUser(ctx context.Context, name string) (rules uint32, err
 	return rules, err
 }
 
-// ListUsers lists all users, and says whether rules are asked.
+// ListUsers lists all users. The response also reports whether authorization is enabled.
 func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
 	err = c.onAccess(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
@@ -127,36 +138,40 @@ func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResp
 	return resp, err
 }
 
-// UsersWithKeys is ListUsers with what the cluster keeps of passwords, for a backup: salted keys, never a password. Only one of the nodes' admins
-// is given these, in a cluster that asks who may do what: NotAllowed.
+// UsersWithKeys is like [Client.ListUsers], but includes each user's salted SCRAM keys, for
+// backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
+// authorization is enabled and the caller is a super user (listed in the nodes' --admins).
 func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.onAccess(ctx, "list users with their keys", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.onAccess(ctx, "list users with their password keys", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
 		return err
 	})
 	return resp, err
 }
 
-// ChangeRules adds rules and removes others, all or none, and returns how many were not there, and were. See Allow.
+// ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
+// added and removed. Build ACLs with [Allow] and [Deny].
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	err = c.onAccess(ctx, "change rules", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.onAccess(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 		return err
 	})
 	return resp, err
 }
 
-// ListRules lists the rules that name a principal, such as User:billing; "" = all rules.
+// ListRules lists the ACLs for a principal such as "User:billing", or all ACLs if principal is
+// empty.
 func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv1.AccessRule, error) {
 	var resp *multiraftv1.ListRulesResponse
-	err := c.onAccess(ctx, "list rules", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err := c.onAccess(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
 		return err
 	})
 	return resp.GetRules(), err
 }
 
-// ExplainAccess says whether somebody may do something, and which rule decides.
+// ExplainAccess reports whether a principal is allowed to perform an operation, and which ACL
+// determines the result.
 func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAccessRequest) (resp *multiraftv1.ExplainAccessResponse, err error) {
 	err = c.onAccess(ctx, "explain access", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ExplainAccess(ctx, req)
@@ -165,8 +180,9 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 	return resp, err
 }
 
-// SetAuthorization has the whole cluster ask rules, or no more. NodeUnproven and NotAllowed say why it had better not: the nodes, or the
-// caller, would be locked out.
+// SetAuthorization enables or disables authorization for the whole cluster. Enabling fails with
+// [NodeUnproven] if it would lock out a node, and with [NotAllowed] if it would lock out the
+// caller.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 	return c.onAccess(ctx, "set authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// An admin makes a user that may read all topics whose names begin with "orders.", and nothing else.
+// A super user creates a user who can only read topics with the prefix "orders.".
 func ExampleClient_CreateUser() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "example-")
@@ -20,7 +20,7 @@ func ExampleClient_CreateUser() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	n, err := node.Start(ctx, node.Config{ // in real life: a multiraftd cluster
+	n, err := node.Start(ctx, node.Config{ // an embedded node stands in for a cluster
 		ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"},
 		Authorization: true, Admins: []string{"User:root"}, User: "root", Password: "first",
 	})
@@ -54,5 +54,5 @@ func ExampleClient_CreateUser() {
 	fmt.Println(errors.Is(err, client.NotAllowed), err)
 	// Output:
 	// 1 <nil>
-	// true append: User:billing may not write topic:orders.eu: no rule allows it. An admin can: mrctl acl allow User:billing write topic:orders.eu (NOT_ALLOWED)
+	// true append: User:billing is not authorized to write topic:orders.eu: no ACL allows it; to grant access, run: mrctl acl allow User:billing write topic:orders.eu (NOT_ALLOWED)
 }

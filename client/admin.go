@@ -11,8 +11,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// Describe resolves a topic and says where its partitions are led. With linearizable, each partition's
-// leader is asked for its high watermark; without, the bounds may be unknown (-1) or a little old.
+// Describe returns a topic's ID and the leader, replicas and offsets of the given partitions, or of
+// all partitions if none are given. If linearizable is true, each high watermark comes from the
+// partition's leader and is current. Otherwise the offsets may be slightly stale, or -1 if unknown.
 func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, partitions ...uint32) (*multiraftv1.DescribeResponse, error) {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: topic}, Linearizable: linearizable, Partitions: partitions}
 	var resp *multiraftv1.DescribeResponse
@@ -27,7 +28,7 @@ func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, 
 	return resp, nil
 }
 
-// ListTopics lists all topics by name.
+// ListTopics lists all topics, sorted by name.
 func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
 	var resp *multiraftv1.ListTopicsResponse
 	err := c.do(ctx, request{op: "list topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -37,7 +38,7 @@ func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, e
 	return resp.GetTopics(), err
 }
 
-// ClusterStatus is the cluster as the node that answered sees it.
+// ClusterStatus returns the state of the cluster as seen by the node that serves the request.
 func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
 	var resp *multiraftv1.ClusterStatusResponse
 	err := c.do(ctx, request{op: "cluster status", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -47,7 +48,8 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 	return resp, err
 }
 
-// ClusterHealth says whether the cluster is healthy, and if not, why and what to do.
+// ClusterHealth reports whether the cluster is healthy. For each problem, the response gives the
+// cause and a suggested fix.
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
 	err := c.do(ctx, request{op: "cluster health", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -57,8 +59,8 @@ func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthR
 	return resp, err
 }
 
-// FinalizeUpgrade lets the cluster use what all its nodes know, and returns which version that is. No node can go back to an
-// earlier build from then on.
+// FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and
+// returns that version. After finalization, nodes cannot be rolled back to an earlier build.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error) {
 	err = c.do(ctx, request{op: "finalize the upgrade", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
@@ -67,15 +69,16 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 	}})
 	var e *Error
 	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.noClientAddress() {
-		return 0, fmt.Errorf("%w: a node that was asked runs a build from before clusters had a version; upgrade all nodes first", err)
+		return 0, fmt.Errorf("%w: the node runs a build that predates cluster versions; upgrade all nodes first", err)
 	}
 	return version, err
 }
 
-// DescribeGroup asks all replicas of a Raft group for their state. Group 1 is the metadata group.
+// DescribeGroup returns the state reported by each replica of a Raft group. Raft group 1 holds the
+// cluster metadata.
 func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.DescribeGroupResponse, error) {
 	var resp *multiraftv1.DescribeGroupResponse
-	err := c.do(ctx, request{op: fmt.Sprintf("describe group %d", group), timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.do(ctx, request{op: fmt.Sprintf("describe Raft group %d", group), timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: group})
 		return err
 	}})

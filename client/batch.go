@@ -10,21 +10,30 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// Record is what is stored. Absent (nil) and empty keys and values are different. Offset is set on reading.
+// Record is a key, a value, headers and a timestamp. A nil key or value is distinct from an empty
+// one. Offset is set only on records that were read from a partition.
 type Record = recordbatch.Record
 
-// Header is a named value beside a record.
+// Header is a key-value pair attached to a record.
 type Header = recordbatch.Header
 
-// Receipt is what an acknowledgement says: the batch is fsynced on a majority of the replicas.
+// Receipt acknowledges that a batch has been fsynced on a majority of the partition's replicas.
 type Receipt struct {
+	// Partition is the partition that stored the batch.
 	Partition uint32
-	Offset    int64 // of the first record; nodes of earlier releases send -1 for a duplicate that they no longer remember
-	Count     uint32
-	Term      uint64
-	Index     uint64 // of the Raft entry
-	Fsynced   uint32 // replicas known to have fsynced it when the answer was made
-	Duplicate bool   // an earlier attempt had stored it
+	// Offset is the offset of the batch's first record. Nodes of earlier releases return -1 for a
+	// duplicate batch whose offset they no longer have.
+	Offset int64
+	// Count is the number of records in the batch.
+	Count uint32
+	// Term is the term of the Raft entry that contains the batch.
+	Term uint64
+	// Index is the index of the Raft entry that contains the batch.
+	Index uint64
+	// Fsynced is the number of replicas known to have fsynced the batch when the node responded.
+	Fsynced uint32
+	// Duplicate reports whether an earlier attempt had already stored the batch.
+	Duplicate bool
 }
 
 func receiptOf(r *multiraftv1.Receipt) Receipt {
@@ -32,24 +41,25 @@ func receiptOf(r *multiraftv1.Receipt) Receipt {
 		Index: r.GetIndex(), Fsynced: r.GetFsyncedReplicas(), Duplicate: r.GetDuplicate()}
 }
 
-// Ack is the fate of one batch.
+// Ack is the final result of one batch, as passed to ProducerConfig.OnAck.
 type Ack struct {
 	Partition uint32
-	Records   int
-	Queued    time.Time // when Append took in its first record
-	Receipt   Receipt   // if Err is nil
-	Err       error
-	TraceID   string // of its trace, in hexadecimal; empty = it is not sampled
+	Records   int       // number of records in the batch
+	Queued    time.Time // when Append accepted the batch's first record
+	Receipt   Receipt   // valid only if Err is nil
+	Err       error     // nil if the batch was stored
+	TraceID   string    // hexadecimal trace ID; empty if the batch was not sampled
 }
 
-// Ticket stands for one appended record.
+// Ticket is a handle for waiting on the result of one appended record.
 type Ticket struct {
 	batch *batch
 	index int
 }
 
-// Wait returns the record's offset once it is stored. When ctx ends first the error is OutcomeUnknown: the
-// producer goes on trying. For the offset see Receipt.
+// Wait blocks until the record has been acknowledged and returns its offset. If ctx ends first,
+// Wait returns [OutcomeUnknown] and the Producer keeps trying to store the record. The offset is -1
+// if the node did not report it; see Receipt.Offset.
 func (t Ticket) Wait(ctx context.Context) (int64, error) {
 	if t.batch == nil {
 		return -1, ErrClosed // the zero Ticket belongs to no producer

@@ -22,10 +22,11 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// Client talks to one cluster. It is safe for concurrent use; producers and readers share its connections.
+// Client is a client for one cluster. It is safe for concurrent use, and its Producers and Readers
+// share its connections.
 //
-// It keeps no connection that it was not asked to use: the first call connects. A node that does not answer
-// is asked last until its pause is over, so one dead node costs a call at most one failed attempt.
+// A Client connects to a node when a call first needs that node. An unresponsive node is tried last
+// until its backoff expires, so one failed node costs a call at most one failed attempt.
 type Client struct {
 	cfg  Config
 	dir  *directory
@@ -37,7 +38,8 @@ type Client struct {
 	closed atomic.Bool // set under mu
 }
 
-// Open prepares a client. It does not connect yet: a cluster that is down shows at the first call.
+// Open validates cfg and returns a Client. Open does not connect, so an unreachable cluster is
+// detected only by the first call.
 func Open(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -49,8 +51,8 @@ func Open(cfg Config) (*Client, error) {
 		topics: make(map[string]*multiraftv1.DescribeResponse)}, nil
 }
 
-// Close closes the connections. Close producers first: what they have not sent by then fails with ErrClosed, and what
-// has no answer yet with OutcomeUnknown.
+// Close closes all connections. Close Producers first: otherwise their unsent batches fail with
+// [ErrClosed] and their unacknowledged batches fail with [OutcomeUnknown].
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,7 +126,7 @@ func (c *Client) do(ctx context.Context, r request) error {
 		if res.answered {
 			unreachableSince = time.Now()
 			if !told && time.Since(begun) >= silenceToldAfter {
-				c.cfg.Logger.Warn("multiraftd: refused for now, trying on", "because", res.err)
+				c.cfg.Logger.Warn("multiraftd: the request was rejected with a temporary error; retrying", "because", res.err)
 				told = true
 			}
 		} else if t := c.cfg.UnreachableTimeout; t > 0 && time.Since(unreachableSince) >= t {
@@ -226,9 +228,9 @@ func (c *Client) attempt(ctx context.Context, addr string, r request) error {
 	if e.noClientAddress() {
 		node := "a node"
 		if strings.Contains(e.Message, "ConsumerService") { // builds before it say the same
-			node = "a node that knows groups of consumers"
+			node = "a node that supports consumer groups"
 		}
-		e.Message = fmt.Sprintf("%s is no client address of %s: %s", addr, node, e.Message)
+		e.Message = fmt.Sprintf("%s is not the client address of %s: %s", addr, node, e.Message)
 	}
 	return e
 }

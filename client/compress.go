@@ -7,10 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// Compression is how a Producer compresses its batches.
+// Compression is the codec that a Producer uses to compress batches.
 type Compression = recordbatch.Codec
 
-// The compressions, which are those of Kafka.
+// The compression codecs, which are the same as Kafka's.
 const (
 	NoCompression = recordbatch.Plain
 	Gzip          = recordbatch.Gzip
@@ -25,8 +25,9 @@ const packersMax = 4
 // traceparentKey is the header by which a record says to which trace it belongs.
 const traceparentKey = "traceparent"
 
-// Compresses says whether p compresses its batches now: ProducerConfig says so, and the cluster takes them. While an upgrade of the
-// cluster is not finalized it does not. p notices within a minute of use.
+// Compresses reports whether p currently compresses its batches. Compression requires a codec in
+// ProducerConfig.Compression and a cluster that accepts compressed batches. If the cluster first
+// needs an upgrade to be finalized, an active Producer notices the finalization within a minute.
 func (p *Producer) Compresses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

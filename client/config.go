@@ -35,41 +35,51 @@ const (
 	connWindowBytes       = 16 << 20
 )
 
-// Config says where the cluster is.
+// Config configures a [Client]. Only Addrs is required.
 type Config struct {
-	// Addrs are client addresses of some of the nodes, as host:port. The others are learned from them.
+	// Addrs lists the client addresses (host:port) of one or more nodes, like Kafka's
+	// bootstrap.servers. The Client discovers the other nodes from them.
 	Addrs []string
-	// UnreachableTimeout ends a call when not one node could be reached for this long. Default 0: only the
-	// call's context ends it, which suits a service that shall survive an outage of the whole cluster.
+	// UnreachableTimeout fails a call with [ErrUnreachable] when no node has been reachable for
+	// this long. With the default of 0, a call retries until its context ends, which lets a service
+	// survive an outage of the whole cluster.
 	UnreachableTimeout time.Duration
-	// TLS is for clusters whose client addresses have it: the CA that signed the nodes' certificates, and the client's
-	// own certificate where nodes want one. A ServerName stands for all nodes; without it each node's certificate must be
-	// for the host in its address. nil = plaintext.
+	// TLS enables TLS; nil means plaintext. Set RootCAs to the CA that signed the nodes'
+	// certificates, and Certificates if the nodes require a client certificate. If ServerName is
+	// set, every node's certificate must be valid for that name. Otherwise each certificate must be
+	// valid for the host in the node's address.
 	TLS *tls.Config
-	// User and Password log in to a cluster that asks who may do what; a certificate in TLS does without them. They go with each call, over
-	// plaintext to this machine only. LoginFailed: they are wrong; NotAllowed: no rule lets the user do that.
+	// User and Password authenticate the client to a cluster that has authorization enabled. They
+	// are not needed with a client certificate. The Client sends them with every request, and
+	// without TLS only to loopback addresses. Calls fail with [LoginFailed] if the credentials are
+	// wrong, and with [NotAllowed] if the ACLs deny the operation.
 	User, Password string
-	// Logger hears when no node has answered for some seconds, and when one does again: a call whose context has no end waits
-	// for them. It also hears why a call is still refused after some seconds, as without a leader. nil = slog.Default(); slog.DiscardHandler keeps it quiet.
+	// Logger receives a warning when no node has responded for several seconds, and a message when
+	// a node responds again. It also receives the cause when a request has been rejected for
+	// several seconds, for example because a partition has no leader. The default is
+	// slog.Default(). Use a logger with slog.DiscardHandler to disable logging.
 	Logger *slog.Logger
-	// DialOptions are added to those of the client: interceptors, other credentials.
+	// DialOptions are appended to the Client's own gRPC dial options, for example to add
+	// interceptors or use other credentials.
 	DialOptions []grpc.DialOption
-	// Tracer begins a span for each batch of a Producer and each AppendOnce, and decides which are sampled. nil = none
-	// is; then a sampled W3C traceparent in a record's headers still reaches the nodes.
+	// Tracer starts a span for each Producer batch and each AppendOnce call, and makes the sampling
+	// decision. If Tracer is nil the Client starts no spans, but a sampled W3C traceparent in a
+	// record's headers still reaches the nodes.
 	Tracer Tracer
 }
 
-// Tracer begins spans. It must be safe for concurrent use.
+// Tracer starts trace spans. It must be safe for concurrent use.
 type Tracer interface {
-	// Start begins a span below parent; without one a trace begins, if it is sampled. nil = it is not.
+	// Start starts a child span of parent, or a new trace if parent is the zero Context. It returns
+	// nil if the trace is not sampled.
 	Start(name string, parent trace.Context) *trace.Span
 }
 
-// Validate reports every fault.
+// Validate returns an error that lists every invalid field, or nil.
 func (c *Config) Validate() error {
 	var errs []error
 	if len(c.Addrs) == 0 {
-		errs = append(errs, errors.New("client: no address given"))
+		errs = append(errs, errors.New("client: no address given in Config.Addrs"))
 	}
 	for _, a := range c.Addrs {
 		if _, port, err := net.SplitHostPort(a); err != nil || port == "" {
@@ -83,46 +93,53 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// ProducerConfig tunes a Producer. The zero value is usable.
+// ProducerConfig configures a [Producer]. The zero value selects the defaults.
 type ProducerConfig struct {
-	// BatchBytes is where a batch is closed. Default 256 KiB. Larger: fewer entries and syncs, more latency
-	// when the disk is slow. A record above it travels alone.
+	// BatchBytes is the maximum batch size. A larger record is sent in a batch of its own. Larger
+	// batches need fewer Raft entries and fsyncs, but add latency on slow disks. The default is 256
+	// KiB.
 	BatchBytes int
-	// Linger is how long a batch waits for company while nothing holds it up and the buffer has room. Default 2 ms;
-	// negative = none.
+	// Linger is how long a batch waits for more records before it is sent, like Kafka's linger.ms.
+	// A full buffer ends the wait early. The default is 2 ms, and a negative value disables the
+	// wait.
 	Linger time.Duration
-	// BufferBytes bounds what has been accepted and not been acknowledged. Default 32 MiB. Append blocks on it.
+	// BufferBytes limits the size of the records that have been appended but not yet acknowledged.
+	// Append blocks while the buffer is full. The default is 32 MiB.
 	BufferBytes int
-	// InFlight is how many batches of a partition may be unacknowledged. Default and most: 5.
+	// InFlight is the maximum number of unacknowledged batches per partition. The default and the
+	// highest allowed value is 5.
 	InFlight int
-	// DeliveryTimeout is how long the oldest batch of a partition is tried before that partition's batches
-	// fail. Default 0: until Close.
+	// DeliveryTimeout limits how long the oldest batch of a partition is retried. When it expires,
+	// all pending batches of that partition fail. With the default of 0, batches are retried until
+	// Close.
 	DeliveryTimeout time.Duration
-	// Compression of the batches, which are stored and read so. Default: none. It costs the processors of producers and readers, and
-	// spares disks and networks; the larger a batch, the more. A cluster whose upgrade is not finalized gets them without, until it is:
-	// Producer.Compresses.
+	// Compression is the codec for batches; the default is none. Compression uses CPU in producers
+	// and consumers to save disk space and network bandwidth, and saves more with larger batches.
+	// Batches are sent uncompressed until the cluster accepts compressed batches; see
+	// [Producer.Compresses].
 	Compression Compression
-	// Unary sends each batch in a call of its own instead of on the stream, one at a time per partition.
+	// Unary sends each batch in its own unary RPC instead of on a stream, with one batch in flight
+	// per partition.
 	Unary bool
-	// OnAck hears the fate of every batch, in order within a partition, from one goroutine. It must not call
-	// the producer, and what it does delays the acknowledgements after it.
+	// OnAck is called with the result of every batch, from a single goroutine and in order within
+	// each partition. It must not call the Producer. A slow OnAck delays later acknowledgments.
 	OnAck func(Ack)
 }
 
-// Validate reports every fault.
+// Validate returns an error that lists every invalid field, or nil.
 func (c *ProducerConfig) Validate() error {
 	var errs []error
 	if c.BatchBytes < 0 || c.BufferBytes < 0 {
 		errs = append(errs, errors.New("client: BatchBytes or BufferBytes is negative"))
 	}
 	if c.InFlight < 0 || c.InFlight > sequenceWindowBatches {
-		errs = append(errs, fmt.Errorf("client: InFlight is %d, a partition remembers %d batches", c.InFlight, sequenceWindowBatches))
+		errs = append(errs, fmt.Errorf("client: InFlight is %d, but must be between 0 and %d", c.InFlight, sequenceWindowBatches))
 	}
 	if c.DeliveryTimeout < 0 {
 		errs = append(errs, errors.New("client: DeliveryTimeout is negative"))
 	}
 	if !c.Compression.Valid() {
-		errs = append(errs, fmt.Errorf("client: Compression is %v, and there is none", c.Compression))
+		errs = append(errs, fmt.Errorf("client: Compression is %v, which is not a supported codec", c.Compression))
 	}
 	return errors.Join(errs...)
 }

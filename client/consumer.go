@@ -9,51 +9,60 @@ import (
 	"time"
 )
 
-// ConsumerConfig tunes a Consumer. The zero value is usable.
+// ConsumerConfig configures a [Consumer]. The zero value selects the defaults.
 type ConsumerConfig struct {
-	// From is where to begin in a partition where the group has committed nothing: Start, End or a Time. Default: the start, which
-	// misses nothing. With End, records that come before the group first sees their partition are never read.
+	// From is where to start in a partition that has no committed offset, like Kafka's
+	// auto.offset.reset. It must be [Start] (the default), [End] or a [Time]. With End, the
+	// consumer group never reads the records that were appended before it first read the partition.
 	From Position
-	// ToEnd ends the records with io.EOF when the Consumer has come to the end, as of when it joined, of all partitions that no other
-	// member reads. Default: it waits for more.
+	// ToEnd makes Next return io.EOF once the Consumer has read every partition that is not
+	// assigned to another member, up to the end offset at the time it joined. By default the
+	// Consumer waits for new records.
 	ToEnd bool
-	// RetryTimeout is how long a partition may be without a node that it can be read from, before that ends the Consumer. Default 0:
-	// it waits, whatever is down.
+	// RetryTimeout fails the Consumer when one of its partitions cannot be read from any node for
+	// this long. With the default of 0, the Consumer retries indefinitely.
 	RetryTimeout time.Duration
-	// ReleaseTimeout is how long the program may take for a record while another member waits for its partition: then the group goes on
-	// without this Consumer, and the record comes again, there. Default: 1 minute.
+	// ReleaseTimeout limits how long the program may process one record while a rebalance is
+	// waiting to move that record's partition to another member. When it expires, this Consumer is
+	// removed from the consumer group and the record is redelivered to the other member. The
+	// default is 1 minute.
 	ReleaseTimeout time.Duration
 }
 
-// Consumed is a record, and where it comes from.
+// Consumed is a record together with its topic and partition.
 type Consumed struct {
 	Topic     string
 	Partition uint32
 	Record
 }
 
-// Consumer is a member of a group whose members share the partitions of topics: programs that use this package, and Kafka's clients too.
-// It gives the records of its partitions one after the other, those of a partition in order, and goes on where the group stopped.
+// Consumer reads topics as a member of a consumer group, starting at the committed offsets. The
+// other members can be Consumers or Kafka clients. A Consumer returns one record at a time, in
+// offset order within each partition.
 //
-// Each record is done at least once. It counts as done when the next one is asked for, or with Commit. What is done is committed about
-// once a second, before a partition goes to another member, and by Close. So a record comes again that was being worked on when the
-// program ended, and when it was killed also what it had done since the last commit.
+// Delivery is at least once. A record counts as processed when the program requests the next record
+// or calls Commit. The Consumer commits the offsets of processed records about once a second,
+// before it gives up a partition in a rebalance, and in Close. The record that was being processed
+// when the program exited is therefore redelivered. After a crash, all records since the last
+// commit are redelivered.
 //
-// A Consumer rides out the loss of nodes, and of the whole cluster. When the group has heard nothing of it for too long, others get its
-// partitions; it joins anew, and says so to Config.Logger and to the next Commit.
+// A Consumer survives node failures and outages of the whole cluster. If its session times out, the
+// coordinator reassigns its partitions. The Consumer then rejoins and logs a warning to
+// Config.Logger, and the next Commit returns [ConsumerReplaced] if records will be redelivered.
 //
-// It is not safe for concurrent use. To work on several partitions at once, have several.
+// A Consumer is not safe for concurrent use. To process partitions in parallel, use several
+// Consumers.
 type Consumer struct {
 	member *member
 	chunk  chunk
 	left   []Record // of the chunk, not handed out yet
 }
 
-// NewConsumer joins a group, which begins with its first member, to read topics. ctx bounds this call only. Close the Consumer before
-// the Client.
+// NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
+// does not exist. ctx limits only this call. Close the Consumer before closing the Client.
 func (c *Client) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
 	if len(topics) == 0 || cfg.From.kind == atOffset {
-		return nil, errors.New("client: a Consumer reads one topic at least, from the start, the end or a time on")
+		return nil, errors.New("client: a Consumer needs at least one topic, and ConsumerConfig.From must be Start, End or a Time")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
 	m := newMember(c, group, topics, cfg)
@@ -65,8 +74,8 @@ func (c *Client) NewConsumer(ctx context.Context, group string, topics []string,
 	return &Consumer{member: m}, nil
 }
 
-// Next returns the next record, and says that the one before is done. An error is final, but for that of ctx; io.EOF comes only with
-// ConsumerConfig.ToEnd.
+// Next marks the previous record as processed and returns the next record. Errors are permanent,
+// except for an error from ctx. Next returns io.EOF only if ConsumerConfig.ToEnd is set.
 func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 	if k.member.shares.finish() {
 		k.member.wake()
@@ -119,8 +128,9 @@ func (k *Consumer) open() {
 	}
 }
 
-// All iterates over the records. An error, that of ctx too, is the last item. A record is done when the loop comes for the next: that
-// on which it is left is not, unless Commit says so.
+// All returns an iterator over the records. The iterator stops after it yields an error, including
+// an error from ctx. A record counts as processed when the loop advances to the next one. If you
+// break out of the loop, call Commit to mark the current record as processed.
 func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 	return func(yield func(Consumed, error) bool) {
 		for {
@@ -132,8 +142,10 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 	}
 }
 
-// Commit says that all records that came are done, the last one too, and waits until that is stored. ConsumerReplaced: the group has
-// gone on without this member, and what was not committed before comes again, to whoever reads its partitions.
+// Commit marks all records returned so far as processed, including the latest one, and waits until
+// their offsets are committed. It returns [ConsumerReplaced] if this member was removed from the
+// consumer group. In that case the records since the last commit are redelivered to the members
+// that now own their partitions.
 func (k *Consumer) Commit(ctx context.Context) error {
 	k.member.shares.finish()
 	stored := make(chan error, 1)
@@ -152,8 +164,9 @@ func (k *Consumer) Commit(ctx context.Context) error {
 	}
 }
 
-// Close commits what is done, and leaves the group, whose other members take over at once. It takes 10 s at most; an error says that
-// records may come again.
+// Close commits the offsets of processed records and leaves the consumer group, so that the other
+// members take over immediately. Close takes at most 10 seconds. If it returns an error, some
+// records may be redelivered.
 func (k *Consumer) Close() error {
 	k.member.end(ErrClosed)
 	k.member.runs.Wait()

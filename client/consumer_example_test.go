@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A program that reads a topic as a member of a group goes on where the group stopped.
+// Each new Consumer resumes from the committed offsets of its consumer group.
 func ExampleConsumer() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "example-")
@@ -20,7 +20,7 @@ func ExampleConsumer() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	n, err := node.Start(ctx, node.Config{ // in real life: a multiraftd cluster
+	n, err := node.Start(ctx, node.Config{ // an embedded node stands in for a cluster
 		ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0",
 		Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"},
 	})
@@ -52,13 +52,13 @@ func ExampleConsumer() {
 	// orders/0 at 1: a table
 }
 
-// bill works on the orders that there are. Without ToEnd it would wait for more.
+// bill processes the orders that are in the topic now. Without ToEnd it would wait for more.
 func bill(ctx context.Context, c *client.Client) (err error) {
 	orders, err := c.NewConsumer(ctx, "billing", []string{"orders"}, client.ConsumerConfig{ToEnd: true})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, orders.Close()) }() // commits
+	defer func() { err = errors.Join(err, orders.Close()) }() // Close commits the offsets
 	for order, err := range orders.All(ctx) {
 		if err != nil {
 			return err

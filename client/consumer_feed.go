@@ -40,7 +40,7 @@ func (f *feeds) run(ctx context.Context, s *share, cfg ReadConfig, leader uint64
 	defer r.disconnect()
 	r.rewound = func(to int64) { f.shares.rewind(s, to) }
 	r.SkipTruncated(func(first, next int64) {
-		f.client.cfg.Logger.Warn("multiraftd: retention took records before the consumer group had read them", "topic", s.topic, "partition", s.partition, "from", first, "before", next)
+		f.client.cfg.Logger.Warn("multiraftd: retention deleted records before the consumer group read them", "topic", s.topic, "partition", s.partition, "from", first, "before", next)
 	})
 	for {
 		c := f.next(ctx, s, r)

@@ -133,7 +133,7 @@ func (m *member) outcome(err error) error {
 	if err == nil && m.undone {
 		m.undone = false
 		return &Error{Op: "commit in consumer group " + m.group, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
-			Message: "the group has gone on without this member, which was silent for too long: records since the last commit come again"}
+			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
 	}
 	return err
 }
@@ -169,7 +169,7 @@ func (m *member) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.Consu
 // replaced gives up all partitions: others read them.
 func (m *member) replaced() {
 	m.undone = m.shares.drop() || m.undone
-	m.client.cfg.Logger.Warn("multiraftd: a consumer group has gone on without this member, which was silent for too long; it joins again", "group", m.group, "member", m.id)
+	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.group, "member", m.id)
 }
 
 // commit stores what the program is done with, topic by topic: one that was deleted is no concern of the others.
@@ -244,7 +244,7 @@ func (m *member) tellWait(now time.Time) {
 		m.waits = now
 	case !m.told && now.Sub(m.waits) > silenceToldAfter:
 		m.told = true
-		m.client.cfg.Logger.Info("multiraftd: at the end, but for partitions that another member of the consumer group has not let go of; if it has died, the group waits for it for 45 s", "group", m.group)
+		m.client.cfg.Logger.Info("multiraftd: finished the assigned partitions; waiting for another member of the consumer group to release its partitions, which takes up to 45 s if that member has crashed", "group", m.group)
 	}
 }
 

@@ -185,7 +185,7 @@ func TestAConsumerSaysWhenItWasReplacedAndGoesOn(t *testing.T) {
 		t.Errorf("a second Commit: %v", err)
 	}
 	closeConsumer(t, k)
-	if !strings.Contains(log.String(), "has gone on without this member") {
+	if !strings.Contains(log.String(), "was removed from the consumer group") {
 		t.Errorf("log: %s", log.String())
 	}
 }

@@ -8,7 +8,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// ListConsumerGroups lists all groups of consumers, by name: those of Kafka's clients too.
+// ListConsumerGroups lists all consumer groups, including those used by Kafka clients, sorted by
+// name.
 func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.ConsumerGroupSummary, error) {
 	var resp *multiraftv1.ListConsumerGroupsResponse
 	err := c.onConsumers(ctx, "list consumer groups", func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
@@ -18,7 +19,8 @@ func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.Consume
 	return resp.GetGroups(), err
 }
 
-// DescribeConsumerGroup says who is in a group, and how far it has come. UnknownConsumerGroup: there is none of that name.
+// DescribeConsumerGroup returns the members, committed offsets and lag of a consumer group. The
+// error is [UnknownConsumerGroup] if the consumer group does not exist.
 func (c *Client) DescribeConsumerGroup(ctx context.Context, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	var resp *multiraftv1.DescribeConsumerGroupResponse
 	err := c.onConsumers(ctx, "describe consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
@@ -28,7 +30,8 @@ func (c *Client) DescribeConsumerGroup(ctx context.Context, group string) (*mult
 	return resp, err
 }
 
-// CommitOffsets says how far a group without members has come; ConsumerGroupInUse while it has some.
+// CommitOffsets sets the committed offsets of an inactive consumer group. The error is
+// [ConsumerGroupInUse] if the consumer group has members.
 func (c *Client) CommitOffsets(ctx context.Context, group string, offsets ...*multiraftv1.OffsetToCommit) error {
 	return c.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets})
 }
@@ -41,14 +44,15 @@ func (c *Client) commitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 }
 
 func (c *Client) consumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (resp *multiraftv1.ConsumerHeartbeatResponse, err error) {
-	err = c.onConsumers(ctx, "be in consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
+	err = c.onConsumers(ctx, "send heartbeat to consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
 		resp, err = s.ConsumerHeartbeat(ctx, req)
 		return err
 	})
 	return resp, err
 }
 
-// DeleteConsumerGroup forgets a group without members, and how far it has come.
+// DeleteConsumerGroup deletes a consumer group and its committed offsets. The consumer group must
+// have no members.
 func (c *Client) DeleteConsumerGroup(ctx context.Context, group string) error {
 	return c.onConsumers(ctx, "delete consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})

@@ -136,7 +136,7 @@ func (s *stream) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest,
 // answer may have been on its way. But another cluster, or a log-in that fails, refuses the stream before a node looks at any.
 func streamEnd(err error) *Error {
 	if errors.Is(err, io.EOF) {
-		err = errors.New("the node ended the stream")
+		err = errors.New("the node closed the stream")
 	}
 	e := fromStatus("append", err)
 	if e.Reason != WrongCluster && e.Reason != LoginFailed {

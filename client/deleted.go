@@ -13,15 +13,19 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// DeleteTopic deletes a topic with all its records, and returns the id that it had. The name is free at once. UndeleteTopic takes
-// it back, for as long as the cluster is set to keep deleted topics (KeepDeletedTopics); nodes of builds before that delete it for good. Who
-// still holds the id, a Producer or Reader too, gets UnknownTopic until then, whatever has the name.
+// DeleteTopic deletes a topic and its records, and returns the topic's ID. The name can be reused
+// immediately. Producers and Readers of the deleted topic get [UnknownTopic], even if a new topic
+// has the same name.
+//
+// [Client.UndeleteTopic] can restore the topic during the period set by [Client.KeepDeletedTopics].
+// Nodes of builds without undelete support delete the topic permanently.
 func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err error) {
 	id, _, err = c.DeleteTopicKept(ctx, name)
 	return id, err
 }
 
-// DeleteTopicKept is DeleteTopic, and says for how long the topic can be taken back; 0 = not at all.
+// DeleteTopicKept is like [Client.DeleteTopic], but also returns how long the topic can be
+// undeleted. A duration of 0 means that the deletion is permanent.
 func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, kept time.Duration, err error) {
 	defer c.unresolve(name)
 	id, err = c.onTopic(ctx, name, func(id uint64) (err error) {
@@ -31,8 +35,9 @@ func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, k
 	return id, kept, err
 }
 
-// DeleteTopicNow is DeleteTopic for good: nobody can take the topic back, and its space comes back at once. Where no topic has the name, it
-// does that to the deleted topics which had it, and returns the id of the latest.
+// DeleteTopicNow deletes a topic permanently and frees its disk space immediately. If no live topic
+// has the name, DeleteTopicNow purges all deleted topics with that name and returns the ID of the
+// most recent one.
 func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, err error) {
 	defer c.unresolve(name)
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
@@ -61,9 +66,9 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 	return id, err
 }
 
-// DropDeletedTopic deletes for good what is left of a deleted topic.
+// DropDeletedTopic permanently removes the data of a deleted topic, so that it cannot be undeleted.
 func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
-	_, err := c.deleteID(ctx, fmt.Sprint("with id ", id), id, true)
+	_, err := c.deleteID(ctx, fmt.Sprint("with ID ", id), id, true)
 	return err
 }
 
@@ -78,15 +83,16 @@ func (c *Client) deleteID(ctx context.Context, name string, id uint64, now bool)
 		case err != nil:
 			lost = lost || fromStatus(op, err).maybeStored()
 		case resp.GetWasDeleted() && !lost: // by somebody else
-			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with id %d is deleted already", id)}
+			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
 		}
 		return err
 	}})
 	return kept, err
 }
 
-// ListDeletedTopics lists the deleted topics that can be taken back, and for how long they can; 0 also where an upgrade
-// is not finalized that brings this.
+// ListDeletedTopics lists the deleted topics that can still be undeleted. The response includes the
+// period for which deleted topics are kept. That period is 0 until the upgrade that adds undelete
+// support has been finalized.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
 	err := c.do(ctx, request{op: "list deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -96,16 +102,20 @@ func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDelete
 	return resp, err
 }
 
-// Undelete says which deleted topic to take back: by id, or, when that is 0, the latest that had a name.
+// Undelete selects the deleted topic that [Client.UndeleteTopic] restores.
 type Undelete struct {
+	// Name selects the most recently deleted topic with this name. It is used only if ID is 0.
 	Name string
-	ID   uint64
-	// As is the name that it gets; empty = the one that it had. TopicExists: another topic has it now.
+	// ID selects a deleted topic by topic ID.
+	ID uint64
+	// As is a new name for the topic. If As is empty, the topic keeps its name. The call fails with
+	// [TopicExists] if another topic has the name.
 	As string
 }
 
-// UndeleteTopic takes back a deleted topic, under its id: with its records and settings, and with how far groups of consumers have come.
-// Producers and Readers that hold the id go on. UnknownTopic: there is none to take back.
+// UndeleteTopic restores a deleted topic with its ID, records, configuration and committed offsets.
+// Producers and Readers that still hold the topic's ID can continue. The error is [UnknownTopic] if
+// no matching deleted topic exists.
 func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.UndeleteTopicResponse, error) {
 	op := "undelete topic " + u.Name
 	if u.ID == 0 { // a repeated request must not meet another one
@@ -131,10 +141,10 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 	return resp, err
 }
 
-// KeepDeletedTopics sets for how long deleted topics can be taken back, in the whole cluster, those that are deleted already too; 0 = not at
-// all.
+// KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
+// cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.do(ctx, request{op: "keep deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.do(ctx, request{op: "set how long deleted topics are kept", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
 		return err
 	}})

@@ -17,96 +17,147 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// What the client itself says. What a node said is an *Error, which matches its Reason with errors.Is.
+// Errors that originate in the client. An error from a node is an [*Error], which errors.Is matches
+// against its [Reason].
 var (
-	// ErrClosed: the Client, Producer or Reader has been closed.
+	// ErrClosed means that the Client, Producer, Reader or Consumer has been closed.
 	ErrClosed = errors.New("client closed")
-	// ErrUnreachable: no node answered. An append that might have got through is never reported like this.
-	ErrUnreachable = errors.New("no node can be reached")
-	// ErrTimedOut: a batch was tried for as long as it may be, and is known not to have been stored.
-	ErrTimedOut = errors.New("not stored in time")
-	// ErrGap: a node sent records that do not continue those before them.
-	ErrGap = errors.New("records missing in a read")
-	// ErrLogRewound: a recovery has truncated the partition below the reader's offset, so records that were
-	// read may be gone or replaced. A reader that follows continues where the log was truncated instead.
-	ErrLogRewound = errors.New("a recovery has truncated the partition below the offset of the read")
-	// ErrFirstOffsets: a topic is there, and begins at other offsets than those that were asked for. A node of the first release has
-	// created it, which ignores them, or the same request with others.
-	ErrFirstOffsets = errors.New("the topic begins at other offsets")
+	// ErrUnreachable means that no node responded. An append that may have reached a node fails
+	// with [OutcomeUnknown] instead.
+	ErrUnreachable = errors.New("no node is reachable")
+	// ErrTimedOut means that ProducerConfig.DeliveryTimeout expired and the batch was not stored.
+	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
+	// ErrGap means that a node returned records whose offsets are not contiguous with the records
+	// before them.
+	ErrGap = errors.New("gap in the offsets returned by the node")
+	// ErrLogRewound means that a disaster recovery truncated the partition below the Reader's
+	// offset, so records that were already read may have been lost or replaced. A Reader with
+	// ReadConfig.Follow does not fail; it resumes at the truncation point.
+	ErrLogRewound = errors.New("a cluster recovery truncated the partition below the read offset")
+	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
+	// NewTopic.FirstOffsets. Either a node of the first release created the topic and ignored the
+	// field, or an earlier request with the same request ID specified other offsets.
+	ErrFirstOffsets = errors.New("the topic's start offsets differ from the requested ones")
 )
 
-// Reason is why a node refused, for programs. errors.Is(err, UnknownTopic) asks for one.
+// Reason is the machine-readable cause of an error from a node. Test for a reason with errors.Is,
+// as in errors.Is(err, UnknownTopic).
 type Reason string
 
+// Error returns the name of the reason, such as "NOT_LEADER".
 func (r Reason) Error() string { return string(r) }
 
-// Reasons of every call that needs a leader. All but OutcomeUnknown say that nothing was stored.
+// Reasons for any call that needs a leader. Every reason except OutcomeUnknown guarantees that
+// nothing was stored.
 const (
-	NotLeader     Reason = "NOT_LEADER"     // metadata leader_id and leader_addr, where known
-	NoLeader      Reason = "NO_LEADER"      // an election is going on
-	Stopping      Reason = "STOPPING"       // the node is shutting down
-	ReplicaFailed Reason = "REPLICA_FAILED" // the replica on that node has stopped
-	Overloaded    Reason = "OVERLOADED"     // too much in flight
-	DiskFull      Reason = "DISK_FULL"      // of the leader's node, or of too many followers; appends only
-	QuotaExceeded Reason = "QUOTA_EXCEEDED" // the user has appended or read what its quota lets it for now
-	// OutcomeUnknown: stored or not, nobody knows. Only a producer's own sequence makes a retry safe; a
-	// Producer retries it, and reports it when it has to give up first.
+	// NotLeader means that the node is not the leader. Error.Metadata contains leader_id and
+	// leader_addr if the node knows the leader.
+	NotLeader Reason = "NOT_LEADER"
+	// NoLeader means that a leader election is in progress.
+	NoLeader Reason = "NO_LEADER"
+	// Stopping means that the node is shutting down.
+	Stopping Reason = "STOPPING"
+	// ReplicaFailed means that the replica on the node has stopped.
+	ReplicaFailed Reason = "REPLICA_FAILED"
+	// Overloaded means that the node has too much data in flight and is applying backpressure.
+	Overloaded Reason = "OVERLOADED"
+	// DiskFull means that the leader, or too many followers, lack the disk space for an append.
+	DiskFull Reason = "DISK_FULL"
+	// QuotaExceeded means that the user has exceeded its produce or consume quota.
+	QuotaExceeded Reason = "QUOTA_EXCEEDED"
+	// OutcomeUnknown means that the request may or may not have taken effect. Retrying an append is
+	// safe only with the same producer ID and sequence number. A Producer retries that way, and
+	// returns OutcomeUnknown only if it has to give up.
 	OutcomeUnknown Reason = "OUTCOME_UNKNOWN"
 )
 
-// WrongCluster: another cluster has the addresses of the one that the Client began with. A call that gets it has done
-// nothing. Producers and Readers end with it; a new Client uses the cluster that is there.
-const WrongCluster Reason = "WRONG_CLUSTER" // metadata cluster_id: of the one that is there
+// WrongCluster means that the Client's addresses now belong to a different cluster, whose ID is
+// cluster_id in Error.Metadata. The call had no effect. Producers and Readers stop with this error.
+// Open a new Client to use the other cluster.
+const WrongCluster Reason = "WRONG_CLUSTER"
 
-// Reasons of appends.
+// Reasons for rejected appends.
 const (
-	SequenceGap     Reason = "SEQUENCE_GAP"
+	// SequenceGap means that the batch's sequence number is not the next one expected.
+	SequenceGap Reason = "SEQUENCE_GAP"
+	// UnknownProducer means that the partition has no state for the producer ID.
 	UnknownProducer Reason = "UNKNOWN_PRODUCER"
-	ProducerFenced  Reason = "PRODUCER_FENCED"
-	RecordTooLarge  Reason = "RECORD_TOO_LARGE"
-	BatchTooLarge   Reason = "BATCH_TOO_LARGE"
-	InvalidBatch    Reason = "INVALID_BATCH"
-	CorruptBatch    Reason = "CORRUPT_BATCH"
+	// ProducerFenced means that the producer ID is in use with a newer epoch.
+	ProducerFenced Reason = "PRODUCER_FENCED"
+	// RecordTooLarge means that a record exceeds the size limit.
+	RecordTooLarge Reason = "RECORD_TOO_LARGE"
+	// BatchTooLarge means that the batch exceeds the size limit.
+	BatchTooLarge Reason = "BATCH_TOO_LARGE"
+	// InvalidBatch means that the batch is malformed or uses an unsupported feature.
+	InvalidBatch Reason = "INVALID_BATCH"
+	// CorruptBatch means that the batch does not match its checksum.
+	CorruptBatch Reason = "CORRUPT_BATCH"
 )
 
-// Reasons of bad names and positions.
+// Reasons for invalid names, offsets and arguments.
 const (
-	UnknownTopic     Reason = "UNKNOWN_TOPIC"
+	// UnknownTopic means that the topic does not exist.
+	UnknownTopic Reason = "UNKNOWN_TOPIC"
+	// UnknownPartition means that the topic has no such partition.
 	UnknownPartition Reason = "UNKNOWN_PARTITION"
-	UnknownGroup     Reason = "UNKNOWN_GROUP"
-	OffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE" // metadata start_offset and high_watermark
-	TopicExists      Reason = "TOPIC_EXISTS"
-	NotEnoughNodes   Reason = "NOT_ENOUGH_NODES"
-	InvalidArgument  Reason = "INVALID_ARGUMENT"
+	// UnknownGroup means that the Raft group does not exist.
+	UnknownGroup Reason = "UNKNOWN_GROUP"
+	// OffsetOutOfRange means that the offset is outside the partition's log. Error.Metadata
+	// contains start_offset and high_watermark.
+	OffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
+	// TopicExists means that a topic with the name already exists.
+	TopicExists Reason = "TOPIC_EXISTS"
+	// NotEnoughNodes means that the cluster has too few nodes for the replication factor.
+	NotEnoughNodes Reason = "NOT_ENOUGH_NODES"
+	// InvalidArgument means that a field of the request is invalid.
+	InvalidArgument Reason = "INVALID_ARGUMENT"
 )
 
-// Reasons of changes to nodes and to where partitions are.
+// Reasons for rejected changes to cluster membership and partition placement.
 const (
-	UnknownNode    Reason = "UNKNOWN_NODE"
-	NodeRemoved    Reason = "NODE_REMOVED"
-	NodeDraining   Reason = "NODE_DRAINING"
-	NodeInUse      Reason = "NODE_IN_USE"
-	MoveUnderWay   Reason = "MOVE_UNDER_WAY"
-	RemovalPending Reason = "REMOVAL_PENDING" // the node still deletes an older replica
-	NoSuccessor    Reason = "NO_SUCCESSOR"    // nobody could take over, or nobody did in time
-	// UpgradeIncomplete: the cluster may not use that yet, since a node runs an earlier build or nobody has said that none will.
+	// UnknownNode means that the cluster has no node with the ID.
+	UnknownNode Reason = "UNKNOWN_NODE"
+	// NodeRemoved means that the node has been removed from the cluster.
+	NodeRemoved Reason = "NODE_REMOVED"
+	// NodeDraining means that the node is being drained.
+	NodeDraining Reason = "NODE_DRAINING"
+	// NodeInUse means that the node cannot be removed yet, because it hosts replicas (including
+	// those of deleted topics that can be undeleted) or votes in the metadata Raft group.
+	NodeInUse Reason = "NODE_IN_USE"
+	// MoveUnderWay means that another move of the partition is in progress.
+	MoveUnderWay Reason = "MOVE_UNDER_WAY"
+	// RemovalPending means that the node is still deleting an earlier replica of the partition.
+	RemovalPending Reason = "REMOVAL_PENDING"
+	// NoSuccessor means that no other replica could take over leadership, or none did so in time.
+	NoSuccessor Reason = "NO_SUCCESSOR"
+	// UpgradeIncomplete means that the feature needs a newer cluster version. Upgrade all nodes,
+	// then call [Client.FinalizeUpgrade].
 	UpgradeIncomplete Reason = "UPGRADE_INCOMPLETE"
 )
 
-// Reasons of requests about consumer groups.
+// Reasons for rejected consumer group requests.
 const (
+	// UnknownConsumerGroup means that the consumer group does not exist.
 	UnknownConsumerGroup Reason = "UNKNOWN_CONSUMER_GROUP"
-	ConsumerGroupInUse   Reason = "CONSUMER_GROUP_IN_USE" // it has members
-	ConsumerReplaced     Reason = "CONSUMER_REPLACED"     // it has gone on without the member that asks
+	// ConsumerGroupInUse means that the consumer group has active members.
+	ConsumerGroupInUse Reason = "CONSUMER_GROUP_IN_USE"
+	// ConsumerReplaced means that the calling member has been removed from the consumer group.
+	ConsumerReplaced Reason = "CONSUMER_REPLACED"
 )
 
-// Reasons of a cluster that asks who may do what.
+// Reasons related to authentication, authorization and users.
 const (
-	LoginFailed Reason = "LOGIN_FAILED" // user or password is wrong, or has changed since
-	NotAllowed  Reason = "NOT_ALLOWED"  // metadata principal, operation and resource say which rule is missing
-	UserExists  Reason = "USER_EXISTS"
+	// LoginFailed means that the user name or password is wrong, or that the password has changed.
+	LoginFailed Reason = "LOGIN_FAILED"
+	// NotAllowed means that the ACLs do not allow the operation. Error.Metadata contains the
+	// principal, operation and resource.
+	NotAllowed Reason = "NOT_ALLOWED"
+	// UserExists means that a user with the name already exists.
+	UserExists Reason = "USER_EXISTS"
+	// UnknownUser means that the user does not exist.
 	UnknownUser Reason = "UNKNOWN_USER"
-	// NodeUnproven: rules can't be asked yet, since a node could not prove to the others that it is one.
+	// NodeUnproven means that authorization cannot be enabled yet, because a node could not
+	// authenticate itself to the other nodes.
 	NodeUnproven Reason = "NODE_UNPROVEN"
 )
 
@@ -116,18 +167,19 @@ const errorDomain = "multiraft"
 // retryReasons pass by themselves. OutcomeUnknown is among them: who must not repeat, asks first.
 var retryReasons = []Reason{NotLeader, NoLeader, Stopping, ReplicaFailed, OutcomeUnknown}
 
-// Error is what a node answered, or, with an empty Reason, what became of the call on the way.
+// Error is an error response from a node or, if Reason is empty, a transport failure.
 type Error struct {
-	Op         string // the call, such as "describe"
-	Code       codes.Code
-	Reason     Reason // empty: it does not come from a node
-	Message    string
-	Metadata   map[string]string // what belongs to the reason
-	RetryAfter time.Duration     // 0: the node named no time
+	Op         string            // the failed operation, such as "describe orders"
+	Code       codes.Code        // the gRPC status code
+	Reason     Reason            // empty for a transport failure
+	Message    string            // a description for people; do not parse it
+	Metadata   map[string]string // details that depend on Reason
+	RetryAfter time.Duration     // the backoff that the node requested, or 0
 
 	unsent bool // the request never left
 }
 
+// Error returns the operation, the message, and the reason or gRPC status code.
 func (e *Error) Error() string {
 	if e.Reason == "" {
 		return fmt.Sprintf("%s: %s (%s)", e.Op, e.Message, e.Code)
@@ -135,7 +187,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s: %s (%s)", e.Op, e.Message, e.Reason)
 }
 
-// Is matches a Reason, and ErrUnreachable when the call did not reach a node.
+// Is reports whether target is e's [Reason], or is [ErrUnreachable] and no node responded.
 func (e *Error) Is(target error) bool {
 	if r, ok := target.(Reason); ok {
 		return e.Reason == r
@@ -215,19 +267,20 @@ func fromStatus(op string, err error) *Error {
 // advice says what to do about a connection that did not come to be for want of TLS, or by it, or that ends in another
 // cluster. The words are part of the message that Go, gRPC or the node gives.
 var advice = []struct{ words, means string }{
-	{"the client speaks plaintext", "--tls-ca, in Go Config.TLS"},
-	{"first record does not look like a TLS handshake", "the node speaks plaintext: leave out --tls-ca and the like, in Go Config.TLS"},
-	{"tls: certificate required", "the node wants a certificate of the client: give --tls-cert and --tls-key, in Go Config.TLS.Certificates"},
-	{"tls: unknown certificate authority", "the node does not trust the CA that signed the client's certificate: --tls-cert must be of one in its --client-tls-ca"},
-	{"tls: expired certificate", "the client's certificate, --tls-cert, has expired"},
-	{"certificate signed by unknown authority", "the node's certificate is not signed by a CA in --tls-ca, in Go Config.TLS.RootCAs"},
-	{"x509: certificate is valid for", "the node is dialled by a name that its certificate does not have: dial another, or give one that it has as --tls-server-name, in Go Config.TLS.ServerName"},
-	{"cannot validate certificate for", "the node is dialled by an address that its certificate does not have: dial it by name, or give one that it has as --tls-server-name, in Go Config.TLS.ServerName"},
-	{"unknown service multiraft.", "a node's peer address, perhaps? Its client address is another one, --client-addr"},
-	{"looked like an HTTP/1.1 header", "what answers there does not speak gRPC: a node's --http-addr, perhaps? Its client address is another one, --client-addr"},
-	{"and the call is for cluster", "another cluster has taken over the addresses; what is started again uses that one"},
-	{"who has not logged in", "give --user and --password-file, in Go Config.User and Config.Password"},
-	{"certificate has expired or is not yet valid", "the node's certificate has expired: its --client-tls-cert needs a new one"},
+	{"the client connected in plaintext", "set --tls-ca (Config.TLS in Go)"},
+	{"the client speaks plaintext", "set --tls-ca (Config.TLS in Go)"}, // nodes of earlier releases
+	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
+	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
+	{"tls: unknown certificate authority", "the node does not trust the CA that signed the client's certificate; --tls-cert must be signed by a CA in the node's --client-tls-ca"},
+	{"tls: expired certificate", "the client's certificate (--tls-cert) has expired"},
+	{"certificate signed by unknown authority", "the node's certificate is not signed by a CA in --tls-ca (Config.TLS.RootCAs in Go)"},
+	{"x509: certificate is valid for", "the node's certificate does not cover this host; connect with a name in the certificate, or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
+	{"cannot validate certificate for", "the node's certificate does not cover this IP address; connect with a name in the certificate, or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
+	{"unknown service multiraft.", "this may be a node's peer address; use the node's --client-addr instead"},
+	{"looked like an HTTP/1.1 header", "this address does not serve gRPC and may be a node's --http-addr; use the node's --client-addr instead"},
+	{"and the call is for cluster", "another cluster has taken over the addresses; restart the client to use that cluster"},
+	{"who has not logged in", "set --user and --password-file (Config.User and Config.Password in Go)"},
+	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 
 // advised adds advice to a message.
@@ -248,7 +301,7 @@ func fromItem(a *multiraftv1.AppendError) *Error {
 
 // unknownOutcome is what a waiter hears when the client stops trying before it knows.
 func unknownOutcome(cause error) error {
-	msg := "it may or may not have been stored"
+	msg := "the records may or may not have been stored"
 	if cause != nil {
 		msg += ": " + cause.Error()
 	}

@@ -11,7 +11,7 @@ import (
 
 // Append three records and read them back.
 func Example() {
-	cluster, err := clienttest.Start(3) // in real life: the addresses of a multiraftd cluster
+	cluster, err := clienttest.Start(3) // an in-memory cluster; use your nodes' addresses instead
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -23,10 +23,10 @@ type login struct {
 
 func (c *Config) validateLogin() (errs []error) {
 	if (c.User == "") != (c.Password == "") {
-		errs = append(errs, errors.New("client: User and Password belong together; who has a certificate needs neither"))
+		errs = append(errs, errors.New("client: User and Password must be set together; with a client certificate, neither is needed"))
 	}
 	if strings.Contains(c.User, ":") {
-		errs = append(errs, errors.New("client: User has a colon, which no name has"))
+		errs = append(errs, errors.New("client: User must not contain a colon"))
 	}
 	return errs
 }
@@ -51,7 +51,7 @@ func (l *login) GetRequestMetadata(ctx context.Context, _ ...string) (map[string
 	if l.local || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
 		return l.header, nil
 	}
-	refusal, err := status.New(codes.Unauthenticated, "no password goes to another machine in plaintext: give --tls-ca, in Go Config.TLS").
+	refusal, err := status.New(codes.Unauthenticated, "cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
 		WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(LoginFailed)})
 	if err != nil {
 		return nil, err

@@ -19,15 +19,16 @@ func admin[T any](ctx context.Context, c *Client, op string, call func(context.C
 	return resp, err
 }
 
-// DrainNode has everything moved away from a node, or with cancel ends that, and says what is left. It does not
-// wait: call it again to see how far the drain is.
+// DrainNode starts moving all replicas off a node, or cancels the drain if cancel is true. It
+// returns what remains on the node without waiting. Call it again to poll the progress.
 func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*multiraftv1.DrainNodeResponse, error) {
 	return admin(ctx, c, fmt.Sprintf("drain node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
 		return a.DrainNode(ctx, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
 	})
 }
 
-// RemoveNode ends a node's membership for good; with force also that of one with replicas, which is gone.
+// RemoveNode permanently removes a node from the cluster. Set force to remove a lost node that
+// still has replicas assigned to it.
 func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error {
 	_, err := admin(ctx, c, fmt.Sprintf("remove node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
 		return a.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
@@ -35,26 +36,29 @@ func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error 
 	return err
 }
 
-// CanStop says whether every group goes on without a node, and if not, why.
+// CanStop reports whether every Raft group would stay available if the node were stopped. If not,
+// the response gives the reasons.
 func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStopResponse, error) {
-	return admin(ctx, c, fmt.Sprintf("can stop node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
+	return admin(ctx, c, fmt.Sprintf("check whether node %d can stop", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
 		return a.CanStop(ctx, &multiraftv1.CanStopRequest{NodeId: node})
 	})
 }
 
-// MovePartition moves a partition to nodes, the preferred leader first. It does not wait: MoveProgress says how far
-// the move is.
+// MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
+// leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress].
 func (c *Client) MovePartition(ctx context.Context, topic string, partition uint32, nodes []uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 }
 
-// CancelMove takes back the move of a partition that is under way, also one that waits for a node which is down, and says where
-// the partition is. It does not wait until it is back: MoveProgress says how far that is.
+// CancelMove cancels a partition move that is in progress, even if the move is waiting for a node
+// that is down. It returns the partition's current placement without waiting for the rollback; poll
+// that with [Client.MoveProgress].
 func (c *Client) CancelMove(ctx context.Context, topic string, partition uint32) (*multiraftv1.MovePartitionResponse, error) {
 	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
 }
 
-// MoveProgress says how far a move is.
+// MoveProgress returns the progress of a partition move. target is the TargetId from the response
+// of MovePartition or CancelMove.
 func (c *Client) MoveProgress(ctx context.Context, topic string, partition uint32, target uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: target})
 }
@@ -65,7 +69,8 @@ func (c *Client) move(ctx context.Context, req *multiraftv1.MovePartitionRequest
 	})
 }
 
-// TransferLeader hands a partition's leadership to a node, 0 = whichever is best, and returns who leads then.
+// TransferLeader transfers the leadership of a partition to a node and returns the new leader. If
+// node is 0, the cluster chooses the node.
 func (c *Client) TransferLeader(ctx context.Context, topic string, partition uint32, node uint64) (uint64, error) {
 	resp, err := admin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
 		return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: node})

@@ -12,9 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// AppendOnce stores records of one partition as one batch, in one unary call, without protection against
-// duplicates: where an attempt may have been stored it is not repeated, and the error is OutcomeUnknown.
-// A Producer is the better way for all but the occasional record.
+// AppendOnce appends records to one partition as a single batch, in a unary RPC. It is not
+// idempotent: if an attempt may have been stored, AppendOnce returns [OutcomeUnknown] instead of
+// retrying. Use a [Producer] for anything but occasional records.
 func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, records ...Record) (Receipt, error) {
 	receipt, known, err := c.appendTo(ctx, topic, partition, records)
 	if known && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
@@ -65,7 +65,7 @@ func onceItem(desc *multiraftv1.DescribeResponse, partition int, records []Recor
 	stamped := append([]Record(nil), records...)
 	for i := range stamped {
 		if limit := int(desc.GetRecordBytesMax()); limit > 0 && stamped[i].Bytes() > limit {
-			return nil, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes, the limit is %d", stamped[i].Bytes(), limit)
+			return nil, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
 		}
 		if stamped[i].TimestampMillis == 0 {
 			stamped[i].TimestampMillis = now

@@ -16,18 +16,23 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// Producer appends records to one topic, each exactly once and in the order of the Append calls within its
-// partition, through changes of leaders and restarts of nodes. It is safe for concurrent use.
+// Producer appends records to one topic. It stores each record exactly once, in the order of the
+// Append calls within each partition, across leader changes and node restarts. A Producer is safe
+// for concurrent use.
 //
-// Append only takes a record in. Batches leave when they are full or have lingered; while the window of a
-// partition is full its batch keeps growing, so load makes batches larger instead of queues longer. All
-// partitions led by one node share one stream to it.
+// Append only buffers a record. A batch is sent when it is full or ProducerConfig.Linger has
+// passed. While a partition has the maximum number of batches in flight, its next batch keeps
+// growing, so higher load results in larger batches. All partitions with the same leader share one
+// stream to that node.
 //
-// Long-lived goroutines, started in NewProducer and ended in Close: pace (timers), chores (leaders and
-// producer ids, which take calls), deliver (OnAck), and, with a Compression, packers. Each courier adds two that end with it.
-//
-//	Append -> lane (-> packer -> lane) -> courier ~~> node ~~> courier -> answered -> lane -> deliver -> OnAck, Ticket
+// A Producer runs background goroutines until it is closed.
 type Producer struct {
+	// NewProducer starts these goroutines and Close stops them: pace (timers), chores (leader
+	// lookups and producer IDs), deliver (OnAck) and, with compression, the packers. Each courier
+	// runs two more until it stops. A record takes this path:
+	//
+	//	Append -> lane (-> packer -> lane) -> courier ~~> node
+	//	node ~~> courier -> answered -> lane -> deliver -> OnAck, Ticket
 	client *Client
 	cfg    ProducerConfig
 	topic  string
@@ -63,7 +68,8 @@ type Producer struct {
 	wakePace, wakeChores, wakeDeliver, wakePackers chan struct{} // hold one each
 }
 
-// NewProducer resolves the topic and gets a producer id; ctx bounds this only.
+// NewProducer looks up the topic, obtains a producer ID and returns a Producer. ctx limits only
+// this call.
 func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConfig) (*Producer, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -117,28 +123,32 @@ func (c *Client) newProducerID(ctx context.Context) (recordbatch.Producer, error
 		return recordbatch.None, err
 	}
 	if resp.GetEpoch() < 0 || resp.GetEpoch() > math.MaxInt16 || resp.GetProducerId() < 1 {
-		return recordbatch.None, fmt.Errorf("client: node gave out producer %d with epoch %d", resp.GetProducerId(), resp.GetEpoch())
+		return recordbatch.None, fmt.Errorf("client: the node returned an invalid producer ID or epoch (ID %d, epoch %d)", resp.GetProducerId(), resp.GetEpoch())
 	}
 	return recordbatch.Producer{ID: resp.GetProducerId(), Epoch: int16(resp.GetEpoch())}, nil
 }
 
-// TopicID is the id of the topic: another topic under its name has another one.
+// TopicID returns the ID of the Producer's topic. A topic that is deleted and re-created with the
+// same name has a different ID.
 func (p *Producer) TopicID() uint64 { return p.id }
 
-// Partitions is how many partitions the topic has, as far as p knows: it looks again within a minute of use. Records with a key go to
-// other partitions when there are more.
+// Partitions returns the topic's partition count as last seen by p. An active Producer refreshes
+// the count every minute. Adding partitions changes which partition a key maps to.
 func (p *Producer) Partitions() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.lanes)
 }
 
-// RecordBytesMax is the largest record that the cluster takes: key, value and headers.
+// RecordBytesMax returns the cluster's size limit for one record, counting key, value and headers.
 func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 
-// Append takes r in for a partition, or AnyPartition, and returns at once; it blocks, until ctx ends, while
-// the buffer is full. It copies r. A timestamp of 0 becomes the time of the call. An error means that r was
-// not taken in; what happens later is told by the Ticket, OnAck and Flush.
+// Append copies r into the buffer for a partition, or for [AnyPartition], and returns without
+// waiting for the acknowledgment. If the buffer is full, Append blocks until there is space or ctx
+// ends. A timestamp of 0 is replaced with the current time.
+//
+// An error means that r was not accepted. The result of an accepted record is reported by the
+// Ticket, ProducerConfig.OnAck and Flush.
 func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket, error) {
 	if partition != AnyPartition {
 		if err := p.checkPartition(partition); err != nil {
@@ -146,7 +156,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 		}
 	}
 	if n := r.Bytes(); n > p.recordBytesMax {
-		return Ticket{}, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes, the limit is %d", n, p.recordBytesMax)
+		return Ticket{}, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
 	}
 	bytes := r.EncodedBytesMax()
 	p.mu.Lock()
@@ -161,11 +171,14 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 	return p.put(p.choose(partition, r.Key, bytes), r, bytes, now), nil
 }
 
-// AppendBatch takes in a record batch as it came from Reader.NextBatch or as recordbatch.Encode made it, to be stored
-// as one batch, after what was appended to its partition before. Base offset and producer are not part of it: it gets
-// those of here. The records, with their timestamps, stay as they are, compressed or not: but a cluster that takes no
-// compressed batches yet gets them without compression. Blocking, copying and errors as in Append; that
-// a record is too large is for the node to say.
+// AppendBatch appends an encoded record batch, such as one from [Reader.NextBatch] or
+// [recordbatch.Encode]. The batch is stored as a unit, after the records already appended to the
+// partition.
+//
+// The batch gets a new base offset, producer ID and sequence number. Its records, timestamps and
+// compression are preserved, except that the batch is decompressed if the cluster does not accept
+// compressed batches yet. AppendBatch blocks, copies and reports errors like Append, but leaves the
+// record size check to the node.
 func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byte) (Ticket, error) {
 	if err := p.checkPartition(partition); err != nil {
 		return Ticket{}, err
@@ -276,8 +289,9 @@ func (p *Producer) put(l *lane, r Record, bytes int, now time.Time) Ticket {
 	return t
 }
 
-// Flush sends what is waiting and returns when all that was appended before is settled and told. Its error
-// is the first failure since the last Flush, or ctx's.
+// Flush sends all buffered records and waits until every record appended before the call has been
+// acknowledged or has failed, and OnAck has been called for it. Flush returns the first failure
+// since the previous Flush, or the error from ctx.
 func (p *Producer) Flush(ctx context.Context) error {
 	for _, done := range p.flush() {
 		select {
@@ -320,9 +334,10 @@ func (p *Producer) hurry(now time.Time) {
 	}
 }
 
-// Close flushes until ctx ends and gives up on what is left: those batches fail with OutcomeUnknown where an
-// attempt may have been stored, else with ErrClosed. Its error is that of Flush. Later calls wait for the first, or
-// until their own ctx ends, and return its error.
+// Close flushes the Producer and stops it. If ctx ends first, the remaining batches fail with
+// [OutcomeUnknown] if they may have been stored, and with [ErrClosed] otherwise. Close returns the
+// same errors as Flush. Further calls wait for the first call and return its error, unless their
+// own ctx ends first.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	again := p.closed

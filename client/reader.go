@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// Position says where to begin or stop. The zero Position is the start.
+// Position is the place in a partition where a read starts or stops. The zero value is [Start].
 type Position struct {
 	kind  positionKind
 	value int64
@@ -30,48 +30,54 @@ const (
 	atTime
 )
 
-// Start is the first offset that is still stored.
+// Start returns the position of the oldest retained record, like Kafka's "earliest".
 func Start() Position { return Position{} }
 
-// End is the linearizable end at the time of the call.
+// End returns the position after the last committed record, like Kafka's "latest". The offset is
+// determined linearizably when the read starts.
 func End() Position { return Position{kind: atEnd} }
 
-// Offset is an offset.
+// Offset returns the position of offset o.
 func Offset(o int64) Position { return Position{kind: atOffset, value: o} }
 
-// Time is the first record stored at or after t, by the leaders' clocks.
+// Time returns the position of the first record stored at or after t, by the leader's clock.
 func Time(t time.Time) Position { return Position{kind: atTime, value: t.UnixMilli()} }
 
-// ReadConfig says what to read of one partition.
+// ReadConfig configures a [Reader].
 type ReadConfig struct {
+	// Partition is the partition to read.
 	Partition uint32
-	// From is where to begin. Default: the start.
+	// From is where to start. The default is [Start].
 	From Position
-	// To is where to stop, exclusive: an offset or End. Default (and Start): the end. Ignored with Follow.
+	// To is where to stop, exclusive. It must be an [Offset] or [End]; the zero value means End. To
+	// is ignored if Follow is set.
 	To Position
-	// Follow goes on at the end and waits for more.
+	// Follow makes the Reader wait for new records at the end of the partition.
 	Follow bool
-	// ResponseBytes bounds one response; a batch always fits. Default: the node's, 1 MiB.
+	// ResponseBytes limits the size of one response, but a response always holds at least one whole
+	// batch. The default is the node's limit of 1 MiB.
 	ResponseBytes uint32
-	// Compressed has NextBatch return batches as they are stored, compressed or not, for who copies them: recordbatch.Inflate
-	// unpacks them. Default: all come without compression. Next unpacks them in any case.
+	// Compressed makes NextBatch return compressed batches as stored, which is useful for copying
+	// them; [recordbatch.Inflate] decompresses a batch. By default NextBatch decompresses batches.
+	// Next always decompresses them.
 	Compressed bool
-	// LogTimes has NextBatch return batches with the second in which a leader stored them in the place of their leader's epoch: StoredAt
-	// tells it.
+	// LogTimes makes NextBatch return batches whose leader epoch field holds the time at which the
+	// leader stored the batch. Decode the field with [StoredAt].
 	LogTimes bool
-	// RetryTimeout is how long the reader looks for a node that it can go on with. Default 0: until ctx ends.
+	// RetryTimeout limits how long the Reader retries when it cannot read from any node. With the
+	// default of 0, the Reader retries until ctx ends.
 	RetryTimeout time.Duration
-	// Recovery is the Reader.Recovery of the earlier Reader whose offset From continues. With it, a recovery of the cluster
-	// in between is handled like one during the read: see ErrLogRewound. Default: the offset is taken as it is.
+	// Recovery is the value of [Reader.Recovery] that was saved with the offset in From. If it is
+	// set, the Reader detects a disaster recovery since then; see [ErrLogRewound]. If it is nil,
+	// the offset is used without that check.
 	Recovery *uint64
 
 	member string // of a consumer group, on whose behalf it reads
 }
 
-// Reader reads one partition in the order of its offsets. When a node fails it goes on at the next offset on
-// another one. It is not safe for concurrent use.
-//
-// It checks what it is given: each batch's checksum, and that offsets continue without a gap.
+// Reader reads one partition in offset order. If a node fails, the Reader resumes at the next
+// offset on another node. It verifies each batch's checksum and that offsets are contiguous. A
+// Reader is not safe for concurrent use.
 type Reader struct {
 	client   *Client
 	cfg      ReadConfig
@@ -102,10 +108,11 @@ type Reader struct {
 // openTimeout bounds how long a node may take for the first response.
 const openTimeout = attemptTimeout
 
-// NewReader resolves the topic. ctx bounds this call only; the first Next opens the stream.
+// NewReader looks up the topic and returns a Reader. ctx limits only this call. Reading starts with
+// the first call to Next or NextBatch.
 func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*Reader, error) {
 	if cfg.To.kind == atTime {
-		return nil, errors.New("client: a read cannot end at a time")
+		return nil, errors.New("client: ReadConfig.To must be an Offset or End, not a Time")
 	}
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
@@ -119,11 +126,13 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }
 
-// TopicID is the id of the topic that is read: another topic under its name has another one.
+// TopicID returns the ID of the Reader's topic. A topic that is deleted and re-created with the
+// same name has a different ID.
 func (r *Reader) TopicID() uint64 { return r.id }
 
-// Recovery returns the number of the cluster's latest recovery from a minority of its disks, as of
-// the latest stream; 0 if there was none. A program that stores Offset can store it too, for ReadConfig.Recovery.
+// Recovery returns the number of the cluster's latest disaster recovery, as of the Reader's latest
+// stream, or 0 if there was none. If you save Offset to resume later, also save this number and
+// pass it in ReadConfig.Recovery.
 func (r *Reader) Recovery() uint64 {
 	if r.recovery == nil {
 		return 0
@@ -131,12 +140,14 @@ func (r *Reader) Recovery() uint64 {
 	return *r.recovery
 }
 
-// Offset is the offset after the last record or batch that was returned; 0 before the first call of Next or NextBatch.
+// Offset returns the offset after the last record or batch returned. It is 0 before the first call
+// to Next or NextBatch.
 func (r *Reader) Offset() int64 { return r.next - int64(r.Buffered()) }
 
-// NextBatch returns the next record batch as it is stored, but without compression, with its base offset, io.EOF at the end. The first may
-// begin before the offset that was asked for, the last may go past the end. What is said of Next's records and errors
-// holds for it too. Use Next or NextBatch on a Reader, not both.
+// NextBatch returns the next encoded record batch, or io.EOF at the end. The batch has its base
+// offset set, and is decompressed unless ReadConfig.Compressed is set. The first batch may start
+// before From, and the last batch may extend past To. The batch stays valid after later calls, and
+// errors are the same as for Next. Do not mix Next and NextBatch on one Reader.
 func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	var whole []byte
 	err := r.advance(ctx, func(batch []byte) (taken bool, err error) {
@@ -160,8 +171,8 @@ func (r *Reader) given(batch []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// Next returns the next record, io.EOF at the end. The record is valid for good. An error is final, but for
-// that of ctx: a Reader can be used again after its call was cut short.
+// Next returns the next record, or io.EOF at the end. The record stays valid after later calls.
+// Errors are permanent, except for an error from ctx, after which the Reader is still usable.
 func (r *Reader) Next(ctx context.Context) (Record, error) {
 	for r.at == len(r.records) {
 		if err := r.fill(ctx); err != nil {
@@ -173,15 +184,17 @@ func (r *Reader) Next(ctx context.Context) (Record, error) {
 	return rec, nil
 }
 
-// SkipTruncated has the reader go on at the first offset that is still stored when retention has taken records before they
-// were read. skipped is told which: those from from on, before next; Next and NextBatch call it. Without it, that ends the
-// Reader with OffsetOutOfRange, unless it was to begin at the start and has returned nothing yet.
+// SkipTruncated makes the Reader skip to the log start offset if retention deletes records before
+// they are read. Next and NextBatch then call skipped with the deleted range [from, next).
+//
+// Without SkipTruncated the Reader fails with [OffsetOutOfRange] in that case, unless it started at
+// [Start] and has not returned a record yet.
 func (r *Reader) SkipTruncated(skipped func(from, next int64)) { r.skipped = skipped }
 
-// Buffered is how many records Next will return without waiting.
+// Buffered returns the number of records that Next can return without blocking.
 func (r *Reader) Buffered() int { return len(r.records) - r.at }
 
-// All iterates to the end. An error is the last item.
+// All returns an iterator over the remaining records. The iterator stops after it yields an error.
 func (r *Reader) All(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for {
@@ -193,10 +206,11 @@ func (r *Reader) All(ctx context.Context) iter.Seq2[Record, error] {
 	}
 }
 
-// Bounds are the first stored offset and the high watermark, as of the last response; 0, 0 before the first.
+// Bounds returns the log start offset and the high watermark from the latest response. Both are 0
+// before the first response.
 func (r *Reader) Bounds() (logStart, highWatermark int64) { return r.logStart, r.highWatermark }
 
-// Close ends the stream.
+// Close closes the Reader's stream.
 func (r *Reader) Close() error {
 	r.disconnect()
 	r.err = ErrClosed
@@ -399,10 +413,10 @@ func (r *Reader) reopen(ctx context.Context) error {
 func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
 	asked, to := r.request().GetOffset(), first.GetNextOffset()
 	if to < asked && !r.cfg.Follow {
-		return fmt.Errorf("read %s/%d at offset %d: %w: it may have other records from offset %d on", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
+		return fmt.Errorf("read %s/%d at offset %d: %w: records from offset %d onward may have been replaced", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
 	}
 	if to < asked {
-		r.client.cfg.Logger.Warn("multiraftd: a recovery has truncated the partition; reading continues at an earlier offset",
+		r.client.cfg.Logger.Warn("multiraftd: a cluster recovery truncated the partition; reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", asked, "to", to)
 		if r.next = to; r.rewound != nil {
 			r.rewound(to)

@@ -22,9 +22,9 @@ func (c *Client) tell(op string, now time.Time) {
 	since, due, over := c.dir.news(now)
 	switch {
 	case over:
-		c.cfg.Logger.Info("multiraftd: a node answers again")
+		c.cfg.Logger.Info("multiraftd: the cluster is reachable again")
 	case due:
-		c.cfg.Logger.Warn("multiraftd: no node answers, trying on", "call", op, "for", now.Sub(since).Round(time.Second), "asked", c.dir.answers())
+		c.cfg.Logger.Warn("multiraftd: no node is reachable; retrying", "call", op, "for", now.Sub(since).Round(time.Second), "asked", c.dir.answers())
 	}
 }
 
@@ -51,7 +51,7 @@ func (d *directory) explain(e *Error) *Error {
 		return e
 	}
 	told := *e
-	told.Message = "no node answers: " + answers + "; see whether the nodes run, and whether these are their client addresses"
+	told.Message = "no node is reachable: " + answers + "; check that the nodes are running and that these are their client addresses"
 	return &told
 }
 

@@ -43,7 +43,7 @@ func TestACallThatNobodyAnswersSaysWhoWasAskedAndWhatToLookAt(t *testing.T) {
 	addrs := unused(t, 3)
 	c := open(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
 	_, err := c.ListTopics(testContext(t))
-	want := "no node answers: " + strings.Join(addrs, ", ") + ": connection refused; see whether the nodes run"
+	want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
 		t.Errorf("%v, want %q", err, want)
 	}
@@ -75,7 +75,7 @@ func TestASilenceIsToldOnceInAWhileAndItsEndToo(t *testing.T) {
 	c.dir.succeeded("a:1")
 	c.tell("", at)
 	c.tell("", at)
-	lines(3, "a node answers again")
+	lines(3, "the cluster is reachable again")
 }
 
 func TestWhoRefusesIsNotSilent(t *testing.T) {
@@ -100,7 +100,7 @@ func TestAnAddressThatIsNoClientAddressIsNamedAndOthersAreAsked(t *testing.T) {
 	wrong := lis.Addr().String()
 	alone := open(t, Config{Addrs: []string{wrong}})
 	_, err = alone.ListTopics(testContext(t))
-	if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is no client address of a node") || !strings.Contains(err.Error(), "peer address") {
+	if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
 		t.Errorf("alone: %v", err)
 	}
 	cluster, direct := startCluster(t, 1)

@@ -15,12 +15,15 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// Retention says how long the records of a partition are kept. Of what is past a limit, whole log entries go,
-// oldest first, at the latest when it is passed by a 32nd part and a little time.
+// Retention limits how long a partition keeps its records. Retention deletes whole log entries,
+// oldest first. A partition can exceed a limit by up to 1/32, plus a short delay, before its
+// records are deleted.
 type Retention struct {
-	// Age: older records go, by the time at which a leader took them, in whole milliseconds; 0 = whatever their age.
+	// Age is the maximum age of a record, measured in whole milliseconds from the time at which the
+	// leader stored it. 0 means unlimited.
 	Age time.Duration
-	// Bytes: the oldest records go as long as at least so many bytes stay; 0 = however many.
+	// Bytes is the size to retain per partition. The oldest records are deleted as long as at least
+	// this many bytes remain. 0 means unlimited.
 	Bytes int64
 }
 
@@ -32,40 +35,46 @@ func retentionOf(r *multiraftv1.Retention) Retention {
 	return Retention{Age: time.Duration(r.GetRetentionMs()) * time.Millisecond, Bytes: r.GetRetentionBytes()}
 }
 
-// CreateTopic creates a topic whose records are kept for good; see CreateTopicWith.
+// CreateTopic creates a topic with unlimited retention. See [Client.CreateTopicWith].
 func (c *Client) CreateTopic(ctx context.Context, name string, partitions, replicas uint32) (id uint64, ready bool, err error) {
 	return c.CreateTopicWith(ctx, name, partitions, replicas, Retention{})
 }
 
-// CreateTopicWith creates a topic. It is retried under one request id, so that it is created once: TopicExists
-// means another caller's topic. ready = false says that some partition has no leader yet.
+// CreateTopicWith creates a topic with the given partition count, replication factor and retention,
+// and returns its ID. ready is false if some partition has no leader yet. All retries use the same
+// request ID, so [TopicExists] always means that a different call created the topic.
 func (c *Client) CreateTopicWith(ctx context.Context, name string, partitions, replicas uint32, keep Retention) (id uint64, ready bool, err error) {
 	var requestID [RequestIDBytes]byte
 	if _, err := rand.Read(requestID[:]); err != nil {
-		return 0, false, fmt.Errorf("client: request id: %w", err)
+		return 0, false, fmt.Errorf("client: generate request ID: %w", err)
 	}
 	return c.CreateTopicAs(ctx, requestID, name, partitions, replicas, keep)
 }
 
-// RequestIDBytes is the size of a request id.
+// RequestIDBytes is the length of a request ID in bytes.
 const RequestIDBytes = 16
 
-// CreateTopicAs is CreateTopicWith under a request id of the caller's: the topic that was created under it before, if
-// it is still there, whoever asked, or a new one.
+// CreateTopicAs is like [Client.CreateTopicWith], but the caller supplies the request ID. If any
+// client has created a topic with that request ID and the topic still exists, CreateTopicAs returns
+// that topic instead of creating one.
 func (c *Client) CreateTopicAs(ctx context.Context, requestID [RequestIDBytes]byte, name string, partitions, replicas uint32, keep Retention) (id uint64, ready bool, err error) {
 	return c.CreateTopicOf(ctx, requestID, NewTopic{Name: name, Partitions: partitions, Replicas: replicas, Retention: keep})
 }
 
-// NewTopic is a topic that is to be created.
+// NewTopic describes a topic for [Client.CreateTopicOf] to create.
 type NewTopic struct {
 	Name                 string
 	Partitions, Replicas uint32
 	Retention            Retention
-	// Settings are Kafka's, by name; docs/kafka.md has those that can be had. InvalidArgument says why one can't, UpgradeIncomplete
-	// that the cluster has none yet. Nodes of the first release ignore them: Describe says what the topic has.
+	// Settings holds Kafka topic configs by name; docs/kafka.md lists the supported ones. The call
+	// fails with [InvalidArgument] for an unsupported config, and with [UpgradeIncomplete] if the
+	// cluster version does not support topic configs. Nodes of the first release ignore this field,
+	// so check the result with [Client.Describe].
 	Settings map[string]string
-	// FirstOffsets are the offsets that the first records get, by partition; nil = 0 for all. UpgradeIncomplete: the cluster has none
-	// yet; ErrFirstOffsets: the topic has been created without them.
+	// FirstOffsets holds the offset of the first record of each partition. If it is nil, all
+	// partitions start at 0. The call fails with [UpgradeIncomplete] if the cluster version does
+	// not support start offsets, and with [ErrFirstOffsets] if the topic was created with different
+	// ones.
 	FirstOffsets []int64
 }
 
@@ -82,7 +91,7 @@ func (t *NewTopic) proto(requestID []byte) *multiraftv1.CreateTopicRequest {
 func (t *NewTopic) began(offsets []int64) error {
 	for p := range int(t.Partitions) {
 		if want, has := nth(t.FirstOffsets, p), nth(offsets, p); has != want {
-			return fmt.Errorf("create topic %s: %w: partition %d at %d, not at %d", t.Name, ErrFirstOffsets, p, has, want)
+			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, not %d", t.Name, ErrFirstOffsets, p, has, want)
 		}
 	}
 	return nil
@@ -95,7 +104,7 @@ func nth(offsets []int64, i int) int64 {
 	return offsets[i]
 }
 
-// CreateTopicOf is CreateTopicAs for a topic with settings, or that begins at other offsets than 0.
+// CreateTopicOf is like [Client.CreateTopicAs], but can also set topic configs and start offsets.
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.proto(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
@@ -109,13 +118,15 @@ func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]by
 	return resp.GetTopicId(), resp.GetReady(), err
 }
 
-// RetentionChange says what AlterTopic changes; nil = nothing.
+// RetentionChange holds the new [Retention] limits for [Client.AlterTopic]. A nil field leaves that
+// limit unchanged.
 type RetentionChange struct {
 	Age   *time.Duration
 	Bytes *int64
 }
 
-// AlterTopic changes how long a topic's records are kept, and returns what holds now.
+// AlterTopic changes a topic's retention. It returns the topic's ID and the retention now in
+// effect.
 func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionChange) (id uint64, now Retention, err error) {
 	req := &multiraftv1.AlterTopicRequest{RetentionBytes: change.Bytes}
 	if change.Age != nil {
@@ -132,9 +143,10 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 	return id, now, err
 }
 
-// AlterReplicas changes how many replicas each partition of a topic should have. It does not wait until they have: the cluster
-// places what is missing, and takes away what is too much, which Describe shows. The same number again brings partitions to it
-// that were moved to more nodes, or fewer, meanwhile. UpgradeIncomplete: the cluster may not use that yet.
+// AlterReplicas changes a topic's replication factor. The cluster adds or removes replicas in the
+// background; use [Client.Describe] to follow the progress. Setting the current value again
+// restores the replication factor of partitions that were moved to more or fewer nodes. The error
+// is [UpgradeIncomplete] if the cluster version does not support the change.
 func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32) (id uint64, err error) {
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.onTopic(ctx, name, func(id uint64) error {
@@ -146,9 +158,12 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 	})
 }
 
-// AddPartitions gives a topic more partitions: n with those that it has. None is ever taken away, and as many as there are change
-// nothing. ready says that all have leaders. Records with a key go to other partitions from then on: who needs the order of a key
-// across that moment makes another topic. UpgradeIncomplete: the cluster may not use that yet.
+// AddPartitions increases a topic's partition count to a total of n. Partitions cannot be removed,
+// and passing the current count has no effect. ready reports whether all partitions have a leader.
+// The error is [UpgradeIncomplete] if the cluster version does not support the change.
+//
+// Adding partitions changes which partition a key maps to. If you need per-key ordering across the
+// change, create a new topic instead.
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}

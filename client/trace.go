@@ -47,8 +47,9 @@ func (p *Producer) traceBatch(b *batch) {
 	b.ack.TraceID = b.span.At().ID()
 }
 
-// Trace asks all nodes for the spans that they remember of a trace, and returns the answers of those that have some.
-// The error names the nodes that did not answer, beside what the others said.
+// Trace queries every node for its spans of a trace, and returns the responses that contain spans.
+// If some nodes do not respond, Trace returns the other responses together with an error that names
+// those nodes.
 func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceResponse, error) {
 	st, err := c.ClusterStatus(ctx)
 	if err != nil {

@@ -22,22 +22,24 @@ const (
 	ruleNameBytesMax = 1024
 )
 
-// Access is who could do what in the cluster. Of passwords there are salted keys only, as SCRAM has them (RFC 5802).
+// Access holds a cluster's users, ACLs and quotas. It contains salted SCRAM keys (RFC 5802), never
+// passwords.
 type Access struct {
-	Authorization bool   `json:"authorization"` // rules were asked
-	Users         []User `json:"users"`         // by name
-	Rules         []Rule `json:"rules"`
-	Quota         *Quota `json:"quota,omitempty"` // of users without one of their own
+	Authorization bool   `json:"authorization"`   // whether authorization was enabled
+	Users         []User `json:"users"`           // sorted by name
+	Rules         []Rule `json:"rules"`           // the ACLs
+	Quota         *Quota `json:"quota,omitempty"` // default for users without their own quota
 }
 
-// User is one, without a password. Without keys it can't log in with one, or the backup was made by somebody who is no admin.
+// User is a backed-up user. Keys is empty if the user has no password, or if the cluster withheld
+// the keys because the backup was not made by a super user with authorization enabled.
 type User struct {
 	Name  string `json:"name"`
 	Keys  []Keys `json:"keys,omitempty"`
 	Quota *Quota `json:"quota,omitempty"`
 }
 
-// Keys are what a cluster keeps of a password.
+// Keys holds the salted keys of a password for one SCRAM mechanism.
 type Keys struct {
 	Mechanism  string `json:"mechanism"`
 	Salt       []byte `json:"salt"`
@@ -46,7 +48,8 @@ type Keys struct {
 	ServerKey  []byte `json:"server_key"`
 }
 
-// Quota bounds bytes per second and node.
+// Quota holds produce and consume limits in bytes per second per node. AppendsAsAll and ReadsAsAll
+// select the cluster's default quota for that direction.
 type Quota struct {
 	AppendBytes  uint64 `json:"append_bytes"`
 	ReadBytes    uint64 `json:"read_bytes"`
@@ -54,7 +57,7 @@ type Quota struct {
 	ReadsAsAll   bool   `json:"reads_as_all,omitempty"`
 }
 
-// Rule allows or denies somebody something.
+// Rule is an ACL: it allows or denies an operation on a resource for a principal.
 type Rule struct {
 	Principal string `json:"principal"`
 	Operation string `json:"operation"`
@@ -65,7 +68,8 @@ type Rule struct {
 	Host      string `json:"host,omitempty"`
 }
 
-// WithoutKeys is for showing it: from keys one can guess passwords.
+// WithoutKeys returns a copy of a without SCRAM keys. Use it for display, because the keys allow
+// offline password guessing.
 func (a *Access) WithoutKeys() *Access {
 	if a == nil {
 		return nil
@@ -83,15 +87,15 @@ func (a *Access) check() error {
 		return nil
 	}
 	if len(a.Users) > usersMax || len(a.Rules) > usersMax {
-		return damaged(manifestName, "%d users and %d rules, at most %d are possible", len(a.Users), len(a.Rules), usersMax)
+		return damaged(manifestName, "%d users and %d ACLs; the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
 	}
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return damaged(manifestName, "user %.80q is none, or follows a later one", u.Name)
+			return damaged(manifestName, "the entry for user %.80q is invalid or out of order", u.Name)
 		}
 		for _, k := range u.Keys {
 			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {
-				return damaged(manifestName, "the keys of user %.80q are too long", u.Name)
+				return damaged(manifestName, "the password keys of user %.80q are too long", u.Name)
 			}
 		}
 	}
@@ -115,16 +119,16 @@ func (b *run) readAccess(ctx context.Context, m *Manifest) error {
 	}
 	switch {
 	case errors.Is(err, client.NotAllowed):
-		b.note("users and rules are not in the backup: %v", err)
+		b.note("users and ACLs were not backed up: %v", err)
 		return nil
 	case err != nil:
-		return fmt.Errorf("backup: %w; --no-users leaves out users and rules", err)
+		return fmt.Errorf("backup: %w; use --no-users to back up without users and ACLs", err)
 	case !users.GetAuthorization() && len(users.GetUsers())+len(rules) == 0 && users.Quota == nil:
 		return nil
 	}
 	m.Access = accessOf(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
-		b.note("users are in the backup without their passwords' keys, which only one of --admins is given, in a cluster that asks who may do what: restored, they need new passwords")
+		b.note("users were backed up without password keys and will need new passwords after a restore; to include the keys, enable authorization and run the backup as a super user (--admins)")
 	}
 	b.progress.moves.Add(1)
 	return nil
@@ -163,16 +167,17 @@ func (r *Rule) proto() *multiraftv1.AccessRule {
 	return &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation, Kind: r.Kind, Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
 }
 
-// UserPolicy says what a restore does with users and rules.
+// UserPolicy selects how [Restore] handles the users, ACLs and quotas in a backup.
 type UserPolicy int
 
-// The policies.
+// The values of UserPolicy.
 const (
-	// UsersIfNone restores them where the cluster has no rules and no users but the one who asks, and all topics are restored.
+	// UsersIfNone restores users and ACLs only if RestoreOptions.Topics is empty and the cluster
+	// has no ACLs and at most one user (normally the caller). It is the default.
 	UsersIfNone UserPolicy = iota
-	// UsersAdded adds those that are not there.
+	// UsersAdded adds the users and ACLs that the cluster does not have.
 	UsersAdded
-	// UsersLeft leaves them alone.
+	// UsersLeft does not restore users or ACLs.
 	UsersLeft
 )
 
@@ -191,13 +196,13 @@ func (r *restore) admit(ctx context.Context) error {
 	}
 	switch {
 	case errors.Is(err, client.NotAllowed) && r.options.Users == UsersIfNone:
-		r.options.Note(fmt.Sprintf("users and rules are not restored: %v", err))
+		r.options.Note(fmt.Sprintf("users and ACLs were not restored: %v", err))
 		return nil
 	case err != nil:
-		return fmt.Errorf("restore of users and rules: %w", err)
+		return fmt.Errorf("restore of users and ACLs: %w", err)
 	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(there.GetUsers()) > 1):
 		if !allThere(a, there, rules) {
-			r.options.Note("users and rules stay as they are, since the cluster has some: --users add adds those of the backup that are not there")
+			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; use --users add to add the missing ones from the backup")
 		}
 		return nil
 	}
@@ -237,7 +242,7 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 			rules = append(rules, a.Rules[i].proto())
 		}
 		if _, err := r.client.ChangeRules(ctx, rules, nil); err != nil {
-			return fmt.Errorf("restore of rules: %w", err)
+			return fmt.Errorf("restore of ACLs: %w", err)
 		}
 	}
 	if a.Quota != nil && there.Quota == nil {
@@ -250,12 +255,12 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 }
 
 func (r *restore) sayAdmitted(a *Access, there *multiraftv1.ListUsersResponse, made int, locked []string) {
-	r.options.Note(fmt.Sprintf("users restored: %d, rules: %d", made, len(a.Rules)))
+	r.options.Note(fmt.Sprintf("users restored: %d, ACLs restored: %d", made, len(a.Rules)))
 	if len(locked) > 0 {
-		r.options.Note("these have no password, and come with a certificate or need one (mrctl user password NAME): " + some(locked))
+		r.options.Note("these users were restored without a password and need a client certificate or a new password (mrctl user password NAME): " + some(locked))
 	}
 	if a.Authorization && !there.GetAuthorization() {
-		r.options.Note("the cluster that was backed up asked who may do what, and this one does not: mrctl cluster authorization on")
+		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; to enable it, run: mrctl cluster authorization on")
 	}
 }
 

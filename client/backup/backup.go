@@ -22,44 +22,50 @@ const (
 	copyTriesMax = 5
 )
 
-// Options say what to back up, and where to.
+// Options configures [Backup].
 type Options struct {
-	// Dir must not exist, or be empty; with Incremental or Keep it may hold a backup of the same cluster.
+	// Dir is the backup directory. It must be empty or not exist, unless Incremental or Keep is
+	// set, in which case it may hold a backup of the same cluster.
 	Dir string
-	// Place is where the backup goes instead of Dir; nil = Dir.
+	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
-	// Topics to copy. Default: all.
+	// Topics lists the topics to back up. The default is all topics.
 	Topics []string
-	// Incremental adds what is new to the backup in Dir, if there is one.
+	// Incremental adds new records to the existing backup, or creates the backup if none exists.
 	Incremental bool
-	// Keep is how many points in time the backup keeps, each of which can be restored: this one, and the last ones before it. What none
-	// of them has goes. KeepAll keeps all. 0: one state of which nothing goes, or all points, if there are some.
+	// Keep is the number of restore points to keep, including the one that this run creates. Data
+	// that no remaining point needs is deleted. [KeepAll] keeps every point. With 0, nothing is
+	// deleted, and a point is added only if the backup already has restore points.
 	Keep int
-	// NoConsumers leaves out how far consumer groups have come.
+	// NoConsumers omits the committed offsets of consumer groups.
 	NoConsumers bool
-	// NoUsers leaves out users, rules and quotas.
+	// NoUsers omits users, ACLs and quotas.
 	NoUsers bool
-	// Timeout ends it when nothing has moved for so long. 0 = never.
+	// Timeout limits each request to the cluster. The backup also fails with [ErrStalled] if it
+	// makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration
-	// Progress may be nil.
+	// Progress, if not nil, is updated while the backup runs.
 	Progress *Progress
 }
 
-// KeepAll is for Options.Keep.
+// KeepAll is the value of Options.Keep that keeps every restore point.
 const KeepAll = -1
 
-// Result says what was copied.
+// Result describes a completed backup.
 type Result struct {
-	Manifest *Manifest         // see Manifest.Latest
-	Added    map[uint64]Amount // by topic id: what this run has copied
-	Notes    []string          // what somebody should know
+	Manifest *Manifest         // the new manifest; see [Manifest.Latest]
+	Added    map[uint64]Amount // what this run copied, by topic ID
+	Notes    []string          // warnings to show to the user
 }
 
-// Amount is how much.
+// Amount is a number of records and their size in bytes.
 type Amount struct{ Records, Bytes int64 }
 
-// Backup copies topics into a folder, or another place. When it fails, what it wrote is removed, and an older backup there is what
-// it was; errors.Is tells ErrNotEmpty, ErrOtherCluster, ErrRetired, ErrShorter, ErrStalled, ErrChanged, and the client's reasons.
+// Backup copies topics, committed offsets, users and ACLs from a cluster to a backup location. If
+// it fails, it removes the files that it wrote and leaves any existing backup unchanged.
+//
+// The error can match [ErrNotEmpty], [ErrOtherCluster], [ErrRetired], [ErrShorter], [ErrStalled],
+// [ErrChanged] or a [client.Reason].
 func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
@@ -75,15 +81,15 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	switch {
 	case err == nil:
 	case installed:
-		err = fmt.Errorf("backup: %s is complete, but it is not certain that it is there for good: %w", t.path, err)
+		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably: %w", t.path, err)
 	default:
 		switch undone := t.discard(ctx); {
 		case undone == nil:
-			err = fmt.Errorf("%w; %s is as it was before", err, t.path)
+			err = fmt.Errorf("%w; %s is unchanged", err, t.path)
 		case b.points:
-			err = fmt.Errorf("%w; the backup that was there is whole, and a later one removes what this one has left", err)
+			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files left by this run", err)
 		default:
-			err = fmt.Errorf("%w; what it wrote to %s could not be removed: %w", err, t.path, undone)
+			err = fmt.Errorf("%w; the files that this run wrote to %s could not be removed: %w", err, t.path, undone)
 		}
 	}
 	if ended := t.guard(installed); err == nil && ended != nil {
@@ -186,7 +192,7 @@ func (b *run) tidy(ctx context.Context, m *Manifest, gone []string) {
 		return errors.Join(errs...)
 	})
 	if err != nil {
-		b.note("files that the backup does not need any more could not be removed: %v", err)
+		b.note("unused backup files could not be removed: %v", err)
 	}
 }
 
@@ -235,13 +241,13 @@ func (b *run) newManifest(cluster string) (*Manifest, error) {
 	if b.old == nil {
 		id := make([]byte, 16)
 		if _, err := rand.Read(id); err != nil {
-			return nil, fmt.Errorf("backup: id: %w", err)
+			return nil, fmt.Errorf("backup: generate backup ID: %w", err)
 		}
 		m.ID = hex.EncodeToString(id)
 		return m, nil
 	}
 	if b.old.Cluster != cluster {
-		return nil, fmt.Errorf("backup: %s: %w: %s, this one is %s; take another folder", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
+		return nil, fmt.Errorf("backup: %s: %w: its cluster ID is %s, but this cluster's ID is %s; choose another location", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
 	}
 	m.ID, m.Topics, m.Points, m.Unused = b.old.ID, slices.Clone(b.old.Topics), b.old.Points, slices.Clone(b.old.Unused)
 	for i := range m.Topics { // they change; the old manifest does not
@@ -261,7 +267,7 @@ func (b *run) choose(topics []*multiraftv1.TopicSummary) ([]*multiraftv1.TopicSu
 	for _, name := range dedupe(b.options.Topics) {
 		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == name })
 		if i < 0 {
-			return nil, fmt.Errorf("backup: topic %s is not in the cluster", name)
+			return nil, fmt.Errorf("backup: topic %s does not exist in the cluster", name)
 		}
 		chosen = append(chosen, topics[i])
 	}
@@ -273,14 +279,14 @@ func (m *Manifest) include(t *multiraftv1.TopicSummary, points bool) error {
 	at, ok := m.search(t.GetTopicId())
 	if !ok {
 		if _, other := m.topic(t.GetName()); other && !points {
-			return fmt.Errorf("backup: topic %s was deleted and created again since this backup: begin a new one in another folder", t.GetName())
+			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; start a new backup in another location", t.GetName())
 		}
 		m.Topics = slices.Insert(m.Topics, at, Topic{ID: t.GetTopicId()})
 	}
 	was := &m.Topics[at]
 	had := uint32(len(was.Partitions))
 	if ok && had != t.GetPartitions() && !points {
-		return fmt.Errorf("backup: topic %s has %d partitions, in this backup it has %d: begin a new one in another folder", t.GetName(), t.GetPartitions(), had)
+		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
 	for p := had; p < t.GetPartitions(); p++ {
 		was.Partitions = append(was.Partitions, Partition{Partition: p, Start: notCopied, Segments: []Segment{}})
@@ -306,11 +312,11 @@ func (b *run) noteGone(topics []*multiraftv1.TopicSummary) {
 		}
 	}
 	if len(gone) > 0 {
-		stays := "what the backup has of it stays"
+		keptIn := "the backup"
 		if b.points {
-			stays = "earlier points in time have it"
+			keptIn = "earlier restore points"
 		}
-		b.note("no longer in the cluster, %s: %s", stays, some(gone))
+		b.note("these topics were deleted from the cluster but remain in %s: %s", keptIn, some(gone))
 	}
 }
 

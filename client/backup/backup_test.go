@@ -58,7 +58,7 @@ func TestOnlyTheTopicsAskedForAreCopied(t *testing.T) {
 		t.Errorf("%+v", m.Topics)
 	}
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir + "2", Topics: []string{"b", "c"}})
-	if err == nil || !strings.Contains(err.Error(), "topic c is not in the cluster") {
+	if err == nil || !strings.Contains(err.Error(), "topic c does not exist in the cluster") {
 		t.Errorf("an unknown topic: %v", err)
 	}
 	wantGone(t, dir+"2")
@@ -89,9 +89,9 @@ func TestABackupGoesOnThroughBrokenStreamsAndLeadersThatMove(t *testing.T) {
 func TestAFolderWithSomethingInItIsRefused(t *testing.T) {
 	r := filled(t)
 	for name, prepare := range map[string]func(dir string){
-		"holds a backup of":    func(dir string) { r.backup(dir) },
-		"is no backup, or one": func(dir string) { r.must(os.WriteFile(filepath.Join(dir, "letter"), nil, 0o600)) },
-		"is damaged":           func(dir string) { r.must(os.WriteFile(filepath.Join(dir, manifestName), nil, 0o600)) },
+		"found a backup made at":      func(dir string) { r.backup(dir) },
+		"contains no complete backup": func(dir string) { r.must(os.WriteFile(filepath.Join(dir, "letter"), nil, 0o600)) },
+		"is corrupt":                  func(dir string) { r.must(os.WriteFile(filepath.Join(dir, manifestName), nil, 0o600)) },
 	} {
 		dir := t.TempDir()
 		prepare(dir)
@@ -153,7 +153,7 @@ func TestAnInterruptedBackupLeavesNothing(t *testing.T) {
 		return clienttest.None
 	})
 	_, err := Backup(ctx, r.client, Options{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, why, dir+" is as it was before")
+	wantError(t, err, why, dir+" is unchanged")
 	wantGone(t, dir)
 }
 
@@ -261,7 +261,7 @@ func TestRetentionThatIsFasterThanTheBackupIsSaid(t *testing.T) {
 	chase(r, copyTriesMax)
 	dir := fresh(t)
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, ErrRetired, "a/0", "5 times")
+	wantError(t, err, ErrRetired, "a/0", "each of 5 attempts")
 	wantGone(t, dir)
 }
 

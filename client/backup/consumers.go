@@ -14,10 +14,10 @@ import (
 // committedAtOnce bounds one request: what consumers note with a position may be long.
 const committedAtOnce = 500
 
-// RestoredGroup says what has become of a consumer group of the backup.
+// RestoredGroup is the result of restoring one consumer group.
 type RestoredGroup struct {
 	Name string
-	Left string // why it was left as it is; empty = it goes on where it was
+	Left string // why the consumer group was left unchanged; empty if its offsets were restored
 }
 
 // resumption is what consumer groups are to go on from, when the records are there.
@@ -47,7 +47,7 @@ func (r *restore) resume(ctx context.Context, restored []Restored) error {
 	left := make([]string, len(groups))
 	err = each(ctx, partitionsAtOnce, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumersSince {
-			left[i] = fmt.Sprintf("the cluster has no consumer groups before its version %d", consumersSince)
+			left[i] = fmt.Sprintf("consumer groups require cluster version %d or later", consumersSince)
 			return nil
 		}
 		left[i], err = s.commit(ctx, groups[i])
@@ -100,14 +100,14 @@ func (s *resumption) commit(ctx context.Context, group string) (left string, err
 	case err != nil:
 		return "", err
 	case len(there.GetMembers()) > 0:
-		return "it has members", nil
+		return "the consumer group has active members", nil
 	case !s.asInBackup(there):
-		return "it is there already, and has committed other offsets", nil
+		return "the consumer group has committed other offsets in this cluster", nil
 	}
 	for some := range slices.Chunk(s.offsets[group], committedAtOnce) {
 		err := s.client.CommitOffsets(ask, group, some...)
 		if errors.Is(err, client.ConsumerGroupInUse) {
-			return "it has members", nil
+			return "the consumer group has active members", nil
 		}
 		if err != nil {
 			return "", err

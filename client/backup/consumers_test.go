@@ -106,7 +106,7 @@ func TestConsumersThatHaveComeToSomethingElseStayWhereTheyAre(t *testing.T) {
 			left[g.Name] = g.Left
 		}
 	}
-	if want := map[string]string{"g": "it is there already, and has committed other offsets", "h": "it has members"}; !reflect.DeepEqual(left, want) {
+	if want := map[string]string{"g": "the consumer group has committed other offsets in this cluster", "h": "the consumer group has active members"}; !reflect.DeepEqual(left, want) {
 		t.Errorf("%v", left)
 	}
 	to.wantCommitted("g", "other/0=0")
@@ -125,13 +125,13 @@ func TestConsumersAreLeftOutWhereNobodyWantsThemOrTheClusterHasNone(t *testing.T
 	earlier.cluster.SetPlainOnly(true)
 	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 	earlier.must(err)
-	if !strings.Contains(restored[0].Groups[0].Left, "before its version 4") {
+	if !strings.Contains(restored[0].Groups[0].Left, "require cluster version 4") {
 		t.Errorf("%+v", restored[0])
 	}
 	from.cluster.SetPlainOnly(true)
 	res, err := Backup(from.ctx(), from.client, Options{Dir: fresh(t)})
 	from.must(err)
-	if res.Manifest.Version != 1 || len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "from its version 4 on") {
+	if res.Manifest.Version != 1 || len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "require cluster version 4") {
 		t.Errorf("%d, %q", res.Manifest.Version, res.Notes)
 	}
 	from.cluster.SetPlainOnly(false)
@@ -152,7 +152,7 @@ func TestConsumersOfARenumberedPartitionGoOnWithTheSameRecord(t *testing.T) {
 	}
 	// What was begun with other offsets can't go on with these.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	wantError(t, err, ErrOffsets, "--renumber", "partition 0 at 0, not at 2")
+	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, not 2")
 }
 
 func TestWhoHasCommittedWhatIsNotInTheBackupGoesOnWithinIt(t *testing.T) {

@@ -32,7 +32,7 @@ func (b *run) copyAll(ctx context.Context, m *Manifest, chosen []*multiraftv1.To
 	for _, c := range chosen {
 		t, ok := m.topicOf(c.GetTopicId())
 		if !ok {
-			return fmt.Errorf("backup: topic %s is not in the plan", c.GetName())
+			return fmt.Errorf("backup: internal error: topic %s is missing from the new manifest", c.GetName())
 		}
 		for i := range t.Partitions {
 			todo = append(todo, copying{run: b, topic: t, partition: &t.Partitions[i]})
@@ -74,7 +74,7 @@ func (b *run) keep(ctx context.Context, m *Manifest, todo []copying) error {
 		if c.gone && deleted[c.topic.ID] == "" {
 			deleted[c.topic.ID] = c.topic.Name
 			if err := b.target.leave(ctx, c.topic); err != nil {
-				return fmt.Errorf("backup: topic %s was deleted meanwhile: %w", c.topic.Name, err)
+				return fmt.Errorf("backup: remove the files of topic %s, which was deleted during the backup: %w", c.topic.Name, err)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func (b *run) keep(ctx context.Context, m *Manifest, todo []copying) error {
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
 	if len(deleted) > 0 {
-		b.note("deleted meanwhile, nothing of it was added: %s", some(slices.Sorted(maps.Values(deleted))))
+		b.note("these topics were deleted during the backup and were skipped: %s", some(slices.Sorted(maps.Values(deleted))))
 	}
 	return nil
 }
@@ -144,19 +144,19 @@ func (c *copying) copy(ctx context.Context) (err error) {
 		}
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.partition.Partition)
 		if errors.Is(err, client.ErrLogRewound) {
-			return fmt.Errorf("backup of %s: %w: the cluster was recovered, and may have lost records that the backup has. Keep this backup, and begin a new one in another place: %w", where, ErrShorter, err)
+			return fmt.Errorf("backup of %s: %w: a cluster recovery may have discarded records that are in the backup; keep this backup and start a new backup in another location: %w", where, ErrShorter, err)
 		}
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
 		if c.run.points {
-			return fmt.Errorf("backup of %s: %w: the backup has what came before offset %d, and the partition ends before that. Keep this backup, and begin a new one in another place: %w", where, ErrShorter, c.partition.End, err)
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location: %w", where, ErrShorter, c.partition.End, err)
 		}
 		if c.partition.Start != notCopied {
-			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, and what follows is gone: begin a new one in another folder: %w", where, ErrRetired, c.partition.End, err)
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which the partition no longer has; start a new backup in another location: %w", where, ErrRetired, c.partition.End, err)
 		}
 		if try == copyTriesMax {
-			return fmt.Errorf("backup of %s: %w, %d times: retention is faster than the backup: %w", where, ErrRetired, try, err)
+			return fmt.Errorf("backup of %s: %w, in each of %d attempts: retention is faster than the backup: %w", where, ErrRetired, try, err)
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (c *copying) reader(ctx context.Context) (*client.Reader, error) {
 		return nil, err
 	}
 	if r.TopicID() != c.topic.ID {
-		return nil, errors.Join(fmt.Errorf("%w: the topic was deleted meanwhile, and created again", client.UnknownTopic), r.Close())
+		return nil, errors.Join(fmt.Errorf("%w: the topic was deleted and re-created during the backup", client.UnknownTopic), r.Close())
 	}
 	return r, nil
 }

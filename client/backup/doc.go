@@ -1,79 +1,95 @@
-// Package backup copies the records of a cluster into a folder or another Place, checks such places, and appends what is in them to a
-// cluster.
+// Package backup creates, verifies and restores backups of a multiraftd cluster. It implements
+// mrctl backup and mrctl restore.
 //
-//	Backup    users and rules, consumer groups --> positions, topics --Reader.NextBatch--> segments, then the manifest
-//	Verify    manifest, segments: is everything there as it was written
-//	Restore   Verify, then topics under a request id of the backup, segments --Producer.AppendBatch--> partitions,
-//	          then positions --> consumer groups, then users and rules
+//   - [Backup] copies users, ACLs, committed offsets and records to a directory or another [Place],
+//     and then writes the manifest.
+//   - [Verify] checks every file of a backup against the manifest. It needs no cluster.
+//   - [Restore] verifies a backup, creates its topics and appends their records. It then restores
+//     the committed offsets, and finally the users and ACLs.
 //
-// # The files
+// Each partition is copied from its log start offset to its linearizable end offset at the time its
+// copy starts. A backup is therefore not a consistent snapshot across partitions.
 //
-//	manifest.json                                         what is in the backup; written last, put into its place at once
-//	topic-7/00003-00000000000000001200.batches            topic id, partition, offset of the first record
-//	topic-7/00003-00000000000000001200-1a2b3c4d.batches   the same, of a run that others may go beside
-//	unfinished                                            there while a first backup is made: what a killed one left may go
+// The package does not encrypt or compress data, and does not schedule backups. A backup does not
+// include cluster membership, replica placement or producer state.
 //
-// A segment is record batches (Kafka's format 2) as the partition stores them, compressed or not, one after the other,
-// without a gap in their offsets: nothing around them, nothing decoded. In the place of the leader's epoch, which belongs to another
-// cluster, they have the second in which they were stored. Each batch has a checksum of its own, which does not cover these and its offset; each segment has a SHA-256 in the manifest, and the manifest has its own. A folder without a manifest is no
-// backup, whatever else is in it: so one that was cut short is never taken for a whole one, and adding to a backup
-// leaves the old one whole until the new manifest takes the place of the old.
+// # Files
 //
-// The format has five versions. The first knows neither compressed batches nor Kafka's settings of topics, the second no consumer
-// groups, the third no points in time, users and rules, the fourth no recovery numbers and no unique segment names without points.
-// A backup is of the first one that has what is in it, so that earlier builds restore it; they refuse others by their number.
+//	manifest.json                                        describes the backup; written last
+//	topic-7/00003-00000000000000001200.batches           topic ID, partition, first offset
+//	topic-7/00003-00000000000000001200-1a2b3c4d.batches  the same, with a suffix unique to a run
+//	unfinished                                           marks a first backup in progress
 //
-// Every partition is copied from its log start to the linearizable end that it has when its turn comes. Partitions
-// are not copied at one instant: between them there is no order, as there is none between their records.
+// A segment file is a sequence of Kafka record batches (format 2) with contiguous offsets, as
+// stored in the partition. The leader epoch field of each batch holds the time, in seconds, at
+// which the batch was stored. A batch's CRC covers neither that field nor the base offset, so the
+// manifest holds a SHA-256 checksum of each segment, as well as one of itself.
 //
-// # Points in time
+// The manifest is replaced atomically, and a location without a manifest contains no backup. An
+// interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
+// valid until the new manifest replaces it.
 //
-// A backup may keep points: what each partition had at that time, from one offset to another. Segments belong to none of them, so a point
-// costs some bytes a partition. What no point needs any more is noted in the manifest, and removed by the first run a day later: who reads
-// an older manifest finds its files. Between segments there may be gaps, of records that had gone before they were copied; within a point
-// there are none. When there are many small segments, they are joined.
+// The format has five versions, which docs/backup-format.md describes. A backup uses the lowest
+// version that can represent its contents, so that earlier builds can restore it where possible. A
+// build rejects versions that it does not support.
 //
-// Places need no locks. Concurrent runs give their files unique names and never delete each other's. The manifest is replaced
-// conditionally (Swapper), so only one of them succeeds.
+// # Restore points
 //
-// A restore may stop at any moment: each batch says when it was stored, and leaders store in the order of time. What is not in the batches,
-// such as settings, is as at the last point before the moment.
+// A backup can keep several restore points. Each [Point] records an offset range per partition. All
+// points share the segment files, so a point adds only a manifest entry per partition. The offsets
+// within a point are contiguous. Between points there can be gaps, where retention deleted records
+// before they were copied. Backup merges small segments when there are many.
+//
+// A file that no point needs is listed as unused in the manifest and deleted by the first backup
+// that runs at least a day later. The delay lets readers of an older manifest finish.
+//
+// A restore can stop at any time (RestoreOptions.Until), because each batch records when it was
+// stored and leaders store batches in time order. Data outside the batches, such as topic configs,
+// comes from the last point before that time.
+//
+// A Place needs no lock. Concurrent backups use unique file names and do not delete each other's
+// files. If the Place implements [Swapper], only one of them succeeds in replacing the manifest.
 //
 // # Restoring
 //
-// Records come back with their keys, values, headers, timestamps and offsets. They are appended by a producer of the
-// restore, whose ids and sequences replace those of the producers that wrote them, which belong to another cluster
-// or topic. So a change of leaders or a lost answer stores nothing twice. Small batches are joined: a record is the
-// same in whatever batch, and a million batches of one record take as many entries of the log. Every acknowledgement
-// must name the offset that the record had, else something else appends to the topic, and the restore says so.
+// Restore preserves the keys, values, headers, timestamps and offsets of records. It appends them
+// with its own idempotent producer, so a leader change or a lost response does not create
+// duplicates. It merges small uncompressed batches to reduce the number of Raft entries. If a
+// record is acknowledged at a different offset than it has in the backup, another client is writing
+// to the topic, and Restore fails with [ErrForeign].
 //
-// A topic is created under a request id made of the backup's id, the topic's and the name. So a restore that was cut
-// short finds its own topics again, and nobody else's: it compares all that is in them with the backup, and goes on
-// behind it.
+// Restore creates each topic with a request ID derived from the backup ID, the topic ID and the
+// topic name. An interrupted restore can therefore recognize the topics that it created. It
+// compares their records with the backup and appends the rest.
 //
-// A partition whose first records had gone when it was copied is created with the first offset that it had. Clusters before version 4
-// let all begin at 0: there it can only be restored under other offsets, which Renumber allows.
+// A partition whose log start offset was above 0 is restored with the same start offset. This needs
+// cluster version 4. On an earlier cluster, set RestoreOptions.Renumber to restore the partition
+// from offset 0.
 //
 // # Consumer groups
 //
-//	Backup    positions of all groups, then the partitions: what a group has read is there, and is copied
-//	Restore   the records of all topics, then the positions, under the ids that the topics have there
+// Backup reads the committed offsets before it copies any partition, so the backup covers every
+// record that a consumer group had consumed. The manifest stores the offsets with their partition,
+// limited to the offset range that was copied.
 //
-// Each partition in the manifest has the positions in it, within what was copied of it. So they are renewed, kept and restored with it.
-// A group in the cluster is given its positions only if all that it has committed there is what the backup says: so a restore can be
-// repeated, and topics restored one after the other, and no group that works loses anything.
+// Restore commits the offsets after all records have been restored. It changes a consumer group
+// only if that consumer group has no members and every offset that it has committed in the target
+// cluster matches the backup. A restore can therefore be repeated, or done one topic at a time,
+// without overwriting the progress of a consumer group that is in use.
 //
-// # Users and rules
+// # Users and ACLs
 //
-// They are restored last, so that nobody gets in before the records are there, and by default only where the cluster has none: a rule that
-// was taken back must not come back with a topic. Of passwords there are salted keys.
+// Users and ACLs are restored last, so that restored users cannot connect before the records are in
+// place. By default they are restored only into a cluster that has no ACLs and at most one user, so
+// that a restore does not bring back a revoked ACL. A backup contains salted SCRAM keys, never
+// passwords.
 //
-// # Hostile folders
+// # Untrusted backups
 //
-// A folder may come from anywhere. Names of files must be those that are made from numbers; they are opened
-// below the folder, whatever links are in it, and only if they are plain files. A manifest is read up to a limit, and
-// a batch if its length fits the rest of its file; a compressed one is unpacked to 8 MiB at most. The manifest must be, byte for byte, what this package writes.
+// The package treats a backup as untrusted input:
 //
-// It does not encrypt, compress what is not compressed, or copy nodes, placement and producers' sessions. When backups are made is for others
-// to say.
+//   - Segment file names must match the numeric pattern above.
+//   - Only regular files inside the backup directory are opened, even if it contains symlinks.
+//   - The manifest has a size limit, and must be byte for byte what this package would write.
+//   - A batch must fit in the rest of its file, and may decompress to at most 8 MiB.
 package backup

@@ -6,47 +6,50 @@ import (
 	"io/fs"
 )
 
-// Of Backup.
+// Errors returned by [Backup].
 var (
-	// ErrNotEmpty: the folder holds something, and nothing is written over.
-	ErrNotEmpty = errors.New("the folder is not empty")
-	// ErrOtherCluster: a backup can only be added to from the cluster that it is of.
-	ErrOtherCluster = errors.New("the backup is of another cluster")
-	// ErrShorter: the cluster has lost records that the backup has, as one may that was recovered without a majority.
+	// ErrNotEmpty means that the backup location already contains files. Backup does not overwrite
+	// them.
+	ErrNotEmpty = errors.New("the backup location is not empty")
+	// ErrOtherCluster means that the location holds a backup of a different cluster.
+	ErrOtherCluster = errors.New("the backup belongs to another cluster")
+	// ErrShorter means that the cluster has lost records that are in the backup, or may have lost
+	// them in a disaster recovery.
 	ErrShorter = errors.New("the cluster has lost records")
-	// ErrChanged: somebody else has written to the backup meanwhile.
-	ErrChanged = errors.New("another backup was written to the same place meanwhile")
-	// ErrRetired: retention took records before they were copied.
-	ErrRetired = errors.New("records were retired before they were copied")
+	// ErrChanged means that another process changed the backup while this backup was running.
+	ErrChanged = errors.New("another backup was written to the same location concurrently")
+	// ErrRetired means that retention deleted records before they were backed up.
+	ErrRetired = errors.New("retention deleted records before they were backed up")
 )
 
-// Of Verify and Restore.
+// Errors returned by [Verify] and [Restore].
 var (
-	// ErrNoManifest: no backup, or one that did not come to its end.
-	ErrNoManifest = errors.New("no " + manifestName + ": this is no backup, or one that did not come to its end")
-	// ErrNewer: a newer version has written it.
-	ErrNewer = errors.New("the backup has a format that this version does not know")
-	// ErrDamaged: something is not as it was written.
-	ErrDamaged = errors.New("the backup is damaged")
+	// ErrNoManifest means that the location contains no backup, or only an unfinished first backup.
+	ErrNoManifest = errors.New("no " + manifestName + " found: the location contains no complete backup")
+	// ErrNewer means that the backup uses a newer format version than this build supports.
+	ErrNewer = errors.New("the backup format is newer than this build supports")
+	// ErrDamaged means that a file of the backup is missing, corrupt or modified.
+	ErrDamaged = errors.New("the backup is corrupt")
 )
 
-// Of Restore.
+// Errors returned by [Restore].
 var (
-	// ErrOffsets: the first records of a partition had gone, and the cluster lets it begin at 0 only, so the offsets of the others can't
-	// be kept.
-	ErrOffsets = errors.New("the offsets can't be kept")
-	// ErrForeign: a topic holds what is not in the backup.
-	ErrForeign = errors.New("the topic holds records that are not those of the backup")
+	// ErrOffsets means that the original offsets cannot be preserved, typically because a partition
+	// starts above offset 0 and the cluster version does not support that. See
+	// RestoreOptions.Renumber.
+	ErrOffsets = errors.New("the original offsets cannot be preserved")
+	// ErrForeign means that a target topic contains records that did not come from the backup.
+	ErrForeign = errors.New("the topic contains records that are not from the backup")
 )
 
-// ErrStalled: nothing moved for the timeout.
+// ErrStalled means that a backup or restore made no progress for twice its Timeout.
 var ErrStalled = errors.New("no progress")
 
 func damaged(where, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", ErrDamaged, where, fmt.Sprintf(format, args...))
 }
 
-// IsNone says whether err means that there is no backup, nor anything that somebody would miss: an empty place, or none.
+// IsNone reports whether err means that the location does not exist or has no manifest.
 func IsNone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrNoManifest)
 }

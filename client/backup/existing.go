@@ -36,7 +36,7 @@ func (e *existing) compare(ctx context.Context) (rest []recordbatch.Record, err 
 	}
 	defer r.Close()
 	if r.TopicID() != e.to.ID {
-		return nil, errors.New("the topic was deleted meanwhile, and created again")
+		return nil, errors.New("the topic was deleted and re-created during the restore")
 	}
 	for {
 		rec, err := r.Next(ctx)
@@ -52,7 +52,7 @@ func (e *existing) compare(ctx context.Context) (rest []recordbatch.Record, err 
 	}
 	e.next = r.Offset()
 	if e.next+e.shift > e.partition.End {
-		return nil, e.foreign(e.next-1, "the backup ends before it")
+		return nil, e.foreign(e.next-1, "is past the end of the backup")
 	}
 	// Retention may have taken what an earlier restore had appended, down to the last record.
 	err = e.skipTo(ctx, e.next+e.shift, e.next+e.shift)
@@ -65,10 +65,10 @@ func (e *existing) compareOne(ctx context.Context, rec *client.Record) error {
 		return err
 	}
 	if len(e.have) == 0 {
-		return e.foreign(rec.Offset, "the backup ends before it")
+		return e.foreign(rec.Offset, "is past the end of the backup")
 	}
 	if want := &e.have[0]; !same(want, rec) {
-		return e.foreign(rec.Offset, "it is not the one in the backup")
+		return e.foreign(rec.Offset, "differs from the backup")
 	}
 	e.have = e.have[1:]
 	e.restore.progress.moves.Add(1)
@@ -96,7 +96,7 @@ func (e *existing) skipTo(ctx context.Context, offset, reach int64) error {
 }
 
 func (e *existing) foreign(offset int64, what string) error {
-	return fmt.Errorf("%w: offset %d: %s: delete the topic, or restore under another name", ErrForeign, offset, what)
+	return fmt.Errorf("%w: the record at offset %d %s; delete the topic, or restore under another name", ErrForeign, offset, what)
 }
 
 // same says whether two records are equal, but for their offsets.

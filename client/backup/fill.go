@@ -41,10 +41,10 @@ func (r *restore) fillTopic(ctx context.Context, to *Restored, largest int) erro
 	}
 	err = func() error {
 		if p.TopicID() != to.ID {
-			return errors.New("the topic was deleted meanwhile, and created again")
+			return errors.New("the topic was deleted and re-created during the restore")
 		}
 		if n := p.RecordBytesMax(); largest > n {
-			return fmt.Errorf("a record of %d bytes is in the backup, and the cluster takes %d: start its nodes with --record-bytes-max %d or more, then restore again", largest, n, largest)
+			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d; restart the nodes with --record-bytes-max %d or more, then restore again", largest, n, largest)
 		}
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
@@ -83,7 +83,7 @@ func (r *restore) nothingBehind(ctx context.Context, l *ledger) error {
 	for _, p := range desc.GetPartitions() {
 		// -1 = no leader to ask just now: all that was sent to it has been acknowledged where it belongs.
 		if end := l.ends[p.GetPartition()]; p.GetHighWatermark() > end {
-			return fmt.Errorf("partition %d: %w: it ends at offset %d, and in the backup at %d: something else appends to the topic; delete it, and restore while nothing does",
+			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
 		}
 	}
@@ -223,7 +223,7 @@ func (l *ledger) acked(a client.Ack) {
 		// Not %w: an outcome that is unknown here is known to the next restore, which looks.
 		l.err = fmt.Errorf("partition %d at offset %d: %v", a.Partition, want, a.Err)
 	case a.Receipt.Offset != want:
-		l.err = fmt.Errorf("partition %d: %w: what has offset %d in the backup was stored at %d: something else appends to the topic; delete it, and restore while nothing does",
+		l.err = fmt.Errorf("partition %d: %w: the record with offset %d in the backup was stored at offset %d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
 	if l.err != nil {
@@ -250,7 +250,7 @@ func (l *ledger) complete() error {
 	defer l.mu.Unlock()
 	for p, end := range l.ends {
 		if l.next[p] != end {
-			return fmt.Errorf("partition %d ends at offset %d, and in the backup at %d", p, l.next[p], end)
+			return fmt.Errorf("partition %d ends at offset %d after the restore, but at %d in the backup", p, l.next[p], end)
 		}
 	}
 	return nil

@@ -26,9 +26,10 @@ const (
 // empty.
 var ofFileSystems = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs"}
 
-var errBusy = errors.New("another process writes a backup to this folder")
+var errBusy = errors.New("another process is writing a backup to this directory")
 
-// Folder is a folder of this machine as a Place. Nothing outside it is ever opened, whatever links are in it, and only plain files are.
+// Folder returns a [Place] backed by a local directory. It opens only regular files, and never
+// follows a symlink out of the directory.
 func Folder(dir string) Place { return folder(dir) }
 
 type folder string
@@ -158,7 +159,7 @@ func (f folder) Get(_ context.Context, name string) (content io.ReadCloser, size
 			return err
 		}
 		if !st.Mode().IsRegular() {
-			return damaged(name, "it is no plain file")
+			return damaged(name, "not a regular file")
 		}
 		size = st.Size()
 		content, err = root.Open(name)

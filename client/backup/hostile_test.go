@@ -112,85 +112,85 @@ func fileDamages(t *testing.T) map[string]func(v *victim) {
 		t.Fatal(err)
 	}
 	return map[string]func(v *victim){
-		segmentA0 + ": the file is missing": func(v *victim) { v.must(os.Remove(v.path(segmentA0))) },
-		segmentA0 + ": it has ":             func(v *victim) { v.segment(cut(1)) },
-		"bytes, the manifest says 203288":   func(v *victim) { v.segment(func(b []byte) []byte { return append(b, 0) }) },
-		"at byte 0: a batch of ":            func(v *victim) { v.segment(flip(8)) },
-		"records from offset 1":             func(v *victim) { v.segment(flip(7)) },
-		"record batch: malformed: magic":    func(v *victim) { v.segment(flip(16)) },
-		"record batch: checksum":            func(v *victim) { v.segment(flip(17)) },
-		"offset 0: record batch: checksum":  func(v *victim) { v.segment(flip(62)) },
-		"its sha256 is ":                    func(v *victim) { v.segment(flip(12)) }, // the leader epoch: only the manifest covers it
-		"it is no plain file":               func(v *victim) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Mkdir(v.path(segmentA0), 0o700)) },
-		"no plain file ":                    func(v *victim) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Symlink(outside, v.path(segmentA0))) },
-		"plain file ": func(v *victim) {
+		segmentA0 + ": the file is missing":   func(v *victim) { v.must(os.Remove(v.path(segmentA0))) },
+		segmentA0 + ": the file has ":         func(v *victim) { v.segment(cut(1)) },
+		"but the manifest specifies 203288":   func(v *victim) { v.segment(func(b []byte) []byte { return append(b, 0) }) },
+		"at byte 0: invalid batch length of ": func(v *victim) { v.segment(flip(8)) },
+		"records starting at offset 1":        func(v *victim) { v.segment(flip(7)) },
+		"record batch: malformed: magic":      func(v *victim) { v.segment(flip(16)) },
+		"record batch: checksum":              func(v *victim) { v.segment(flip(17)) },
+		"offset 0: record batch: checksum":    func(v *victim) { v.segment(flip(62)) },
+		"the file's sha256 is ":               func(v *victim) { v.segment(flip(12)) }, // the leader epoch: only the manifest covers it
+		": not a regular file":                func(v *victim) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Mkdir(v.path(segmentA0), 0o700)) },
+		"not a regular file ":                 func(v *victim) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Symlink(outside, v.path(segmentA0))) },
+		"regular file ": func(v *victim) {
 			v.must(os.Remove(v.path(segmentA0)))
 			v.must(syscall.Mkfifo(v.path(segmentA0), 0o600))
 		},
-		"manifest says ": func(v *victim) { v.segment(func([]byte) []byte { return []byte(tree(v.T, v.dir)["/"+segmentB0]) }) },
+		"manifest specifies ": func(v *victim) { v.segment(func([]byte) []byte { return []byte(tree(v.T, v.dir)["/"+segmentB0]) }) },
 		// The manifest agrees, so it was no accident.
-		"at byte 0: a batch of 2147483659":   func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
-		"at byte 0: a batch of -2147483636":  func(v *victim) { v.sealed(put32(8, 1<<31)) },
-		"at byte 0: a batch of 12 bytes":     func(v *victim) { v.sealed(put32(8, 0)) },
-		"at byte 0: 5 bytes are no batch":    func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
-		"malformed: record count":            func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
-		"malformed: attributes":              func(v *victim) { v.sealed(flip(21)) },
-		"malformed: producer id":             func(v *victim) { v.sealed(put32(43, 1<<31)) },
-		"malformed: records: record 0 does":  func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
-		"0: 1 records from offset 512 where": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
+		"at byte 0: invalid batch length of 2147483659":        func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
+		"at byte 0: invalid batch length of -2147483636":       func(v *victim) { v.sealed(put32(8, 1<<31)) },
+		"at byte 0: invalid batch length of 12 bytes":          func(v *victim) { v.sealed(put32(8, 0)) },
+		"at byte 0: the remaining 5 bytes":                     func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
+		"malformed: record count":                              func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
+		"malformed: attributes":                                func(v *victim) { v.sealed(flip(21)) },
+		"malformed: producer id":                               func(v *victim) { v.sealed(put32(43, 1<<31)) },
+		"malformed: records: record 0 does":                    func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
+		"0: a batch has 1 records starting at offset 512, but": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
 	}
 }
 
 // manifestDamages are what the manifest may have suffered.
 func manifestDamages() map[string]func(v *victim) {
 	return map[string]func(v *victim){
-		manifestName + ": its checksum":       func(v *victim) { v.raw(replace(`"replicas": 3`, `"replicas": 1`)) },
-		manifestName + ": its checksum does":  func(v *victim) { v.raw(replace(`"checksum": "`, `"checksum": "0`)) },
-		manifestName + ": it is not in":       func(v *victim) { v.raw(replace(`"version": 1`, `"version":  1`)) },
-		manifestName + ": it is not in the ":  func(v *victim) { v.raw(replace(`"format"`, `"FORMAT"`)) },
-		manifestName + ": it is not in the f": func(v *victim) { v.raw(replace(`"format"`, `"more": 1, "format"`)) },
-		manifestName + ": unexpected end":     func(v *victim) { v.raw(cut(100)) },
-		manifestName + ": unexpected end of":  func(v *victim) { v.raw(func([]byte) []byte { return nil }) },
-		manifestName + ": format":             func(v *victim) { v.manifest(func(m *Manifest) { m.Format = "tar" }) },
-		`backup_id ""`:                        func(v *victim) { v.manifest(func(m *Manifest) { m.ID = "" }) },
-		`cluster_id ""`:                       func(v *victim) { v.manifest(func(m *Manifest) { m.Cluster = "" }) },
-		`"../../etc" is no name`:              func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" }) },
-		`".." is no name`:                     func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = ".." }) },
-		"topic b is there twice":              func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "b" }) },
-		"topic id 1 follows 1":                func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
-		"topic id 0 follows 0":                func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
-		"has 0 partitions":                    func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = nil }) },
-		"has 1001 partitions":                 func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = make([]Partition, 1001) }) },
-		"has no replicas":                     func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
-		"has a negative retention":            func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 }) },
-		"partition 2 in the place of 1":       func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[1].Partition = 2 }) },
+		manifestName + ": the checksum":             func(v *victim) { v.raw(replace(`"replicas": 3`, `"replicas": 1`)) },
+		manifestName + ": the checksum does":        func(v *victim) { v.raw(replace(`"checksum": "`, `"checksum": "0`)) },
+		manifestName + ": the file was edited":      func(v *victim) { v.raw(replace(`"version": 1`, `"version":  1`)) },
+		manifestName + ": the file was edited or":   func(v *victim) { v.raw(replace(`"format"`, `"FORMAT"`)) },
+		manifestName + ": the file was edited or r": func(v *victim) { v.raw(replace(`"format"`, `"more": 1, "format"`)) },
+		manifestName + ": unexpected end":           func(v *victim) { v.raw(cut(100)) },
+		manifestName + ": unexpected end of":        func(v *victim) { v.raw(func([]byte) []byte { return nil }) },
+		manifestName + ": the file declares format": func(v *victim) { v.manifest(func(m *Manifest) { m.Format = "tar" }) },
+		`backup_id ""`:                              func(v *victim) { v.manifest(func(m *Manifest) { m.ID = "" }) },
+		`cluster_id ""`:                             func(v *victim) { v.manifest(func(m *Manifest) { m.Cluster = "" }) },
+		`"../../etc" is not a valid topic name`:     func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" }) },
+		`".." is not a valid topic name`:            func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = ".." }) },
+		"topic b is listed twice":                   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "b" }) },
+		"topic IDs are out of order: 1 follows 1":   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
+		"topic IDs are out of order: 0 follows 0":   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
+		"has 0 partitions":                          func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = nil }) },
+		"has 1001 partitions":                       func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = make([]Partition, 1001) }) },
+		"has no replicas":                           func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
+		"has a negative retention":                  func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 }) },
+		"partition 2 where partition 1 is expected": func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[1].Partition = 2 }) },
 		"offsets -1 to -1": func(v *victim) {
 			v.manifest(func(m *Manifest) {
 				m.Topics[0].Partitions[1] = Partition{Partition: 1, Start: -1, End: -1, Segments: []Segment{}}
 			})
 		},
-		"offsets 0 to 999, its segments":   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
-		"0 to 0 where 0 is next":           func(v *victim) { v.manifest(func(m *Manifest) { a0(m).End = 0 }) },
-		"5 to 313 where 0 is next":         func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Start = 5 }) },
-		`"../../../etc/passwd" is not the`: func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "../../../etc/passwd" }) },
-		`"/etc/passwd" is not the name`:    func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "/etc/passwd" }) },
-		"has 0 bytes":                      func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Bytes = 0 }) },
-		`sha256 "x"`:                       func(v *victim) { v.manifest(func(m *Manifest) { a0(m).SHA256 = "x" }) },
-		"the manifest says 9223372036854775807": func(v *victim) {
+		"offsets 0 to 999, but its segments":          func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
+		"0 to 0, but the next expected offset is 0":   func(v *victim) { v.manifest(func(m *Manifest) { a0(m).End = 0 }) },
+		"5 to 313, but the next expected offset is 0": func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Start = 5 }) },
+		`"../../../etc/passwd" is not a valid`:        func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "../../../etc/passwd" }) },
+		`"/etc/passwd" is not a valid file name`:      func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "/etc/passwd" }) },
+		"invalid size (0 bytes)":                      func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Bytes = 0 }) },
+		`sha256 ("x")`:                                func(v *victim) { v.manifest(func(m *Manifest) { a0(m).SHA256 = "x" }) },
+		"the manifest specifies 9223372036854775807": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).Bytes = 1<<63 - 1 })
 		},
-		"ends at offset 313, the manifest": func(v *victim) {
+		"ends at offset 313, but the manifest": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).End, m.Topics[0].Partitions[0].End = 999, 999 })
 		},
-		`"" is no name of a consumer group`: func(v *victim) { v.positions(Position{}) },
-		"has noted 4097 bytes":              func(v *victim) { v.positions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
-		`group "g" follows "g"`:             func(v *victim) { v.positions(Position{Group: "g"}, Position{Group: "g"}) },
-		`"g" has come to offset 314`:        func(v *victim) { v.positions(Position{Group: "g", Offset: 314}) },
-		`"g" has come to offset -1`:         func(v *victim) { v.positions(Position{Group: "g", Offset: -1}) },
-		"version 1, what is in it makes": func(v *victim) {
+		`consumer group "" has an invalid name`: func(v *victim) { v.positions(Position{}) },
+		"offset metadata (4097 bytes)":          func(v *victim) { v.positions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
+		`out of order: "g" follows "g"`:         func(v *victim) { v.positions(Position{Group: "g"}, Position{Group: "g"}) },
+		`"g" has committed offset 314`:          func(v *victim) { v.positions(Position{Group: "g", Offset: 314}) },
+		`"g" has committed offset -1`:           func(v *victim) { v.positions(Position{Group: "g", Offset: -1}) },
+		"version 1, but its contents require": func(v *victim) {
 			v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].Positions = []Position{{Group: "g"}} })
 		},
-		"where 311 to 311 must be": func(v *victim) {
+		"offsets 311 to 311 are expected": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).End, m.Topics[0].Partitions[0].End = 312, 312 })
 		},
 	}
@@ -298,7 +298,7 @@ func TestLinksOutOfTheFolderAreNotFollowed(t *testing.T) {
 	v.must(os.Remove(v.path(manifestName)))
 	v.must(os.Symlink(other.path(manifestName), v.path(manifestName)))
 	_, err = Load(v.dir)
-	wantError(t, err, ErrDamaged, "no plain file")
+	wantError(t, err, ErrDamaged, "not a regular file")
 	// Neither is anything written through them.
 	v.must(os.Remove(v.path(manifestName)))
 	v.must(os.WriteFile(v.path(manifestName), []byte(tree(t, other.dir)["/"+manifestName]), 0o600))
@@ -315,9 +315,9 @@ func TestLinksOutOfTheFolderAreNotFollowed(t *testing.T) {
 func TestAManifestOfManyEmptyObjectsIsRefusedBeforeItIsDecoded(t *testing.T) {
 	b := []byte(`{"format":"multiraftd-backup","version":1,"topics":[` + strings.Repeat("{},", 1<<20) + "{}]}")
 	_, err := decodeManifest(b)
-	wantError(t, err, ErrDamaged, "objects in")
+	wantError(t, err, ErrDamaged, "too many JSON objects")
 	_, err = decodeManifest(make([]byte, manifestBytesMax+1))
-	wantError(t, err, ErrDamaged, "more than")
+	wantError(t, err, ErrDamaged, "larger than the limit")
 	var empty Manifest
 	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "", " "); err != nil || len(smallest) < 3*objectBytesMin {
 		t.Errorf("three objects take %d bytes, %v", len(smallest), err)

@@ -100,7 +100,7 @@ func TestTopicsThatAreDeletedMeanwhileDoNotEndABackupOfAll(t *testing.T) {
 	})
 	res, err := r.add(dir)
 	r.must(err)
-	if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "deleted meanwhile, nothing of it was added: a, c" {
+	if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
 		t.Errorf("%+v", res)
 	}
 	if m := verified(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
@@ -152,14 +152,14 @@ func TestAnIncrementIsRefusedWhereItWouldNotFit(t *testing.T) {
 		want   error
 		says   string
 	}{
-		"another cluster": {func(r *rig, _ string) { r.cluster.SetID("another"); r.connect() }, ErrOtherCluster, "this one is another"},
+		"another cluster": {func(r *rig, _ string) { r.cluster.SetID("another"); r.connect() }, ErrOtherCluster, "this cluster's ID is another"},
 		"records that are gone": {func(r *rig, _ string) {
 			r.append("b", 0, 1, 1)
 			for range 4 {
 				r.cluster.Truncate("b", 0)
 			}
 		}, ErrRetired, "b/0"},
-		"a topic made anew": {func(r *rig, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and created again"},
+		"a topic made anew": {func(r *rig, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
 		"no backup":         {func(r *rig, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
 		"a damaged one":     {func(r *rig, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
 	} {
@@ -188,7 +188,7 @@ func TestATopicThatIsGoneStaysInTheBackup(t *testing.T) {
 	r.cluster.DeleteTopic("a")
 	res, err := r.add(dir)
 	r.must(err)
-	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "no longer in the cluster, what the backup has of it stays: a") {
+	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were deleted from the cluster but remain in the backup: a") {
 		t.Errorf("%q", res.Notes)
 	}
 	if m := verified(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {

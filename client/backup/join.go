@@ -47,7 +47,7 @@ func (b *run) joinAll(ctx context.Context, m *Manifest) error {
 			}
 		}
 	}
-	b.progress.begin("joining small segments", 0, len(todo))
+	b.progress.begin("merging small segments", 0, len(todo))
 	faults, joined := make([]error, len(todo)), make([][]Segment, len(todo))
 	err := each(ctx, partitionsAtOnce, len(todo), func(ctx context.Context, i int) error {
 		defer b.progress.partitionDone()
@@ -62,7 +62,7 @@ func (b *run) joinAll(ctx context.Context, m *Manifest) error {
 	}
 	for i, one := range todo {
 		if faults[i] != nil {
-			b.note("what the backup had of %s/%d is not as it was written: %v", one.topic.Name, one.part.Partition, faults[i])
+			b.note("cannot merge the existing segments of %s/%d: %v", one.topic.Name, one.part.Partition, faults[i])
 			continue
 		}
 		kept := len(one.part.Segments) - joinable(one.part.Segments)

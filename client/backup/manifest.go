@@ -33,66 +33,76 @@ const (
 	partitionsMax = 1000 // of a topic, as in the cluster
 )
 
-// Manifest says what is in a backup.
+// Manifest describes the contents of a backup. It is stored as manifest.json.
 type Manifest struct {
-	Format  string    `json:"format"`
-	Version int       `json:"version"`
-	ID      string    `json:"backup_id"` // 32 hexadecimal digits; stays when the backup is added to
-	Cluster string    `json:"cluster_id"`
-	Began   time.Time `json:"began"` // of the run that wrote this manifest
-	Ended   time.Time `json:"ended"`
-	// Topics by id. With Points they have all segments that some point needs, and topics that are no longer in the cluster; names may
-	// be there several times then.
+	// Format is always "multiraftd-backup".
+	Format string `json:"format"`
+	// Version is the lowest format version that can represent the backup.
+	Version int `json:"version"`
+	// ID identifies the backup with 32 hexadecimal digits. Incremental backups keep the same ID.
+	ID string `json:"backup_id"`
+	// Cluster is the ID of the cluster that was backed up.
+	Cluster string `json:"cluster_id"`
+	// Began and Ended are the start and end times of the run that wrote this manifest.
+	Began time.Time `json:"began"`
+	Ended time.Time `json:"ended"`
+	// Topics is sorted by topic ID. In a backup with Points, it lists every segment that any point
+	// needs. It can then include deleted topics, and several topics with the same name.
 	Topics []Topic `json:"topics"`
-	// Access is who could do what. With Points each has its own.
+	// Access holds the users, ACLs and quotas. In a backup with Points, each point has its own.
 	Access *Access `json:"access,omitempty"`
-	// Points are the times that can be restored, the oldest first. Without any, all that is there is one.
+	// Points lists the restore points, oldest first. A backup without points has a single state.
 	Points []Point `json:"points,omitempty"`
-	// Unused are files that no point needs any more, and that somebody may still be reading.
-	Unused   []Unused `json:"unused,omitempty"`
-	Checksum string   `json:"checksum"` // SHA-256 of the manifest with an empty checksum
+	// Unused lists the files that no point needs but that a concurrent reader may still use.
+	Unused []Unused `json:"unused,omitempty"`
+	// Checksum is the SHA-256 of the manifest encoded with an empty Checksum.
+	Checksum string `json:"checksum"`
 }
 
-// Topic is one topic, with its settings.
+// Topic describes a backed-up topic and its configuration.
 type Topic struct {
 	Name            string `json:"name"`
 	ID              uint64 `json:"id"`
 	Replicas        uint32 `json:"replicas"`
-	RetentionMillis int64  `json:"retention_ms"`    // 0 = unlimited
-	RetentionBytes  int64  `json:"retention_bytes"` // 0 = unlimited
-	// Settings are Kafka's that somebody had set, by name. Backups of version 1 have none.
-	Settings   map[string]string `json:"settings,omitempty"`
-	Partitions []Partition       `json:"partitions"` // from 0, without a gap
+	RetentionMillis int64  `json:"retention_ms"`    // 0 means unlimited
+	RetentionBytes  int64  `json:"retention_bytes"` // 0 means unlimited
+	// Settings holds the Kafka topic configs that were set explicitly, by name. Format version 1
+	// has none.
+	Settings map[string]string `json:"settings,omitempty"`
+	// Partitions is indexed by partition number.
+	Partitions []Partition `json:"partitions"`
 }
 
-// Partition is what was copied of one partition: [Start, End).
+// Partition describes the backed-up offset range [Start, End) of one partition.
 type Partition struct {
 	Partition uint32    `json:"partition"`
 	Start     int64     `json:"start_offset"`
 	End       int64     `json:"end_offset"`
-	Segments  []Segment `json:"segments"` // contiguous; none without records
-	// Compressed says that some of the batches are.
+	Segments  []Segment `json:"segments"` // in offset order; empty if there are no records
+	// Compressed reports whether any of the batches is compressed.
 	Compressed bool `json:"compressed,omitempty"`
-	// Positions are how far consumer groups had come when it was copied, by group. Backups of versions 1 and 2 have none.
+	// Positions holds the committed offsets at the time of the backup, sorted by consumer group.
+	// Format versions 1 and 2 have none.
 	Positions []Position `json:"positions,omitempty"`
-	// Recovery is the number of the cluster's latest recovery when the partition was last copied; 0 = none, or before version 5.
+	// Recovery is the number of the cluster's latest disaster recovery when the partition was last
+	// copied. It is 0 if there was none, and before format version 5.
 	Recovery uint64 `json:"recovery,omitempty"`
 }
 
-// Position is how far a consumer group had come in a partition.
+// Position is the committed offset of one consumer group in one partition.
 type Position struct {
 	Group  string `json:"group"`
-	Offset int64  `json:"offset"` // of the next record that it wants: from the partition's start to its end
-	// CommittedMillis is when it said so, in milliseconds since 1970.
+	Offset int64  `json:"offset"` // next offset to consume, from Partition.Start to Partition.End
+	// CommittedMillis is the time of the commit in Unix milliseconds.
 	CommittedMillis int64 `json:"committed_ms"`
-	// Metadata is what its program has noted with it.
+	// Metadata is the string that the consumer committed with the offset.
 	Metadata string `json:"metadata,omitempty"`
 }
 
-// Segment is one file of record batches: [Start, End).
+// Segment describes one file of record batches, which holds the offsets [Start, End).
 type Segment struct {
-	// File must be what segmentName makes of the numbers, with eight hexadecimal digits behind them in backups with Points
-	// and in object stores.
+	// File is the file's path within the backup, derived from the topic ID, partition and Start. In
+	// backups with Points and in object stores, the name has a suffix of eight hexadecimal digits.
 	File   string `json:"file"`
 	Start  int64  `json:"start_offset"`
 	End    int64  `json:"end_offset"`
@@ -135,10 +145,10 @@ func (t *Topic) needsVersion5(points bool) bool {
 	})
 }
 
-// Records is how many records are there.
+// Records returns the number of records in the partition's offset range.
 func (p *Partition) Records() int64 { return p.End - p.Start }
 
-// Bytes is how large the segments are.
+// Bytes returns the total size of the partition's segments.
 func (p *Partition) Bytes() (n int64) {
 	for i := range p.Segments {
 		n += p.Segments[i].Bytes
@@ -146,7 +156,7 @@ func (p *Partition) Bytes() (n int64) {
 	return n
 }
 
-// Records is how many records are there.
+// Records returns the number of records in all partitions of the topic.
 func (t *Topic) Records() (n int64) {
 	for i := range t.Partitions {
 		n += t.Partitions[i].Records()
@@ -154,7 +164,7 @@ func (t *Topic) Records() (n int64) {
 	return n
 }
 
-// Bytes is how large the segments are.
+// Bytes returns the total size of the topic's segments.
 func (t *Topic) Bytes() (n int64) {
 	for i := range t.Partitions {
 		n += t.Partitions[i].Bytes()
@@ -189,15 +199,15 @@ func (m *Manifest) encode() ([]byte, error) {
 	m.Checksum = ""
 	b, err := json.MarshalIndent(m, "", " ")
 	if err != nil {
-		return nil, fmt.Errorf("backup: manifest: %w", err)
+		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
 	sum := sha256.Sum256(b)
 	m.Checksum = hex.EncodeToString(sum[:])
 	if b, err = json.MarshalIndent(m, "", " "); err != nil {
-		return nil, fmt.Errorf("backup: manifest: %w", err)
+		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
 	if b = append(b, '\n'); len(b) > manifestBytesMax {
-		return nil, fmt.Errorf("backup: the manifest would have %d bytes, the limit is %d: choose fewer topics, leave out consumer groups, or begin a new backup", len(b), manifestBytesMax)
+		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d; select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
 	}
 	return b, nil
 }
@@ -206,10 +216,10 @@ func (m *Manifest) encode() ([]byte, error) {
 // has been changed by somebody.
 func decodeManifest(b []byte) (*Manifest, error) {
 	if len(b) > manifestBytesMax {
-		return nil, damaged(manifestName, "more than %d bytes", manifestBytesMax)
+		return nil, damaged(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/objectBytesMin {
-		return nil, damaged(manifestName, "%d objects in %d bytes", n, len(b))
+		return nil, damaged(manifestName, "too many JSON objects (%d) for a file of %d bytes", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
@@ -219,7 +229,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "%v", err)
 	}
 	if version.Format == formatName && version.Version > formatVersion {
-		return nil, fmt.Errorf("%w: version %d, this one knows version %d: use a newer mrctl", ErrNewer, version.Version, formatVersion)
+		return nil, fmt.Errorf("%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl", ErrNewer, version.Version, formatVersion)
 	}
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -234,10 +244,10 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "%v", err)
 	}
 	if m.Checksum != claimed {
-		return nil, damaged(manifestName, "its checksum does not match: it was changed")
+		return nil, damaged(manifestName, "the checksum does not match the contents")
 	}
 	if !bytes.Equal(canonical, b) {
-		return nil, damaged(manifestName, "it is not in the form in which it was written")
+		return nil, damaged(manifestName, "the file was edited or reformatted after it was written")
 	}
 	return &m, nil
 }
@@ -258,11 +268,11 @@ func validName(name string) bool { return topicName.MatchString(name) && name !=
 func (m *Manifest) check() error {
 	switch {
 	case m.Format != formatName || m.Version != m.needs():
-		return damaged(manifestName, "format %.80q version %d, what is in it makes it %q version %d", m.Format, m.Version, formatName, m.needs())
+		return damaged(manifestName, "the file declares format %.80q version %d, but its contents require %q version %d", m.Format, m.Version, formatName, m.needs())
 	case !hexID.MatchString(m.ID):
 		return damaged(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
 	case !clusterText.MatchString(m.Cluster):
-		return damaged(manifestName, "cluster_id %.80q is none", m.Cluster)
+		return damaged(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
 	points := len(m.Points) > 0
 	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.check(t, points) }); err != nil {
@@ -281,11 +291,11 @@ func checkTopics(topics []Topic, again bool, check func(*Partition, *Topic) erro
 		t := &topics[i]
 		switch {
 		case !validName(t.Name):
-			return damaged(manifestName, "%.260q is no name of a topic", t.Name)
+			return damaged(manifestName, "%.260q is not a valid topic name", t.Name)
 		case names[t.Name] && !again:
-			return damaged(manifestName, "topic %s is there twice", t.Name)
+			return damaged(manifestName, "topic %s is listed twice", t.Name)
 		case t.ID <= last:
-			return damaged(manifestName, "topic id %d follows %d", t.ID, last)
+			return damaged(manifestName, "topic IDs are out of order: %d follows %d", t.ID, last)
 		}
 		names[t.Name], last = true, t.ID
 		if err := t.check(check); err != nil {
@@ -298,7 +308,7 @@ func checkTopics(topics []Topic, again bool, check func(*Partition, *Topic) erro
 func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	switch n := len(t.Partitions); {
 	case n < 1 || n > partitionsMax:
-		return damaged(manifestName, "topic %s has %d partitions, 1 to %d are possible", t.Name, n, partitionsMax)
+		return damaged(manifestName, "topic %s has %d partitions, but must have 1 to %d", t.Name, n, partitionsMax)
 	case t.Replicas < 1:
 		return damaged(manifestName, "topic %s has no replicas", t.Name)
 	case t.RetentionMillis < 0 || t.RetentionBytes < 0:
@@ -306,7 +316,7 @@ func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	}
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
-			return damaged(manifestName, "topic %s has partition %d in the place of %d", t.Name, p.Partition, i)
+			return damaged(manifestName, "topic %s lists partition %d where partition %d is expected", t.Name, p.Partition, i)
 		} else if err := check(p, t); err != nil {
 			return err
 		}
@@ -320,18 +330,18 @@ func (p *Partition) check(t *Topic, points bool) error {
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		if s.Start < next || s.Start > next && !points || s.End <= s.Start {
-			return damaged(manifestName, "%s/%d: a segment has offsets %d to %d where %d is next", t.Name, p.Partition, s.Start, s.End, next)
+			return damaged(manifestName, "%s/%d: a segment has offsets %d to %d, but the next expected offset is %d", t.Name, p.Partition, s.Start, s.End, next)
 		}
 		if !s.isNamed(t.ID, p.Partition) {
-			return damaged(manifestName, "%s/%d: %.100q is not the name of its segment at offset %d", t.Name, p.Partition, s.File, s.Start)
+			return damaged(manifestName, "%s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
 		}
 		if s.Bytes < 1 || !hexSHA256.MatchString(s.SHA256) {
-			return damaged(manifestName, "%s/%d: the segment at offset %d has %d bytes and sha256 %.80q", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
+			return damaged(manifestName, "%s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
 		next = s.End
 	}
 	if p.Start < 0 || p.End < next || p.End > next && !points {
-		return damaged(manifestName, "%s/%d: offsets %d to %d, its segments end at %d", t.Name, p.Partition, p.Start, p.End, next)
+		return damaged(manifestName, "%s/%d: the partition has offsets %d to %d, but its segments end at %d", t.Name, p.Partition, p.Start, p.End, next)
 	}
 	return p.checkPositions(t)
 }
@@ -371,7 +381,7 @@ func (m *Manifest) choose(names []string) ([]*Topic, error) {
 	for _, name := range dedupe(names) {
 		t, ok := m.topic(name)
 		if !ok {
-			return nil, fmt.Errorf("topic %s is not in the backup; there are: %s", name, some(m.names()))
+			return nil, fmt.Errorf("topic %s is not in the backup; available topics: %s", name, some(m.names()))
 		}
 		chosen = append(chosen, t)
 	}

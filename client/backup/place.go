@@ -8,31 +8,34 @@ import (
 	"time"
 )
 
-// Place is where a backup lies: files under names such as manifest.json and topic-7/00003-00000000000000001200.batches. A folder is one,
-// and package bucket has another. It is safe for concurrent use.
+// Place is a backup location: a store of files with names such as manifest.json and
+// topic-7/00003-00000000000000001200.batches. [Folder] implements it for a directory, and package
+// bucket for S3-compatible object stores. A Place must be safe for concurrent use.
 type Place interface {
-	// Put stores a file. Who reads it meanwhile has the one before, or none. When it returns nil, the file is there for good; when it
-	// fails, which one is there may be open.
+	// Put stores a file atomically: concurrent readers see the previous version, or no file. If Put
+	// returns nil, the file is durable. If Put fails, either version may be present.
 	Put(ctx context.Context, name string, content io.Reader) error
-	// Get opens a file, and says how large it is. errors.Is(err, fs.ErrNotExist) says that there is none.
+	// Get opens a file and returns its size. If the file does not exist, the error matches
+	// fs.ErrNotExist.
 	Get(ctx context.Context, name string) (content io.ReadCloser, size int64, err error)
-	// Remove removes a file. One that is not there is success.
+	// Remove deletes a file. Removing a file that does not exist is not an error.
 	Remove(ctx context.Context, name string) error
 	// List lists all files.
 	List(ctx context.Context) ([]File, error)
-	// String is what people call it.
+	// String returns the name of the location for use in messages.
 	String() string
 }
 
-// Swapper is a Place that can replace a file conditionally. In a place without it and without a
-// lock, two backups that finish at the same moment may both succeed, and only one of them is kept.
+// Swapper is implemented by a [Place] that can replace a file conditionally. In a Place with
+// neither Swapper nor a lock, two backups that finish at the same time may both report success
+// although only one of them is kept.
 type Swapper interface {
-	// Swap stores content if the file's content is still old, or if it does not exist and old is nil.
-	// Otherwise the error is ErrChanged.
+	// Swap stores content if the file currently contains old, or if the file does not exist and old
+	// is nil. Otherwise Swap returns [ErrChanged].
 	Swap(ctx context.Context, name string, old, content []byte) error
 }
 
-// File is one that Place lists.
+// File is an entry returned by Place.List.
 type File struct {
 	Name     string
 	Modified time.Time

@@ -5,15 +5,16 @@ import (
 	"time"
 )
 
-// Point is a time that can be restored. Its partitions have no segments of their own: Manifest.Topics has those of all points.
+// Point is a restore point: the state of the cluster as copied by one backup run. Its partitions
+// list no segments, because Manifest.Topics holds the segments of all points.
 type Point struct {
 	Began  time.Time `json:"began"`
 	Ended  time.Time `json:"ended"`
-	Topics []Topic   `json:"topics"` // by id
+	Topics []Topic   `json:"topics"` // sorted by topic ID
 	Access *Access   `json:"access,omitempty"`
 }
 
-// Records is how many records are there.
+// Records returns the number of records in all topics of the restore point.
 func (p *Point) Records() (n int64) {
 	for i := range p.Topics {
 		n += p.Topics[i].Records()
@@ -21,7 +22,8 @@ func (p *Point) Records() (n int64) {
 	return n
 }
 
-// Unused is a file that will be removed.
+// Unused is a file that no restore point needs. The first backup that runs at least a day after
+// Since deletes the file.
 type Unused struct {
 	File  string    `json:"file"`
 	Since time.Time `json:"since"`
@@ -31,7 +33,7 @@ func (m *Manifest) checkPoints() error {
 	for i := range m.Points {
 		p := &m.Points[i]
 		if i > 0 && p.Ended.Before(m.Points[i-1].Ended) {
-			return damaged(manifestName, "the point of %v follows that of %v", p.Ended, m.Points[i-1].Ended)
+			return damaged(manifestName, "restore points are out of order: %v follows %v", p.Ended, m.Points[i-1].Ended)
 		}
 		if err := checkTopics(p.Topics, false, m.checkCut); err != nil {
 			return err
@@ -42,7 +44,7 @@ func (m *Manifest) checkPoints() error {
 	}
 	for _, u := range m.Unused {
 		if !segmentPattern.MatchString(u.File) {
-			return damaged(manifestName, "%.100q is no name of a segment", u.File)
+			return damaged(manifestName, "%.100q is not a valid segment file name", u.File)
 		}
 	}
 	return nil
@@ -52,11 +54,11 @@ func (m *Manifest) checkPoints() error {
 func (m *Manifest) checkCut(p *Partition, t *Topic) error {
 	of, ok := m.topicOf(t.ID)
 	if !ok || int(p.Partition) >= len(of.Partitions) {
-		return damaged(manifestName, "%s/%d of a point is not in the backup", t.Name, p.Partition)
+		return damaged(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
 	}
 	all := &of.Partitions[p.Partition]
 	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.unbrokenTo(p.End) > p.Start) || len(p.Segments) > 0 {
-		return damaged(manifestName, "%s/%d: offsets %d to %d of a point are not all in the backup", t.Name, p.Partition, p.Start, p.End)
+		return damaged(manifestName, "%s/%d: a restore point needs offsets %d to %d, which are not all in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
 	return p.checkPositions(t)
 }
@@ -87,8 +89,8 @@ func (p *Partition) cut(start, end int64) Partition {
 	return part
 }
 
-// At returns the backup as it was at one of its points: a manifest without others. The first and the last segment of a partition may have
-// records before and behind it.
+// At returns a manifest that describes only the restore point p, which must be one of m.Points. A
+// partition's first and last segments may contain records outside the point's offset range.
 func (m *Manifest) At(p *Point) *Manifest {
 	view := &Manifest{Format: m.Format, Version: m.Version, ID: m.ID, Cluster: m.Cluster, Began: p.Began, Ended: p.Ended, Topics: slices.Clone(p.Topics), Access: p.Access}
 	for i := range view.Topics {
@@ -105,7 +107,8 @@ func (m *Manifest) At(p *Point) *Manifest {
 	return view
 }
 
-// Latest returns the backup as it was when something was added to it last.
+// Latest returns a manifest that describes the most recent restore point, or m itself if the backup
+// has no restore points.
 func (m *Manifest) Latest() *Manifest {
 	if len(m.Points) == 0 {
 		return m

@@ -199,7 +199,7 @@ func TestABackupThatFailsLeavesThePlaceAsItWas(t *testing.T) {
 			before := p.copy()
 			p.away = away
 			_, err := r.tryKeep(p, 3)
-			if !errors.Is(err, errAway) || !strings.Contains(err.Error(), "s3://memory is as it was before") {
+			if !errors.Is(err, errAway) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
 				t.Errorf("%v", err)
 			}
 			if p.away = nil; !reflect.DeepEqual(before, p.copy()) {
@@ -220,7 +220,7 @@ func TestAManifestThatMayBeThereKeepsItsSegments(t *testing.T) {
 		return false
 	}
 	_, err := r.tryKeep(p, 3)
-	wantError(t, err, errAway, "is complete, but it is not certain")
+	wantError(t, err, errAway, "the new manifest may not have been stored durably")
 	p.away, p.lost = nil, false
 	if m := sound(t, p); len(m.Points) != 2 {
 		t.Errorf("%d points", len(m.Points))
@@ -321,7 +321,7 @@ func TestADamagedSegmentIsToldAndNotJoined(t *testing.T) {
 			break
 		}
 	}
-	if res := r.keep(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "a/0 is not as it was written") {
+	if res := r.keep(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "segments of a/0: the backup is corrupt") {
 		t.Errorf("%q", res.Notes)
 	}
 }
@@ -390,7 +390,7 @@ func TestAClusterThatHasLostRecordsIsNotCopiedOverThem(t *testing.T) {
 	p.files[manifestName], err = m.encode()
 	r.must(err)
 	_, err = r.tryKeep(p, 3)
-	wantError(t, err, ErrShorter, "before offset 9", "another place")
+	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
 	if len(p.copy()) != len(before) {
 		t.Error("it has left something")
 	}

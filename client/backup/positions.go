@@ -24,17 +24,18 @@ func (p *Partition) checkPositions(t *Topic) error {
 	for i := range p.Positions {
 		switch at := &p.Positions[i]; {
 		case at.Group == "" || len(at.Group) > groupBytesMax || len(at.Metadata) > noteBytesMax:
-			return damaged(manifestName, "%s/%d: %.80q is no name of a consumer group, or has noted %d bytes", t.Name, p.Partition, at.Group, len(at.Metadata))
+			return damaged(manifestName, "%s/%d: consumer group %.80q has an invalid name or too much offset metadata (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
 		case i > 0 && at.Group <= p.Positions[i-1].Group:
-			return damaged(manifestName, "%s/%d: consumer group %.80q follows %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
+			return damaged(manifestName, "%s/%d: consumer groups are out of order: %.80q follows %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
 		case at.Offset < p.Start || at.Offset > p.End:
-			return damaged(manifestName, "%s/%d: consumer group %.80q has come to offset %d, of %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
+			return damaged(manifestName, "%s/%d: consumer group %.80q has committed offset %d, outside the range %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
 		}
 	}
 	return nil
 }
 
-// ConsumerGroups lists the consumer groups of which a backup knows how far they had come.
+// ConsumerGroups returns the sorted names of the consumer groups that have committed offsets in
+// m.Topics. For a backup with restore points, call it on the result of Latest or At.
 func (m *Manifest) ConsumerGroups() (names []string) {
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
@@ -68,7 +69,7 @@ func (b *run) readPositions(ctx context.Context) error {
 		return nil
 	}
 	if b.version < consumersSince {
-		b.note("how far consumer groups have come is not in the backup: the cluster keeps that from its version %d on", consumersSince)
+		b.note("committed offsets were not backed up: consumer groups require cluster version %d or later", consumersSince)
 		return nil
 	}
 	b.progress.begin("reading consumer groups", 0, 0)
@@ -76,7 +77,7 @@ func (b *run) readPositions(ctx context.Context) error {
 	defer cancel()
 	groups, err := b.client.ListConsumerGroups(ask)
 	if err != nil {
-		return fmt.Errorf("backup: %w; --no-consumers leaves out how far they have come", err)
+		return fmt.Errorf("backup: %w; use --no-consumers to back up without committed offsets", err)
 	}
 	b.progress.moves.Add(1)
 	answers := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
@@ -132,9 +133,9 @@ func (p *positions) in(t *Topic, copied *Partition) []Position {
 
 func (b *run) notePositions() {
 	if moved := b.positions.beyond; len(moved) > 0 {
-		b.note("consumer groups had committed offsets that no record has yet, and are set back to the end: %s", some(moved))
+		b.note("committed offsets past the log end offset were lowered to the log end offset in the backup: %s", some(moved))
 	}
 	if moved := b.positions.before; len(moved) > 0 {
-		b.note("consumer groups wanted records that are gone, and are set to the first that is there: %s", some(moved))
+		b.note("committed offsets below the log start offset were raised to the log start offset in the backup: %s", some(moved))
 	}
 }

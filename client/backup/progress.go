@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Progress counts, for whoever shows it meanwhile. The zero Progress is ready.
+// Progress tracks a running backup, verification or restore. The zero value is ready to use.
 type Progress struct {
 	phase   atomic.Pointer[string]
 	records atomic.Int64
@@ -20,14 +20,14 @@ type Progress struct {
 	away    atomic.Int64 // goroutines that wait for an object store
 }
 
-// State is how far it is: what is being done, and how much of it is done. BytesTotal 0 = not known.
+// State is a snapshot of a [Progress]. The counters restart in each phase.
 type State struct {
-	Phase                      string
-	Records, Bytes, BytesTotal int64
-	Partitions, PartitionsAll  int64
+	Phase                      string // the current step, such as "copying"
+	Records, Bytes, BytesTotal int64  // BytesTotal is 0 if the total is unknown
+	Partitions, PartitionsAll  int64  // finished partitions and all partitions
 }
 
-// State may be called at any time.
+// State returns the current progress. It is safe to call while the operation runs.
 func (p *Progress) State() State {
 	s := State{Records: p.records.Load(), Bytes: p.bytes.Load(), BytesTotal: p.total.Load(),
 		Partitions: p.parts.Load(), PartitionsAll: p.ofParts.Load()}
@@ -80,7 +80,8 @@ func (p *Progress) moving(ctx context.Context) context.Context {
 	return context.WithValue(ctx, movingKey{}, p)
 }
 
-// Moving is for a Place whose Put takes long: it calls this with Put's context whenever some of it has been sent, or it is taken for hanging.
+// Moving reports progress from within a slow Place.Put. An implementation should call it with Put's
+// context whenever it has sent data. Otherwise a long upload can fail with [ErrStalled].
 func Moving(ctx context.Context) {
 	if p, ok := ctx.Value(movingKey{}).(*Progress); ok {
 		p.moves.Add(1)
@@ -115,7 +116,7 @@ func (p *Progress) watch(ctx context.Context, timeout time.Duration) (context.Co
 		}
 		who := ""
 		if p.away.Load() > 0 {
-			who = ": the object store takes nothing"
+			who = ": the object store is not accepting data"
 		}
 		cancel(fmt.Errorf("%w for %v%s", ErrStalled, 2*timeout, who))
 	}()

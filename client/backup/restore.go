@@ -18,57 +18,73 @@ import (
 // minInsync is how many replicas must have a record before it is acknowledged, in Kafka's words.
 const minInsync = "min.insync.replicas"
 
-// RestoreOptions say what to restore, and as what.
+// RestoreOptions configures [Restore].
 type RestoreOptions struct {
-	// Dir holds the backup.
+	// Dir is the backup directory.
 	Dir string
-	// Place holds the backup instead of Dir; nil = Dir.
+	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
-	// Until is a moment: only what the cluster had stored before it is restored. The zero time: all.
+	// Until limits the restore to records that the cluster stored before this time. The zero value
+	// restores the latest backup in full.
 	Until time.Time
-	// Topics to restore. Default: all that are in the backup.
+	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
-	// As is another name for the one topic that is restored.
+	// As restores the topic under a different name. Exactly one topic must be selected.
 	As string
-	// Replicas of each partition. Default: as many as there were.
+	// Replicas overrides the replication factor. By default each topic keeps its original one.
 	Replicas uint32
-	// NoSettings leaves out Kafka's settings of the topics, for a cluster that does not take them.
+	// NoSettings omits the Kafka topic configs, for a cluster that rejects them.
 	NoSettings bool
-	// Renumber lets a partition whose first records were gone begin at offset 0, for a cluster in which all topics do.
+	// Renumber shifts offsets so that every partition starts at 0, for a cluster that does not
+	// support other start offsets.
 	Renumber bool
-	// NoConsumers leaves consumer groups alone. Otherwise they go on where they were.
+	// NoConsumers skips restoring the committed offsets of consumer groups.
 	NoConsumers bool
-	// Users says what becomes of the users and rules of the backup.
+	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
-	// Note is told what somebody should know; it may be nil.
+	// Note, if not nil, is called with warnings and status messages to show to the user.
 	Note func(string)
-	// Timeout ends it when nothing has moved for so long. 0 = never.
+	// Timeout limits each request to the cluster. The restore also fails with [ErrStalled] if it
+	// makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration
-	// Progress may be nil.
+	// Progress, if not nil, is updated while the restore runs.
 	Progress *Progress
 }
 
-// Restored says what has become of one topic of the backup.
+// Restored is the result of restoring one topic.
 type Restored struct {
-	Topic      *Topic
-	As         string // its name in the cluster
-	ID         uint64 // in the cluster; 0 = it was cut short while it was created, and may be there or not
-	Records    int64  // appended now
-	WereThere  int64  // records that an earlier restore had appended, and that are as in the backup
+	// Topic is the topic's entry in the manifest.
+	Topic *Topic
+	// As is the topic's name in the target cluster.
+	As string
+	// ID is the topic's ID in the target cluster. It is 0 if the restore was interrupted while
+	// creating the topic, in which case the topic may or may not exist.
+	ID uint64
+	// Records is the number of records that this call appended.
+	Records int64
+	// WereThere is the number of matching records that an earlier restore had already appended.
+	WereThere int64
+	// Renumbered lists the partitions whose offsets were shifted.
 	Renumbered []Renumbered
-	Groups     []RestoredGroup // that had committed something in it, by name
+	// Groups lists the consumer groups with committed offsets in the topic, sorted by name.
+	Groups []RestoredGroup
 }
 
-// Renumbered is a partition whose offsets are not those that they were.
+// Renumbered describes a partition whose offsets were shifted by RestoreOptions.Renumber.
 type Renumbered struct {
 	Partition uint32
-	By        int64 // every offset is so much smaller
+	By        int64 // the amount subtracted from every offset
 }
 
-// Restore checks a backup and appends what is in it to new topics. Nothing is created before all has been checked, and
-// before it is known that no name is taken. A restore that was cut short is taken up by the same call; one that came
-// to its end finds nothing to do. With an error comes what has been created all the same. errors.Is tells ErrDamaged,
-// ErrOffsets, ErrForeign, ErrStalled, client.TopicExists and the other reasons of the client.
+// Restore verifies a backup, creates its topics and appends their records. It then restores
+// committed offsets, users and ACLs. Restore creates nothing until it has verified the selected
+// topics and checked that their names are available.
+//
+// To resume an interrupted restore, call Restore again with the same options. Repeating a completed
+// restore appends nothing. On failure, the result lists the topics created so far.
+//
+// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrStalled], or a [client.Reason]
+// such as [client.TopicExists].
 func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restored, error) {
 	a, err := openArchive(ctx, placeOf(o.Dir, o.Place), o.Progress)
 	if err != nil {
@@ -145,9 +161,9 @@ func (r *restore) mayRestore(topics []*Topic) error {
 	if as := r.options.As; as != "" {
 		switch {
 		case len(topics) != 1:
-			return fmt.Errorf("restore: another name is for one topic, and %d would be restored: choose one of %s", len(topics), some(r.manifest.names()))
+			return fmt.Errorf("restore: renaming requires exactly one topic, but %d are selected; choose one of %s", len(topics), some(r.manifest.names()))
 		case !validName(as):
-			return fmt.Errorf("restore: %q is no name of a topic: 1 to 249 characters of a-z A-Z 0-9 . _ -", as)
+			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -", as)
 		}
 	}
 	return nil
@@ -176,7 +192,7 @@ func (r *restore) offsetsLost(topics []*Topic) error {
 			}
 		}
 	}
-	return fmt.Errorf("restore: %w: what came before was retired when the backup was made, and before its version %d a cluster lets all topics begin at 0: %s; --renumber restores from 0 on",
+	return fmt.Errorf("restore: %w: start offsets above 0 require cluster version %d or later, and %s; finalize the cluster upgrade, or use --renumber to restore from offset 0",
 		ErrOffsets, consumersSince, some(late))
 }
 
@@ -258,7 +274,7 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 		replicas = r.options.Replicas
 	}
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
-		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms is longer than a client can ask for", t.Name, t.RetentionMillis)
+		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
 	}
 	topic := client.NewTopic{Name: r.nameOf(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.settings(t, replicas),
 		Retention:    client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes},
@@ -271,15 +287,15 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	r.progress.moves.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w: go on as that was begun, with --renumber if all partitions begin at 0, else without, or delete the topic", ErrOffsets, err)
+		return 0, fmt.Errorf("restore: %w: %w; resume the earlier restore (with --renumber only if all partitions start at offset 0), or delete the topic", ErrOffsets, err)
 	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
-		return 0, fmt.Errorf("restore: %w: --no-settings restores without the settings that the topic had", err)
+		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
 		return 0, fmt.Errorf("%w: %w", r.offsetsLost([]*Topic{t}), err)
 	case errors.Is(err, client.TopicExists):
-		return 0, fmt.Errorf("restore: %w: delete it, or restore under another name with --topic %s --as NAME", err, t.Name)
+		return 0, fmt.Errorf("restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME", err, t.Name)
 	case errors.Is(err, client.NotEnoughNodes):
-		return 0, fmt.Errorf("restore: %w: --replicas N restores with fewer", err)
+		return 0, fmt.Errorf("restore: %w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:
 		return 0, fmt.Errorf("restore: %w", err)
 	}
@@ -303,7 +319,7 @@ func (r *restore) settings(t *Topic, replicas uint32) map[string]string {
 func (r *restore) hasSettings(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {
-		err = fmt.Errorf("topic %s has been created without its settings: %w", name, client.UpgradeIncomplete)
+		err = fmt.Errorf("the cluster created topic %s but ignored its topic configs: %w", name, client.UpgradeIncomplete)
 	}
 	return err
 }

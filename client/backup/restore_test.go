@@ -231,10 +231,10 @@ func TestATopicThatHoldsSomethingElseByNowIsNotAppendedTo(t *testing.T) {
 	from.backup(dir, "b")
 	want := from.records("b", 0)
 	for says, held := range map[string][]client.Record{
-		"offset 15: the backup ends before it":      append(want[:len(want):len(want)], client.Record{}),
-		"offset 0: it is not the one in the backup": {{Value: []byte("mine")}},
-		"offset 3: it is not the one in the backup": append(want[:3:3], client.Record{}),
-		"offset 1: it is not the one in the backup": append(want[:1:1], want[2:]...),
+		"offset 15 is past the end of the backup": append(want[:len(want):len(want)], client.Record{}),
+		"offset 0 differs from the backup":        {{Value: []byte("mine")}},
+		"offset 3 differs from the backup":        append(want[:3:3], client.Record{}),
+		"offset 1 differs from the backup":        append(want[:1:1], want[2:]...),
 	} {
 		to := newRig(t)
 		r, restored := to.begin(dir, "b")
@@ -289,7 +289,7 @@ func TestSomebodyElsesAppendsAreNoticedByTheOffsets(t *testing.T) {
 	})
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	intrusion.Wait()
-	wantError(t, err, ErrForeign, "something else appends")
+	wantError(t, err, ErrForeign, "stop other producers")
 }
 
 func TestWhatComesBehindTheLastRecordIsNoticed(t *testing.T) {
@@ -304,7 +304,7 @@ func TestWhatComesBehindTheLastRecordIsNoticed(t *testing.T) {
 	late.begin(0, 10, 0)
 	to.must(r.nothingBehind(to.ctx(), late))
 	to.append("a", 0, 1)
-	wantError(t, r.nothingBehind(to.ctx(), late), ErrForeign, "it ends at offset 11, and in the backup at 10")
+	wantError(t, r.nothingBehind(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")
 }
 
 func TestOffsetsThatAnEarlierClusterCannotKeepAreRefusedUnlessToldOtherwise(t *testing.T) {
@@ -368,9 +368,9 @@ func TestNamesAreChecked(t *testing.T) {
 	dir := fresh(t)
 	from.backup(dir)
 	for says, o := range map[string]RestoreOptions{
-		"topic c is not in the backup; there are: a, b": {Dir: dir, Topics: []string{"c"}},
-		"another name is for one topic":                 {Dir: dir, As: "x"},
-		"is no name of a topic":                         {Dir: dir, Topics: []string{"a"}, As: "../x"},
+		"topic c is not in the backup; available topics: a, b": {Dir: dir, Topics: []string{"c"}},
+		"renaming requires exactly one topic":                  {Dir: dir, As: "x"},
+		"is not a valid topic name":                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
 	} {
 		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%+v: %v", o, err)

@@ -123,7 +123,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 	case err != nil:
 		return nil, fmt.Errorf("backup: %w", err)
 	case size != seg.Bytes:
-		return nil, errors.Join(damaged(seg.File, "it has %d bytes, the manifest says %d", size, seg.Bytes), f.Close())
+		return nil, errors.Join(damaged(seg.File, "the file has %d bytes, but the manifest specifies %d", size, seg.Bytes), f.Close())
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, sum: sum, sha256: seg.SHA256}
@@ -138,7 +138,7 @@ func (r *segmentReader) batch() ([]byte, recordbatch.Info, error) {
 		return b, info, err
 	}
 	if got := hex.EncodeToString(r.sum.Sum(nil)); got != r.sha256 {
-		return nil, info, damaged(r.name, "its sha256 is %s, the manifest says %s", got, r.sha256)
+		return nil, info, damaged(r.name, "the file's sha256 is %s, but the manifest specifies %s", got, r.sha256)
 	}
 	return nil, info, io.EOF
 }
@@ -168,7 +168,7 @@ type decoder struct {
 func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 	if d.left == 0 {
 		if d.next != d.end {
-			return nil, recordbatch.Info{}, damaged(d.name, "it ends at offset %d, the manifest says %d", d.next, d.end)
+			return nil, recordbatch.Info{}, damaged(d.name, "the file ends at offset %d, but the manifest specifies %d", d.next, d.end)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -177,11 +177,11 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, d.unread(err)
 	}
 	if len(frame) < frameBytes {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: %d bytes are no batch", d.at, d.left)
+		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: the remaining %d bytes are too short for a batch", d.at, d.left)
 	}
 	size := frameBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
 	if size < recordbatch.HeaderBytes || size > min(d.left, batchBytesMax) {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: a batch of %d bytes where %d are left", d.at, size, d.left)
+		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: invalid batch length of %d bytes, with %d bytes left in the file", d.at, size, d.left)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.in, b); err != nil {
@@ -192,7 +192,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d, offset %d: %v", d.at, d.next, err)
 	}
 	if info.BaseOffset != d.next || int64(info.Count) > d.end-d.next {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: %d records from offset %d where %d to %d must be", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
+		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: a batch has %d records starting at offset %d, but offsets %d to %d are expected", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
 	}
 	d.at, d.left, d.next = d.at+size, d.left-size, d.next+int64(info.Count)
 	return b, info, nil
@@ -200,7 +200,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 
 func (d *decoder) unread(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return damaged(d.name, "it ends %d bytes too early", d.left)
+		return damaged(d.name, "the file is truncated: its last %d bytes are incomplete", d.left)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

@@ -76,9 +76,9 @@ func (t *target) older(ctx context.Context, add bool) (old *Manifest, err error)
 	case add:
 		return old, err
 	case err == nil:
-		return nil, fmt.Errorf("%w: it holds a backup of %s; --incremental adds to it", ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
+		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup", ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
 	case errors.Is(err, ErrNoManifest):
-		return nil, fmt.Errorf("%w, and what it holds is no backup, or one that did not come to its end: take another folder, or empty this one", ErrNotEmpty)
+		return nil, fmt.Errorf("%w and contains no complete backup; choose another location, or empty this one", ErrNotEmpty)
 	}
 	return nil, errors.Join(ErrNotEmpty, err)
 }
@@ -94,7 +94,7 @@ func (t *target) exclusive() bool {
 func (t *target) clear(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !ours(f.Name) {
-			return fmt.Errorf("%w: beside what an unfinished backup has left there is %.100q: take another place", ErrNotEmpty, f.Name)
+			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location", ErrNotEmpty, f.Name)
 		}
 	}
 	for _, f := range files {
@@ -138,7 +138,7 @@ func (t *target) strays(m *Manifest) (all []string) {
 func (t *target) apart() error {
 	id := make([]byte, endingBytes)
 	if _, err := rand.Read(id); err != nil {
-		return fmt.Errorf("backup: name of segments: %w", err)
+		return fmt.Errorf("backup: generate segment name suffix: %w", err)
 	}
 	t.ending = hex.EncodeToString(id)
 	return nil
@@ -194,7 +194,7 @@ func (t *target) removeThose(ctx context.Context, which func(name string) bool) 
 // commit makes m the manifest. installed says that it is in its place, or may be: then nothing that it names may be removed any more.
 func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err error) {
 	if err := m.check(); err != nil {
-		return false, fmt.Errorf("what was copied does not fit together: %w", err)
+		return false, fmt.Errorf("the new manifest failed validation: %w", err)
 	}
 	b, err := m.encode()
 	if err != nil {

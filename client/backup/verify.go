@@ -34,10 +34,10 @@ func openArchive(ctx context.Context, p Place, progress *Progress) (*archive, er
 	return &archive{p, m, progress}, nil
 }
 
-// Load reads the manifest of a backup in a folder, and checks that alone.
+// Load reads and validates the manifest of the backup in dir. It does not check the segment files.
 func Load(dir string) (*Manifest, error) { return LoadFrom(context.Background(), Folder(dir)) }
 
-// LoadFrom is Load for any place.
+// LoadFrom is like [Load], but reads from any [Place].
 func LoadFrom(ctx context.Context, p Place) (*Manifest, error) {
 	a, err := openArchive(ctx, p, nil)
 	if err != nil {
@@ -46,14 +46,17 @@ func LoadFrom(ctx context.Context, p Place) (*Manifest, error) {
 	return a.manifest, nil
 }
 
-// Verify reads a backup, all of it, and checks that every file is there as it was written and holds the records that
-// the manifest says. It needs no cluster. problems lists what is wrong, and where: each wraps ErrDamaged, and there are
-// no more than 100. err says that the backup could not be checked, or that it is none. progress may be nil.
+// Verify reads the whole backup in dir and checks that every segment file exists, matches its
+// checksum and contains the offsets listed in the manifest. It needs no cluster. progress may be
+// nil.
+//
+// problems describes up to 100 defects, each of which wraps [ErrDamaged]. err is non-nil if the
+// backup could not be checked, for example because the manifest is missing or invalid.
 func Verify(ctx context.Context, dir string, progress *Progress) (m *Manifest, problems []error, err error) {
 	return VerifyIn(ctx, Folder(dir), progress)
 }
 
-// VerifyIn is Verify for any place.
+// VerifyIn is like [Verify], but reads from any [Place].
 func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, problems []error, err error) {
 	a, err := openArchive(ctx, p, progress)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // segmentBytesMax is where a segment ends, unless one batch is larger.
 const segmentBytesMax = 256 << 20
 
-var errDropped = errors.New("what was written is not wanted any more")
+var errDropped = errors.New("the segment upload was canceled")
 
 // partitionWriter writes the segments of one partition.
 type partitionWriter struct {

@@ -60,7 +60,7 @@ func refusedSetting(req *multiraftv1.CreateTopicRequest) string {
 	for _, set := range req.GetSettings() {
 		n, err := strconv.Atoi(set.GetValue())
 		if set.GetName() == "min.insync.replicas" && (err != nil || n > int(req.GetReplicas()/2+1)) {
-			return "settings: min.insync.replicas can't be " + set.GetValue()
+			return "settings: min.insync.replicas cannot be " + set.GetValue()
 		}
 	}
 	return ""
@@ -95,7 +95,7 @@ func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPart
 	case t == nil:
 		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case int(req.GetPartitions()) < len(t.partitions):
-		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "partitions: none is ever taken away", 0))
+		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "partitions: the partition count cannot be reduced", 0))
 	}
 	s.c.extend(t, int(req.GetPartitions()))
 	return &multiraftv1.AddPartitionsResponse{TopicId: t.id, Partitions: uint32(len(t.partitions)), Ready: true}, nil
@@ -155,7 +155,7 @@ func (s *adminService) ClusterHealth(context.Context, *multiraftv1.ClusterHealth
 	for _, n := range s.c.nodes {
 		if n.server == nil {
 			resp.Healthy = false
-			resp.Reasons = append(resp.Reasons, &multiraftv1.HealthReason{What: "a node is down", Why: "it does not answer", Try: "start it"})
+			resp.Reasons = append(resp.Reasons, &multiraftv1.HealthReason{What: "a node is down", Why: "the node does not respond", Try: "start the node"})
 		}
 	}
 	return resp, nil
@@ -165,7 +165,7 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if req.GetGroupId() != 1 {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_GROUP", "no such group", 0))
+		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_GROUP", "no such Raft group", 0))
 	}
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: 1}
 	for _, n := range s.c.nodes {

@@ -22,35 +22,35 @@ const clusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
 // messageBytesMax is above any batch.
 const messageBytesMax = 64 << 20
 
-// Fault is what goes wrong with one append or read.
+// Fault is a failure to inject into one append or read. See [Cluster.SetFault].
 type Fault int
 
-// The zero Fault is none.
+// The faults that can be injected.
 const (
-	None           Fault = iota
-	NotLeader            // refused, with a hint when there is a leader
-	NoLeader             // refused
-	Overloaded           // refused, with a time to try again
-	DiskFull             // refused, likewise
-	TooLarge             // refused for good
-	UnknownLost          // OUTCOME_UNKNOWN, not stored
-	UnknownStored        // OUTCOME_UNKNOWN, stored
-	BreakBefore          // the connection's stream ends, nothing stored
-	BreakAfter           // the connection's stream ends before the answer, stored
-	SwallowedReply       // stored, never answered
-	Behind               // of a read: the node has not heard of the topic yet
-	Truncated            // of a read under way: the partition's first batch goes before it
-	Denied               // refused, since no rule lets the caller do that
+	None           Fault = iota // no fault; the zero value
+	NotLeader                   // reject with NOT_LEADER and the leader's address
+	NoLeader                    // reject with NO_LEADER
+	Overloaded                  // reject with OVERLOADED and a retry delay
+	DiskFull                    // reject with DISK_FULL and a retry delay
+	TooLarge                    // reject with BATCH_TOO_LARGE, which is not retriable
+	UnknownLost                 // return OUTCOME_UNKNOWN without storing the batch
+	UnknownStored               // store the batch, then return OUTCOME_UNKNOWN
+	BreakBefore                 // break the stream without storing the batch
+	BreakAfter                  // store the batch, then break the stream before the response
+	SwallowedReply              // store the batch and never respond
+	Behind                      // reject a read with UNKNOWN_TOPIC, like a node with stale metadata
+	Truncated                   // delete the partition's first batch during a read
+	Denied                      // reject with NOT_ALLOWED, as if no ACL allowed the request
 )
 
-// Call is what a Fault is chosen for.
+// Call describes the request for which the function passed to [Cluster.SetFault] chooses a Fault.
 type Call struct {
-	Node      uint64
-	Read      bool
+	Node      uint64 // ID of the node that received the request
+	Read      bool   // true for a read, false otherwise
 	Partition uint32
 }
 
-// Cluster is a set of nodes and topics.
+// Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
 	mu         sync.Mutex
 	nodes      []*node
@@ -91,12 +91,13 @@ type node struct {
 	free   func()       // gives back the address of a stopped one; nil = it is not kept
 }
 
-// Start starts nodes 1 to n.
+// Start starts a cluster of n nodes with IDs 1 to n.
 func Start(n int) (*Cluster, error) {
 	return StartAt(clusterID, slices.Repeat([]string{"127.0.0.1:0"}, n)...)
 }
 
-// StartAt starts a cluster with an id of its own and a node at each address, such as those of nodes that were stopped.
+// StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
+// different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
 	c := &Cluster{topics: make(map[string]*topic), creates: make(map[string]uint64), groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), consumers: make(map[string]*consumer),
 		recordsMax: 4 << 20, id: id}
@@ -110,13 +111,13 @@ func StartAt(id string, addrs ...string) (*Cluster, error) {
 	return c, nil
 }
 
-// StartNode starts a stopped node at its old address.
+// StartNode restarts a stopped node at its previous address.
 func (c *Cluster) StartNode(id uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.nodes[id-1]
 	if n.server != nil {
-		return fmt.Errorf("clienttest: node %d is running", id)
+		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
 	if n.free == nil {
 		if addr, free, err := reserve(n.addr); err == nil { // else addr is a host name, or Listen fails as well
@@ -141,7 +142,8 @@ func (c *Cluster) StartNode(id uint64) error {
 // serve ends when the server is stopped; any other end shows as a node that cannot be reached.
 func serve(s *grpc.Server, lis net.Listener) { _ = s.Serve(lis) }
 
-// StopNode breaks the node's connections, like a kill. Its partitions move to the next running node.
+// StopNode simulates a crash by stopping a node and breaking its connections. The next running node
+// becomes the leader of its partitions.
 func (c *Cluster) StopNode(id uint64) {
 	c.mu.Lock()
 	server := c.nodes[id-1].server
@@ -188,7 +190,7 @@ func (c *Cluster) Close() {
 	}
 }
 
-// Addrs are the nodes' client addresses.
+// Addrs returns the client addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,66 +201,69 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// SetFault lets f choose the fault of every append item and read from now on. f is called under a lock.
+// SetFault installs f, which chooses the Fault for every later append and read. f is called with
+// the cluster's lock held, so it must not call methods of the Cluster.
 func (c *Cluster) SetFault(f func(Call) Fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fault = f
 }
 
-// SetForward makes nodes that do not lead accept appends.
+// SetForward sets whether nodes accept appends for partitions that they do not lead.
 func (c *Cluster) SetForward(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.forward = on
 }
 
-// SetRecordBytesMax sets the limit that Describe announces.
+// SetRecordBytesMax sets the record size limit that Describe reports.
 func (c *Cluster) SetRecordBytesMax(n uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.recordsMax = n
 }
 
-// SetRetryAfter sets how long a rejected append tells the client to wait before it retries. The
-// default is 2 ms.
+// SetRetryAfter sets the retry delay in the response to a rejected append. The default is 2 ms.
 func (c *Cluster) SetRetryAfter(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.retryMs = uint32(d.Milliseconds())
 }
 
-// SetPlainOnly makes the nodes like those of earlier builds: they take no compressed batches, send none, ignore Kafka's settings of topics
-// and their first offsets, and name no version of the cluster. What is stored stays as it is.
+// SetPlainOnly makes the nodes behave like earlier builds: they neither accept nor send compressed
+// batches, ignore topic configs and start offsets, and report no cluster version. Stored data is
+// not changed.
 func (c *Cluster) SetPlainOnly(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.plainOnly = on
 }
 
-// SetTime sets the clock of the leaders, which stands still. Readers that ask for it hear from then on when batches were stored; before that
-// the nodes are like those of earlier builds, which do not tell.
+// SetTime sets the leaders' clock, which does not advance by itself. After the first call, nodes
+// report when batches were stored to Readers that set LogTimes. Before the first call they report
+// no times, like earlier builds.
 func (c *Cluster) SetTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.clock = t.Unix()
 }
 
-// Truncate drops the first batch of a partition, as retention does.
+// Truncate deletes the first batch of a partition, as retention would.
 func (c *Cluster) Truncate(name string, partition int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.topics[name].partitions[partition].truncate()
 }
 
-// DeleteRecords deletes the records of a partition before an offset inside its first batch, which stays.
+// DeleteRecords advances a partition's log start offset to before, which must be within the first
+// batch. The batch itself is kept.
 func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.topics[name].partitions[partition].logStart = before
 }
 
-// Append stores a batch directly, past all faults.
+// Append stores an encoded batch directly, bypassing injected faults.
 func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -268,14 +273,14 @@ func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	return nil
 }
 
-// Describes is how often Describe has been called.
+// Describes returns the number of Describe requests received so far.
 func (c *Cluster) Describes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.describes
 }
 
-// CreateTopic creates a topic directly. Its leaders are spread over the nodes.
+// CreateTopic creates a topic without an RPC and spreads its partition leaders over the nodes.
 func (c *Cluster) CreateTopic(name string, partitions int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -297,7 +302,7 @@ func (c *Cluster) extend(t *topic, n int) {
 	}
 }
 
-// DeleteTopic deletes a topic directly.
+// DeleteTopic deletes a topic without an RPC.
 func (c *Cluster) DeleteTopic(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -319,28 +324,28 @@ func (c *Cluster) delete(name string) {
 	delete(c.topics, name)
 }
 
-// MoveLeader makes a node lead a partition; 0 = nobody.
+// MoveLeader makes a node the leader of a partition. A leader of 0 leaves the partition leaderless.
 func (c *Cluster) MoveLeader(name string, partition int, leader uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.topics[name].partitions[partition].leader = leader
 }
 
-// ForgetProducers makes a partition forget its producers, as it does with those idle for long.
+// ForgetProducers discards a partition's producer state, as if all its producer IDs had expired.
 func (c *Cluster) ForgetProducers(name string, partition int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.topics[name].partitions[partition].sessions)
 }
 
-// Topics lists the topics' names.
+// Topics returns the names of all topics, sorted.
 func (c *Cluster) Topics() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Sorted(maps.Keys(c.topics))
 }
 
-// Records returns what a partition holds.
+// Records returns all records stored in a partition.
 func (c *Cluster) Records(name string, partition int) ([]recordbatch.Record, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -359,14 +364,14 @@ func (c *Cluster) Records(name string, partition int) ([]recordbatch.Record, err
 	return all, nil
 }
 
-// Batches is how many batches a partition holds.
+// Batches returns the number of batches stored in a partition.
 func (c *Cluster) Batches(name string, partition int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.topics[name].partitions[partition].batches)
 }
 
-// Compressed is how many batches of a partition are compressed.
+// Compressed returns the number of compressed batches stored in a partition.
 func (c *Cluster) Compressed(name string, partition int) (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

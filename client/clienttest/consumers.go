@@ -18,7 +18,7 @@ type consumerService struct {
 	node uint64
 }
 
-// SetConsumerGroup has a group of consumers as it is described, with its members.
+// SetConsumerGroup creates or replaces a consumer group with the members and offsets in d.
 func (c *Cluster) SetConsumerGroup(d *multiraftv1.DescribeConsumerGroupResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +81,7 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 }
 
 func consumerGroupInUse() error {
-	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the group has members", 0))
+	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
 }
 
 // positionOf finds or adds the position of a group in a partition.

@@ -22,12 +22,12 @@ func (s *adminService) UndeleteTopic(_ context.Context, req *multiraftv1.Undelet
 	defer s.c.mu.Unlock()
 	i := slices.IndexFunc(s.c.deleted, func(t *topic) bool { return t.id == req.GetTopicId() })
 	if i < 0 {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no deleted topic named "+req.GetName()+" can be taken back", 0))
+		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no deleted topic named "+req.GetName()+" can be undeleted", 0))
 	}
 	t := s.c.deleted[i]
 	name := cmp.Or(req.GetNewName(), t.name)
 	if s.c.topics[name] != nil {
-		return nil, statusOf(refusal(codes.AlreadyExists, "TOPIC_EXISTS", "there is a topic named "+name+" now", 0))
+		return nil, statusOf(refusal(codes.AlreadyExists, "TOPIC_EXISTS", "a topic named "+name+" already exists", 0))
 	}
 	s.c.drop(t.id)
 	for _, p := range t.partitions {

@@ -1,9 +1,11 @@
-// Package clienttest is a cluster in memory for tests of what talks to one: several nodes that serve
-// LogService, AdminService and ConsumerService on loopback ports, in one process, and misbehave when asked to.
+// Package clienttest provides an in-memory multiraftd cluster for testing client code. Its nodes
+// run in the test process and serve LogService, AdminService and ConsumerService on loopback ports.
 //
-// Partitions judge batches as multiraftd does: by producer, epoch and sequence, with a window of five. So a
-// test can see whether a client stores each record once and in order, while a Fault makes nodes refuse,
-// lose answers, and break connections, and while leaders move and nodes stop.
+// Partitions deduplicate batches as multiraftd does: by producer ID, epoch and sequence number,
+// with a window of five batches. A test can therefore check that a client stores each record once
+// and in order while leaders move, nodes stop, and an injected [Fault] rejects requests, drops
+// responses or breaks connections.
 //
-// It does not run Raft, store anything, or forward: by default a node that does not lead answers NOT_LEADER.
+// The cluster does not run Raft or write to disk. By default it does not forward appends either: a
+// node that is not the leader responds with NOT_LEADER.
 package clienttest

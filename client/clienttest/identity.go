@@ -19,15 +19,17 @@ const (
 	recoveryKey = "multiraft-recovery"
 )
 
-// SetID gives the cluster another id. "" = its nodes name none and check none, as those of older versions.
+// SetID changes the cluster ID. With an empty ID, the nodes neither report nor check a cluster ID,
+// like older builds.
 func (c *Cluster) SetID(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.id = id
 }
 
-// SetRecovery has nodes say that the cluster was recovered from a minority of its disks, by the number of that; 0 = they say nothing, as
-// before the first time, and as a disk from then does for ever.
+// SetRecovery sets the disaster recovery number that nodes report in every response. With 0 they
+// report none, like a cluster that was never recovered or a node whose data predates the first
+// recovery.
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +38,8 @@ func (c *Cluster) SetRecovery(number uint64) {
 	}
 }
 
-// SetLogin makes nodes refuse, with LOGIN_FAILED, all calls but those of a user with this password; "", "" = none, as at the beginning.
+// SetLogin makes nodes reject every request with LOGIN_FAILED unless it has these credentials. An
+// empty user disables authentication, which is the default.
 func (c *Cluster) SetLogin(user, password string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -150,13 +150,13 @@ func (s *logService) locate(item *multiraftv1.AppendItem) (*partition, *multiraf
 func (s *logService) refuse(p *partition, f Fault) *multiraftv1.AppendError {
 	switch {
 	case f == NoLeader || p.leader == 0:
-		return refusal(codes.Unavailable, "NO_LEADER", "an election is going on", retryMillis)
+		return refusal(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis)
 	case f == NotLeader || p.leader != s.node && !s.c.forward:
-		e := refusal(codes.Unavailable, "NOT_LEADER", "another node leads", retryMillis)
+		e := refusal(codes.Unavailable, "NOT_LEADER", "another node is the leader", retryMillis)
 		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leader, 10), "leader_addr": s.c.nodes[p.leader-1].addr}
 		return e
 	case f == Overloaded:
-		return refusal(codes.ResourceExhausted, "OVERLOADED", "too much in flight", retryMillis)
+		return refusal(codes.ResourceExhausted, "OVERLOADED", "too much data in flight", retryMillis)
 	case f == DiskFull:
 		return refusal(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillis)
 	case f == TooLarge:
@@ -171,7 +171,7 @@ func (s *logService) refuse(p *partition, f Fault) *multiraftv1.AppendError {
 
 // denied is what multiraftd says to who may not do something with a topic.
 func denied(operation string) *multiraftv1.AppendError {
-	return refusal(codes.PermissionDenied, "NOT_ALLOWED", "User:somebody may not "+operation+" this topic: no rule allows it", 0)
+	return refusal(codes.PermissionDenied, "NOT_ALLOWED", "User:test may not "+operation+" this topic: no ACL allows it", 0)
 }
 
 // statusOf is the error of a unary call for what the stream says in an item.

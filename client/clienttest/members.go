@@ -21,7 +21,7 @@ type consumer struct {
 	leaves []*multiraftv1.TopicPartition // it was told to let go of them, and has not said that it did
 }
 
-// ForgetConsumers has a group go on without its members, as if they had been silent for too long.
+// ForgetConsumers removes all members from a consumer group, as if their sessions had timed out.
 func (c *Cluster) ForgetConsumers(group string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +78,7 @@ func partitions(topics []*multiraftv1.PartitionsOfTopic) (all []*multiraftv1.Top
 }
 
 func consumerReplaced() error {
-	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_REPLACED", "the group has gone on without this member", 0))
+	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_REPLACED", "this member was removed from the consumer group", 0))
 }
 
 func (c *Cluster) forget(g *multiraftv1.DescribeConsumerGroupResponse, id string) {

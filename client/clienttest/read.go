@@ -61,7 +61,7 @@ func (s *logService) begin(req *multiraftv1.ReadRequest) (*reading, *multiraftv1
 	}
 	switch s.c.faultOf(Call{Node: s.node, Read: true, Partition: req.GetPartition()}) {
 	case NoLeader:
-		return nil, nil, statusOf(refusal(codes.Unavailable, "NO_LEADER", "an election is going on", retryMillis))
+		return nil, nil, statusOf(refusal(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis))
 	case Behind:
 		return nil, nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case Denied:

@@ -134,13 +134,13 @@ func TestANightOfBackups(t *testing.T) {
 	load := r.load()
 	log := filepath.Join(t.TempDir(), "keeper")
 	keeper := r.keeper(log)
-	r.waitFor(log, "points to restore", 4)
+	r.waitFor(log, "restore points", 4)
 
 	// The store is away for a while: what is there stays, and backups go on when it is back.
 	r.stop()
-	r.waitFor(log, "no backup: ", 1)
+	r.waitFor(log, "backup failed: ", 1)
 	r.start()
-	r.waitFor(log, "points to restore", 6)
+	r.waitFor(log, "restore points", 6)
 
 	// Killed in the middle of a backup, again and again: the one before is whole, and the next one goes on.
 	for i := range 3 {
@@ -150,10 +150,10 @@ func TestANightOfBackups(t *testing.T) {
 		r.must(r.cluster, "backup", "verify", r.place)
 		again := filepath.Join(t.TempDir(), fmt.Sprint("keeper", i))
 		keeper = r.keeper(again)
-		r.waitFor(again, "points to restore", 2)
+		r.waitFor(again, "restore points", 2)
 		log = again
 	}
-	r.waitFor(log, "points to restore: 8", 1)
+	r.waitFor(log, "restore points: 8", 1)
 	if _, err := keeper.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -189,10 +189,10 @@ func TestANightOfBackups(t *testing.T) {
 func TestWhatIsWrongWithTheStoreIsSaid(t *testing.T) {
 	r := newRig(t)
 	for _, tt := range []struct{ env, place, says string }{
-		{"", "s3://other/x", "there is no bucket other"},
-		{"AWS_ACCESS_KEY_ID=nobody", r.place, "see AWS_ACCESS_KEY_ID"},
-		{"AWS_SECRET_ACCESS_KEY=wrong", r.place, "see AWS_SECRET_ACCESS_KEY"},
-		{"AWS_ENDPOINT_URL=http://127.0.0.1:1", r.place, "does not answer"},
+		{"", "s3://other/x", "bucket other does not exist"},
+		{"AWS_ACCESS_KEY_ID=nobody", r.place, "check AWS_ACCESS_KEY_ID"},
+		{"AWS_SECRET_ACCESS_KEY=wrong", r.place, "check AWS_SECRET_ACCESS_KEY"},
+		{"AWS_ENDPOINT_URL=http://127.0.0.1:1", r.place, "is unreachable"},
 	} {
 		cmd := r.command(r.cluster, "backup", tt.place, "--timeout", "5s")
 		if tt.env != "" {

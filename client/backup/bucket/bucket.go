@@ -32,24 +32,26 @@ const (
 	regionDefault = "us-east-1"
 )
 
-// Config says which part of which bucket it is, and who asks.
+// Config holds the location of a backup in an object store and the credentials to access it.
 type Config struct {
 	// URL is s3://BUCKET or s3://BUCKET/PATH.
 	URL string
-	// Endpoint is the store's address, such as https://s3.example.org:9000. Default: Amazon's.
+	// Endpoint is the URL of the object store, such as https://s3.example.org:9000. The default is
+	// Amazon S3.
 	Endpoint string
-	// Region is where the bucket is. Default: us-east-1, which other stores than Amazon's don't care about.
+	// Region is the bucket's region. The default is us-east-1.
 	Region string
-	// AccessKey, SecretKey and, for those that end, SessionToken are the credentials.
+	// AccessKey and SecretKey are the credentials. Temporary credentials also need SessionToken.
 	AccessKey, SecretKey, SessionToken string
-	// CredentialsFile has them where AccessKey is empty, in the form of ~/.aws/credentials, under Profile (default: default).
+	// CredentialsFile is a file in the format of ~/.aws/credentials, which is read if AccessKey and
+	// SecretKey are empty. Profile selects a section of the file; the default is "default".
 	CredentialsFile, Profile string
 }
 
-// IsURL says whether s is meant for this package.
+// IsURL reports whether s starts with "s3:", ignoring case.
 func IsURL(s string) bool { return len(s) >= 3 && strings.EqualFold(s[:3], "s3:") }
 
-// Bucket is a backup.Place.
+// Bucket is a [backup.Place] and [backup.Swapper] in an S3-compatible object store.
 type Bucket struct {
 	core     minio.Core
 	name     string
@@ -57,7 +59,8 @@ type Bucket struct {
 	endpoint string
 }
 
-// Open makes no request: whether the store is there shows with the first one.
+// Open validates c, loads the credentials and returns a Bucket. Open sends no request, so an
+// unreachable object store is detected only on first use.
 func Open(c Config) (*Bucket, error) {
 	name, path, err := parseURL(c.URL)
 	if err != nil {
@@ -89,7 +92,7 @@ func parseURL(s string) (bucket, prefix string, err error) {
 	}
 	bucket, path, _ := strings.Cut(rest, "/")
 	if !ok || bucket == "" || strings.ContainsAny(bucket, "@:?#% ") {
-		return "", "", fmt.Errorf("%q names no bucket: type s3://BUCKET/PATH; the store's address goes into --s3-endpoint or AWS_ENDPOINT_URL", s)
+		return "", "", fmt.Errorf("%q has no valid bucket name; use s3://BUCKET/PATH, and set the object store's address with --s3-endpoint or AWS_ENDPOINT_URL", s)
 	}
 	var parts []string
 	for part := range strings.SplitSeq(path, "/") {
@@ -97,7 +100,7 @@ func parseURL(s string) (bucket, prefix string, err error) {
 		case "":
 			continue // slashes at the end, or two of them
 		case ".", "..":
-			return "", "", fmt.Errorf("%q: object stores know no %q", s, part)
+			return "", "", fmt.Errorf("%q: an object store path must not contain %q", s, part)
 		}
 		parts = append(parts, part)
 	}
@@ -110,17 +113,17 @@ func parseURL(s string) (bucket, prefix string, err error) {
 func parseEndpoint(s string) (*url.URL, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, fmt.Errorf("the store's address %q is none: type it as https://HOST or http://HOST:PORT, without a path", s)
+		return nil, fmt.Errorf("invalid object store endpoint %q; use https://HOST or http://HOST:PORT, without a path", s)
 	}
 	return u, nil
 }
 
-// String is part of backup.Place.
+// String returns the location as s3://BUCKET/PATH.
 func (b *Bucket) String() string {
 	return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/")
 }
 
-// Put is part of backup.Place.
+// Put uploads a file. It implements [backup.Place].
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
 	var first bytes.Buffer // most segments are small
 	n, err := io.CopyN(&first, content, partBytes)
@@ -133,8 +136,8 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	return b.explain(err)
 }
 
-// Swap is part of backup.Swapper. It uses a conditional write, or a plain one if the store reports
-// that it does not implement them.
+// Swap implements [backup.Swapper] with a conditional write. It falls back to an unconditional
+// write if the object store reports that conditional writes are not implemented.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
 	options := minio.PutObjectOptions{DisableMultipart: true, Progress: moving{ctx}}
 	if old == nil {
@@ -175,7 +178,7 @@ func (m moving) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Get is part of backup.Place.
+// Get opens a file for download and returns its size. It implements [backup.Place].
 func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
@@ -184,7 +187,7 @@ func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, er
 	return &download{ctx: ctx, bucket: b, object: b.prefix + name, etag: info.ETag, size: info.Size, body: body}, info.Size, nil
 }
 
-// Remove is part of backup.Place.
+// Remove deletes a file. It implements [backup.Place].
 func (b *Bucket) Remove(ctx context.Context, name string) error {
 	err := b.explain(b.core.Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -193,7 +196,7 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// List is part of backup.Place.
+// List lists all files under the key prefix. It implements [backup.Place].
 func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

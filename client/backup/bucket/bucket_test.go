@@ -70,7 +70,7 @@ func TestCredentialsComeFromTheConfigurationOrAFile(t *testing.T) {
 		{Config{CredentialsFile: file, Profile: "other"}, keys{"other", "s", "t"}, ""},
 		{Config{CredentialsFile: file, Profile: "third"}, keys{}, "under [third]"},
 		{Config{CredentialsFile: file + "x"}, keys{}, "no such file"},
-		{Config{AccessKey: "a"}, keys{}, "one is empty"},
+		{Config{AccessKey: "a"}, keys{}, "is set; set both"},
 		{Config{}, keys{}, "set AWS_ACCESS_KEY_ID"},
 	} {
 		got, err := tt.config.keys()
@@ -93,8 +93,8 @@ func FuzzKeys(f *testing.F) {
 
 func TestWhatAStoreRefusesIsSaidWithWhatHelps(t *testing.T) {
 	for code, want := range map[string]string{
-		"NoSuchBucket": "there is no bucket logs at http://127.0.0.1", "InvalidAccessKeyId": "see AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "see AWS_SECRET_ACCESS_KEY",
-		"RequestTimeTooSkewed": "the clock of this machine", "AccessDenied": "s3:PutObject", "ExpiredToken": "get new ones", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
+		"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
+		"RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
 	} {
 		b := open(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/xml")

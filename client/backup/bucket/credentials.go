@@ -19,18 +19,18 @@ func (c *Config) keys() (keys, error) {
 	case c.AccessKey != "" && c.SecretKey != "":
 		return keys{c.AccessKey, c.SecretKey, c.SessionToken}, nil
 	case c.AccessKey != "" || c.SecretKey != "":
-		return keys{}, errors.New("of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY one is empty: set both")
+		return keys{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")
 	case c.CredentialsFile == "":
-		return keys{}, errors.New("there are no credentials for the object store: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file with --s3-credentials")
+		return keys{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass a credentials file with --s3-credentials")
 	}
 	b, err := os.ReadFile(c.CredentialsFile)
 	if err != nil {
-		return keys{}, fmt.Errorf("credentials for the object store: %w; AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY do as well", err)
+		return keys{}, fmt.Errorf("read the object store credentials: %w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
 	profile := cmp.Or(c.Profile, profileDefault)
 	k := parseKeys(string(b), profile)
 	if k.id == "" || k.secret == "" {
-		return keys{}, fmt.Errorf("credentials for the object store: %s has no aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
+		return keys{}, fmt.Errorf("read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
 	}
 	return k, nil
 }

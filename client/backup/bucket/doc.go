@@ -1,12 +1,15 @@
-// Package bucket keeps backups in object stores that speak Amazon's S3: Amazon's own, Ceph, Garage, MinIO, SeaweedFS and others.
+// Package bucket stores backups in S3-compatible object stores, such as Amazon S3, Ceph, Garage,
+// MinIO and SeaweedFS.
 //
-//	Place         object
-//	Put           PUT, or a multipart upload from 8 MiB on
-//	Get           GET, which goes on where it was cut off
-//	Remove, List  DELETE, ListObjectsV2
+// A [Bucket] is a backup.Place that consists of a whole S3 bucket or of the objects under a key
+// prefix. The S3 bucket must already exist. The methods use these S3 requests:
 //
-// A place is a bucket, or a part of one: all objects whose names begin with a path. The bucket has to be there.
+//	Put     PutObject, or a multipart upload for 8 MiB or more
+//	Get     GetObject, resumed with a range request if the download is interrupted
+//	Remove  DeleteObject
+//	List    ListObjectsV2
 //
-// It asks no one for credentials: it has those that it is given, or those of a file. Above all it never asks a cloud's metadata address for
-// some, as other clients do when they have none.
+// Credentials come only from [Config] or from the credentials file that it names. Unlike other S3
+// clients, this package never queries an instance metadata service or any other credential
+// provider.
 package bucket

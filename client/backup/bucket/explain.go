@@ -22,7 +22,7 @@ func (b *Bucket) explain(err error) error {
 		err = unreachable.Err // without the address, which follows
 	}
 	if unreachable != nil || errors.As(err, &dial) {
-		return fmt.Errorf("the object store at %s does not answer: %w; --s3-endpoint or AWS_ENDPOINT_URL names another address", b.endpoint, err)
+		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL", b.endpoint, err)
 	}
 	var r minio.ErrorResponse
 	if !errors.As(err, &r) {
@@ -41,24 +41,24 @@ func (b *Bucket) explain(err error) error {
 func (b *Bucket) meaning(r *minio.ErrorResponse) string {
 	switch r.Code {
 	case "NoSuchBucket":
-		return fmt.Sprintf("there is no bucket %s at %s: make it, or name another one", b.name, b.endpoint)
+		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one", b.name, b.endpoint)
 	case "InvalidAccessKeyId":
-		return fmt.Sprintf("%s does not know the access key: see AWS_ACCESS_KEY_ID", b.endpoint)
+		return fmt.Sprintf("the object store at %s does not recognize the access key; check AWS_ACCESS_KEY_ID", b.endpoint)
 	case "SignatureDoesNotMatch":
-		return "the secret key does not belong to the access key: see AWS_SECRET_ACCESS_KEY"
+		return "the secret key does not match the access key; check AWS_SECRET_ACCESS_KEY"
 	case "ExpiredToken", "InvalidToken":
-		return "the credentials have ended, or AWS_SESSION_TOKEN does not belong to them: get new ones"
+		return "the credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials"
 	case "RequestTimeTooSkewed", "RequestExpired":
-		return "the clock of this machine differs from that of the object store by too much: set it"
+		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":
-		return fmt.Sprintf("the access key may not do that with bucket %s: it needs s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject", b.name)
+		return fmt.Sprintf("access to bucket %s was denied; the access key needs s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject", b.name)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "IllegalLocationConstraintException":
 		if r.Region != "" {
-			return fmt.Sprintf("bucket %s is in another region: set AWS_REGION=%s", b.name, r.Region)
+			return fmt.Sprintf("bucket %s is in another region; set AWS_REGION=%s", b.name, r.Region)
 		}
-		return fmt.Sprintf("bucket %s is in another region: set AWS_REGION to it", b.name)
+		return fmt.Sprintf("bucket %s is in another region; set AWS_REGION to the bucket's region", b.name)
 	case "InvalidBucketName":
-		return fmt.Sprintf("%q is no name of a bucket", b.name)
+		return fmt.Sprintf("%q is not a valid bucket name", b.name)
 	}
 	return ""
 }
