@@ -29,7 +29,7 @@ func (c *Config) validateAccess(bad func(string, ...any)) {
 		}
 	}
 	if (c.User == "") != (c.Password == "") {
-		bad("--user and --password-file belong together")
+		bad("--user and a password (--password-file or MULTIRAFT_PASSWORD) must be set together")
 	}
 	if c.User != "" {
 		if err := clustermeta.ValidateUserName(c.User); err != nil {
@@ -40,14 +40,16 @@ func (c *Config) validateAccess(bad func(string, ...any)) {
 		return
 	}
 	if len(c.Admins) == 0 {
-		bad("--admins is missing: with --authorization it names who needs no rule, as User:NAME, and so can make the first one")
+		bad("--admins is missing: --authorization on requires at least one super user (User:NAME) who can create the first ACL")
 	}
 	if len(c.Bootstrap) > 1 && (!c.ClientTLS.Set() || c.ClientTLS.CA == "") {
-		bad("--authorization takes --client-tls-cert, --client-tls-key and --client-tls-ca where there are several nodes: they prove to each other who they are (mrctl cert node DIR ID HOST)")
+		bad("--authorization on requires --client-tls-cert, --client-tls-key and --client-tls-ca in a multi-node cluster, " +
+			"because nodes authenticate to each other with certificates (create them with mrctl cert node DIR ID HOST)")
 	}
 }
 
-// NewGate makes what decides on a node who may do what, from what its core knows.
+// NewGate returns the authorizer for a node. It sets the Meta, Informed and CaughtUp fields of cfg
+// so that the authorizer uses the cluster metadata held by core.
 func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 	cfg.Meta, cfg.Informed, cfg.CaughtUp = func() *clustermeta.State { return core.Table().Meta }, core.Informed, core.CaughtUp
 	return access.NewGate(cfg)
@@ -114,13 +116,14 @@ func (n *Node) foundAccess(ctx context.Context) {
 		a := n.core.Table().Meta.Access()
 		if a.Revision() > 0 {
 			if !a.Authorization() {
-				n.cfg.Logger.Warn("--authorization is on, and the cluster's is off: this node asks rules all the same; mrctl cluster authorization on has the others do so")
+				n.cfg.Logger.Warn("--authorization is on, but authorization is disabled cluster-wide: this node enforces ACLs anyway; " +
+					"run mrctl cluster authorization on to enforce them on all nodes")
 			}
 			return
 		}
 		if n.core.Version() >= raftcore.Version5 && n.registered(n.core.Table().Meta) {
 			if err := n.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
-				n.cfg.Logger.Warn("the cluster's first user could not be made", "err", err)
+				n.cfg.Logger.Warn("cannot create the cluster's first user", "err", err)
 			}
 		}
 		select {
@@ -161,8 +164,8 @@ func (n *Node) sayAccess(ctx context.Context) {
 		return // it ends, and says why
 	}
 	if n.gate.On() {
-		n.cfg.Logger.Info("authorization is on: clients log in, and may do what rules allow", "admins", strings.Join(n.cfg.Admins, ","))
+		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))
 		return
 	}
-	n.cfg.Logger.Info("authorization is off: whoever reaches the client address may do everything")
+	n.cfg.Logger.Info("authorization is off: any client that can connect has full access")
 }

@@ -126,7 +126,7 @@ func TestANewClusterWithAuthorizationAsksFromItsFirstMomentOn(t *testing.T) {
 	ctx := testkit.Context(t)
 	n := startNode(t, authorized)
 	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
-	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS may not create topic:t") {
+	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
 		t.Errorf("nobody is told %v", err)
 	}
 	awaitFirstUser(t, n)

@@ -13,49 +13,59 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// Parts are what the actors of a node work with. Time, randomness, disk and network come in here and nowhere
-// else: with a queue for a dispatcher the same actors run in the simulator.
+// Parts holds the dependencies of a node's actors. The actors access time, randomness, disk and
+// network only through Parts, so the simulator can run the same actors deterministically.
 type Parts struct {
-	KV     store.KV
+	// KV is the node's store.
+	KV store.KV
+	// Sender sends messages to other nodes.
 	Sender dispatch.Sender
 	// Snapshots sends snapshots to other nodes.
 	Snapshots actors.SnapshotSender
-	Clock     actors.Clock
-	// Tracing observes; its zero value does not.
+	// Clock provides the current time.
+	Clock actors.Clock
+	// Tracing records spans. The zero value disables tracing.
 	Tracing actors.Tracing
-	// Space says how full the disk is; nil = not full.
+	// Space reports how full the disk is. If Space is nil, the disk is never considered full.
 	Space *actors.Space
-	// Dispatcher runs all actors, but for those that have one of their own, if it is set: Partitions the replicas of
-	// partitions, Disk the LogWriter. A slow dispatcher is a slow disk.
+	// Dispatcher runs the actors. If set, Partitions runs the partition replicas instead, and Disk
+	// runs the log writer. A slow Disk dispatcher simulates a slow disk.
 	Dispatcher, Partitions, Disk actor.Dispatcher
-	// Raise keeps builds that do not know a version out of the store and off the connections; nil = there are none.
+	// Raise is called before the node starts to use a new cluster version. It must lock builds that
+	// do not support that version out of the store and the peer connections. Raise may be nil.
 	Raise func(raftcore.Version) error
-	// OnFailure is told, once, that nothing will be acknowledged any more.
+	// OnFailure is called once, when the store has failed and the node stops acknowledging writes.
 	OnFailure func(error)
-	Logger    *slog.Logger
+	// Logger receives the actors' log.
+	Logger *slog.Logger
 
-	// Controller says how the cluster is kept: dispatch.Config's.
+	// Controller configures the controller, which places replicas and balances leaders.
 	Controller actors.ControllerConfig
-	// MetadataKeep is dispatch.Config's.
+	// MetadataKeep sets the field of the same name in [dispatch.Config].
 	MetadataKeep actors.Keep
-	// ChunkBytes is actors.ReplicaConfig's.
+	// ChunkBytes sets the field of the same name in [actors.ReplicaConfig].
 	ChunkBytes int
-	// CacheBytes, EntryBytesMax and RetentionTicks are those of actors.ReplicaConfig; 0 = what every node has.
+	// CacheBytes, EntryBytesMax and RetentionTicks set the fields of the same names in
+	// [actors.ReplicaConfig]. Zero selects the default.
 	CacheBytes, EntryBytesMax, RetentionTicks int
-	// Recent is actors.ReplicaConfig's.
+	// Recent is the cache of recent log entries that all replicas share.
 	Recent *store.Recent
-	// CommitBytesMax is actors.LogWriterConfig's.
+	// CommitBytesMax sets the field of the same name in [actors.LogWriterConfig].
 	CommitBytesMax int
-	// Adjust changes what every node has, before anything starts; nil = nothing. Small limits take the simulator to where
-	// only large entries and many groups lead a real node.
+	// Adjust, if set, can modify the configuration before any actor starts. The simulator uses
+	// small limits to reach states that a real node reaches only with large entries or many Raft
+	// groups.
 	Adjust func(*dispatch.Config)
 
+	// ActorCounters, CoreCounters and RouterCounters collect the metrics of the actors, the Raft
+	// core and the router.
 	ActorCounters  *actors.Counters
 	CoreCounters   *raftcore.Counters
 	RouterCounters *dispatch.Counters
 }
 
-// Assemble starts the actors of node self over what its store holds, with the limits that every node has.
+// Assemble starts the actors of node self on the data in p.KV, with the same default limits as
+// [Start]. It opens no listeners and starts no tick loop.
 func Assemble(self store.Node, p Parts) *dispatch.Core {
 	props := []actor.PropsOption{actor.WithDispatcher(p.Dispatcher)}
 	var partitions, disk []actor.PropsOption
@@ -83,7 +93,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	return dispatch.StartCore(cfg)
 }
 
-// ElectionTicks is how many ticks of a node's clock make an election timeout.
+// ElectionTicks is the number of clock ticks in one election timeout.
 const ElectionTicks = electionTicks
 
 func (n *Node) parts() Parts {

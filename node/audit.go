@@ -130,7 +130,7 @@ func (a *audit) write() {
 	a.lost.Add(uint64(n))
 	if now := time.Now(); now.Sub(a.complainedAt) >= auditComplaintTime {
 		a.complainedAt = now
-		a.log.Error("--audit-log can't be written: who was refused what is lost", "file", a.path, "err", err)
+		a.log.Error("cannot write to --audit-log: audit events are being lost", "file", a.path, "err", err)
 	}
 }
 
@@ -140,5 +140,5 @@ func (a *audit) Each(f func(name, label, value, help string, v uint64)) {
 	if a != nil {
 		lost = a.lost.Load()
 	}
-	f("audit_lines_lost_total", "", "", "Lines of --audit-log that were lost: they came faster than the disk took them, or it took none.", lost)
+	f("audit_lines_lost_total", "", "", "Audit log lines dropped because the disk was too slow or a write failed.", lost)
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// DataError says why a node does not start on this data directory. Nothing in it was changed.
+// DataError reports that a node cannot run on its data directory. The stored data is left
+// unchanged.
 type DataError struct{ Reason string }
 
+// Error returns Reason.
 func (e *DataError) Error() string { return e.Reason }
 
 // founder founds a cluster together with the other nodes of the bootstrap set (rule 26):
@@ -61,11 +63,11 @@ func (f *founder) run(ctx context.Context) error {
 			continue
 		}
 		if round%reportEvery == 0 {
-			f.log.Info("founding the cluster", "waiting", waiting)
+			f.log.Info("bootstrapping the cluster", "waiting", waiting)
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("founding the cluster: %s: %w", waiting, ctx.Err())
+			return fmt.Errorf("bootstrapping the cluster: %s: %w", waiting, ctx.Err())
 		case <-time.After(probeInterval):
 		}
 	}
@@ -79,7 +81,7 @@ func (f *founder) round(ctx context.Context) (waiting string, err error) {
 	for _, id := range sortedIDs(f.peers) {
 		answer, err := f.ask(ctx, id)
 		if err != nil {
-			return fmt.Sprintf("node %d at %s does not answer: %s", id, f.peers[id], dial.Cause(err)), nil
+			return fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peers[id], dial.Cause(err)), nil
 		}
 		if err := f.check(id, answer); err != nil {
 			return "", err
@@ -101,20 +103,20 @@ func (f *founder) ask(ctx context.Context, id raftcore.NodeID) (*raftv1.ProbeRes
 // check refuses what can't be right whatever this node's state is.
 func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	if a.GetNodeId() != uint64(id) {
-		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but node %d answers there", id, f.peers[id], a.GetNodeId())}
+		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d", id, f.peers[id], a.GetNodeId())}
 	}
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
-		return &DataError{fmt.Sprintf("cluster %s exists already (node %d is a member) and this data directory is empty: "+
-			"a node that has lost its data can't come back as node %d, since it may have acknowledged what it no longer has. "+
-			"Put the data of node %d back, or replace it by a new one: mrctl node remove %d --force, then start it with --join %s instead of --node-id and --bootstrap, "+
-			"on an empty data directory", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
+		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty: "+
+			"node %d cannot rejoin without its data, because it may have acknowledged writes that it no longer has. "+
+			"Restore the data directory of node %d, or replace the node: run mrctl node remove %d --force, "+
+			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), bootstrapHash(f.self.Bootstrap)) {
-		return &DataError{fmt.Sprintf("node %d at %s was started with another --bootstrap: all nodes must list the same set, here %s", id, f.peers[id], f.self.Bootstrap)}
+		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap: all nodes must use the same list, and this node has %s", id, f.peers[id], f.self.Bootstrap)}
 	}
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
-		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, this node to cluster %s", id, f.peers[id], a.GetClusterId(), f.self.Cluster)}
+		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s", id, f.peers[id], a.GetClusterId(), f.self.Cluster)}
 	}
 	return nil
 }
@@ -125,14 +127,14 @@ func (f *founder) found(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (wait
 	for _, id := range sortedIDs(f.peers) {
 		if uuid := answers[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
-				return "", &DataError{fmt.Sprintf("the listed nodes are founding two clusters, %s and %s: empty the data directories of one", next.Cluster, uuid)}
+				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap are bootstrapping two different clusters, %s and %s: empty the data directories of one of the clusters", next.Cluster, uuid)}
 			}
 			next.Cluster = uuid
 		}
 	}
 	if next.Cluster == "" {
 		if lowest := sortedIDs(f.peers); len(lowest) > 0 && lowest[0] < f.self.NodeID {
-			return fmt.Sprintf("node %d draws the cluster's id", lowest[0]), nil
+			return fmt.Sprintf("node %d has not generated the cluster ID yet", lowest[0]), nil
 		}
 		next.Cluster = f.uuid()
 	}
@@ -146,7 +148,7 @@ func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiti
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
 	for _, id := range sortedIDs(f.peers) {
 		if answers[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
-			return fmt.Sprintf("node %d has not taken the cluster's id yet", id), nil
+			return fmt.Sprintf("node %d has not stored the cluster ID yet", id), nil
 		}
 		members[raftcore.ReplicaID(id)] = id
 		version = min(version, raftcore.Version(answers[id].GetVersion()))
@@ -173,6 +175,6 @@ func (f *founder) save(b *store.Batch, next store.Node) error {
 	}
 	f.self = next
 	f.saved(next)
-	f.log.Info("founding the cluster", "state", strings.TrimPrefix(next.State.String(), "STORE_STATE_"), "cluster", next.Cluster)
+	f.log.Info("bootstrapping the cluster", "state", strings.TrimPrefix(next.State.String(), "STORE_STATE_"), "cluster", next.Cluster)
 	return nil
 }

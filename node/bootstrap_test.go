@@ -249,7 +249,7 @@ func TestANodeThatIsStillFoundingNeedsNoBootstrapFlagToWaitForTheOthers(t *testi
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	waits := slog.New(slog.NewTextHandler(cancelOn{"does not answer", cancel}, nil))
+	waits := slog.New(slog.NewTextHandler(cancelOn{"is unreachable", cancel}, nil))
 	_, err := Start(ctx, Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits})
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("%v: it did not wait for the nodes that it founds the cluster with", err)

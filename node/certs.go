@@ -39,7 +39,7 @@ func (c *Config) validateTLS(bad func(string, ...any)) {
 		bad("%s", f)
 	}
 	if c.TLSOptional && !c.ClientTLS.Set() && !c.PeerTLS.Set() {
-		bad("--tls-optional has nothing to be optional: give --client-tls-* or --peer-tls-* too")
+		bad("--tls-optional requires TLS: also set --client-tls-* or --peer-tls-*")
 	}
 }
 

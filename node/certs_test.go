@@ -40,13 +40,13 @@ func TestAPeerAddressBeyondLoopbackNeedsTLSOrSaysInsecure(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		"neither":              {func(*Config) {}, "--peer-addr 0.0.0.0:7081 is not a loopback address, and peers are not authenticated: give --peer-tls-cert"},
+		"neither":              {func(*Config) {}, "--peer-addr 0.0.0.0:7081 is not a loopback address, and peers are not authenticated: set --peer-tls-cert"},
 		"TLS":                  {func(c *Config) { c.PeerTLS = secure }, ""},
 		"TLS for clients only": {func(c *Config) { c.ClientTLS = secure }, "is not a loopback address"},
 		"insecure":             {func(c *Config) { c.Insecure = true }, ""},
 		"loopback":             {func(c *Config) { c.PeerAddr = "127.0.0.1:7081" }, ""},
 		"half of TLS":          {func(c *Config) { c.PeerTLS = secure; c.PeerTLS.CA = "" }, "--peer-tls-ca is missing: "},
-		"another node's":       {func(c *Config) { c.PeerTLS, c.ID = secure, 2 }, "certificate is bound to another node: it is for [1], not for 2"},
+		"another node's":       {func(c *Config) { c.PeerTLS, c.ID = secure, 2 }, "certificate is bound to another node: issued for node IDs [1], not for node 2"},
 		"another's on clients": {func(c *Config) { c.PeerTLS, c.ClientTLS = secure, newPaths(t, 3) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -43,103 +43,136 @@ const (
 	bootstrapNodesMax      = 5  // voters of the metadata group
 )
 
-// Config says what a node is. Fields are read once, by Start.
+// Config configures a node. [Start] reads the fields once; later changes have no effect.
 type Config struct {
-	// ID of this node; at least 1. 0 = what the data directory says, or the cluster that an empty one joins.
+	// ID is the node ID, starting at 1. It is required with Bootstrap. If ID is 0, the node uses
+	// the ID stored in DataDir, or the ID that the cluster assigns when the node joins.
 	ID raftcore.NodeID
-	// DataDir holds everything that the node keeps. Required, unless KV is set.
+	// DataDir is the directory for all of the node's data. It is required unless KV is set.
 	DataDir string
-	// ClientAddr, PeerAddr and HTTPAddr are what the node listens on, as host:port; port 0 = any free one.
-	// HTTPAddr may be empty: no HTTP then.
+	// ClientAddr, PeerAddr and HTTPAddr are the listen addresses (host:port) for gRPC clients,
+	// other nodes and HTTP. Port 0 selects a free port. An empty HTTPAddr disables HTTP.
 	ClientAddr, PeerAddr, HTTPAddr string
-	// AdvertiseClient and AdvertisePeer are what others are told; empty = what the node listens on. Required where that is
-	// every address of the host, as 0.0.0.0 is.
+	// AdvertiseClient and AdvertisePeer are the addresses that clients and other nodes use to
+	// connect to this node. They default to ClientAddr and PeerAddr, and are required when the
+	// listen address is a wildcard such as 0.0.0.0.
 	AdvertiseClient, AdvertisePeer string
-	// KafkaAddrs are what the node listens on for Kafka's clients, as host:port; none = it serves none. AdvertiseKafka is what
-	// these clients are told, pair by pair: who came in by the n-th address of one node is told the n-th of all. None = KafkaAddrs.
+	// KafkaAddrs are the listen addresses (host:port) for Kafka clients. An empty list disables the
+	// Kafka protocol. AdvertiseKafka has one advertised address per listener and defaults to
+	// KafkaAddrs. A client that connects to the n-th listener receives the n-th advertised address
+	// of every node.
 	KafkaAddrs, AdvertiseKafka []string
-	// KafkaNoAutoCreate leaves topics uncreated that a Kafka client asks for and that there are not.
+	// KafkaNoAutoCreate disables the automatic creation of topics that Kafka clients request.
 	KafkaNoAutoCreate bool
-	// Bootstrap lists the nodes that found the cluster, with their peer addresses. Required on an empty data
-	// directory; on any other it must be the set that the cluster was founded with, or empty.
+	// Bootstrap maps the IDs of a new cluster's initial nodes to their peer addresses. An empty
+	// data directory requires either Bootstrap or Join. Once the directory has data, Bootstrap must
+	// be empty or equal to the set that the cluster was bootstrapped with.
 	Bootstrap map[raftcore.NodeID]string
-	// Join lists peer or client addresses of members of a cluster that exists, which gives the node its ID. On an
-	// empty data directory either Join or Bootstrap is required. On any other the node looks at its peer addresses for
-	// nodes that are not where they were, while it knows no leader.
+	// Join lists peer or client addresses of members of an existing cluster. A node with an empty
+	// data directory joins that cluster, which assigns the node ID. A node that already has data
+	// probes the peer addresses in Join, while it knows no metadata leader, to find nodes whose
+	// addresses have changed.
 	Join []string
-	// ReplaceAfter is how long a node must be silent, or a replica failed, before the controller places its
-	// replicas elsewhere. Shorter restores the number of replicas sooner, and copies data for nodes that would
-	// have come back. 0 = 5 min, negative = never.
+	// ReplaceAfter is how long a node must be unreachable, or a replica failed, before the
+	// controller moves the affected replicas to other nodes. A shorter time restores the
+	// replication factor sooner but copies more data unnecessarily during short outages. The
+	// default is 5 minutes. A negative value disables replacement.
 	ReplaceAfter time.Duration
-	// Rack is where the node stands, in UTF-8: replicas of a partition are spread over racks. Empty = not told.
+	// Rack is the name of the node's rack or availability zone, in UTF-8. The replicas of a
+	// partition are spread across racks. All nodes with an empty Rack count as one rack.
 	Rack string
-	// ElectionTimeout is how long a follower hears nothing before it campaigns (up to twice that, by lot).
-	// Shorter finds dead leaders sooner and takes slow ones for dead. 0 = 1 s.
+	// ElectionTimeout is how long a follower waits without contact from its leader before it starts
+	// an election. The actual wait is randomized up to twice this value. A shorter timeout speeds
+	// up failover but can mistake a slow leader for a failed one. The default is 1 second.
 	ElectionTimeout time.Duration
-	// RecordBytesMax is the largest record taken, in bytes of key, value and headers. 0 = 4 MiB.
+	// RecordBytesMax is the maximum size of a record in bytes, counting key, value and headers. The
+	// default is 4 MiB and the upper limit is 7 MiB.
 	RecordBytesMax int
-	// SnapshotBytesPerSecond bounds what the node sends, and what it receives, of snapshots: to replicas that are new
-	// or whose logs have ended before the group's begins. Higher fills them sooner and leaves less to clients.
-	// 0 = 64 MiB.
+	// SnapshotBytesPerSecond limits the rate at which the node sends snapshots, and the rate at
+	// which it receives them. Snapshots go to new replicas and to replicas that lag behind the
+	// start of the leader's log. A higher rate fills replicas sooner and leaves less bandwidth for
+	// clients. The default is 64 MiB.
 	SnapshotBytesPerSecond int
-	// ClientConnectionsMax is how many connections ClientAddr takes; one address gets three quarters of them at most. Each
-	// costs up to 128 KiB of memory and a file. 0 = as many as fit into an eighth of the memory and half of the open files.
+	// ClientConnectionsMax is the maximum number of connections to ClientAddr. One remote address
+	// may use at most three quarters of them. Each connection costs up to 128 KiB of memory and one
+	// file descriptor. The default is as many as fit in an eighth of the memory and half of the
+	// open file limit.
 	ClientConnectionsMax int
-	// MemoryBytes is how much memory the node may use, of all that the process has: each room gets its share. Below 4 GiB it
-	// takes less at once from clients and peers, and refuses the rest (OVERLOADED); more changes nothing. 0 = no limit is
-	// known. Keeping Go's heap below the limit is the program's affair (debug.SetMemoryLimit).
+	// MemoryBytes is the node's share of the process's memory. Below 4 GiB the node shrinks its
+	// buffers and caches, and rejects requests that do not fit with OVERLOADED. Values of 4 GiB or
+	// more, and 0 (no known limit), select the full sizes. The node does not limit the Go heap; use
+	// [runtime/debug.SetMemoryLimit] for that.
 	MemoryBytes int64
-	// ClientTLS names the certificate that the node shows on its client address, and to the client addresses of other
-	// nodes; with a CA, clients must show one that it has signed. The zero value is plaintext. The files may change
-	// while the node runs: each handshake takes what is there.
+	// ClientTLS names the certificate that the node presents on its client address, and when it
+	// connects to the client addresses of other nodes. If a CA is set, clients must present a
+	// certificate signed by that CA. The zero value means plaintext. The files can be replaced
+	// while the node runs; each handshake uses the current files.
 	ClientTLS tlsfiles.Paths
-	// PeerTLS is the same for the peer address, on which both sides always show a certificate: a CA is required.
+	// PeerTLS names the certificate for the peer address. Peer connections use mutual TLS, so a CA
+	// is required. The zero value means plaintext.
 	PeerTLS tlsfiles.Paths
-	// Authorization has a new cluster ask who may do what, from its first moment on. In one that is there it has this node do so, whatever
-	// the others do: mrctl cluster authorization is for all of them. It needs Admins.
+	// Authorization bootstraps a new cluster with authorization enabled. In an existing cluster it
+	// enforces ACLs on this node even if authorization is disabled cluster-wide; use "mrctl cluster
+	// authorization" to change all nodes. Authorization requires Admins.
 	Authorization bool
-	// Admins are principals that need no rule, as User:NAME: a user, or the common name of a client's certificate. Give all nodes the same.
+	// Admins lists the super users, which bypass ACLs, as User:NAME. NAME is a user name or the
+	// common name of a client certificate. Use the same list on all nodes.
 	Admins []string
-	// User and Password are with whom the node joins a cluster that asks. With Authorization a new cluster has that user from the beginning.
+	// User and Password are the credentials for joining a cluster that has authorization enabled. A
+	// new cluster that is bootstrapped with Authorization creates this user as its first user.
 	User, Password string
-	// AuditLog is a file that takes a line of JSON for each refusal, and for each change of the cluster, while rules are asked. Empty = none.
+	// AuditLog is the path of the audit log. While authorization is enabled, the node appends one
+	// JSON line for each denied request and each change to the cluster. An empty path disables the
+	// audit log.
 	AuditLog string
-	// MetricsOpen answers /metrics to who has not logged in as well. They name topics and groups.
+	// MetricsOpen serves /metrics without authentication even when authorization is enabled.
+	// Metrics contain the names of topics and consumer groups.
 	MetricsOpen bool
-	// OAuth says which tokens Kafka's clients may log in with, that somebody else has signed. The zero value takes none.
+	// OAuth configures the identity provider whose tokens Kafka clients may use to authenticate
+	// (SASL/OAUTHBEARER). The zero value accepts no tokens.
 	OAuth tokens.Config
-	// HTTPOpen serves records on HTTPAddr, and takes changes there, whoever reaches it, where no rules are asked. Otherwise that is for its own
-	// host only.
+	// HTTPOpen lets remote hosts read records and make changes through HTTPAddr while authorization
+	// is disabled. By default only the node's own host may do so.
 	HTTPOpen bool
-	// TLSOptional has all addresses with TLS take plaintext as well, and the node speak it to others that know nothing else: so a cluster
-	// changes over, one node after the other. Beyond loopback it needs Insecure, as plaintext did.
+	// TLSOptional accepts plaintext as well as TLS on every address that has a certificate, and
+	// lets the node use plaintext with nodes that have no TLS yet. Use it to migrate a cluster to
+	// TLS one node at a time. A non-loopback peer address then also requires Insecure.
 	TLSOptional bool
-	// Insecure allows a peer address beyond loopback without PeerTLS: whoever reaches it can speak as a node.
+	// Insecure allows a non-loopback peer address without PeerTLS. Any host that can reach the peer
+	// address can then impersonate a node.
 	Insecure bool
-	// LagInterval is between two looks at how far the consumer groups are behind that the node coordinates, which metrics and health
-	// go by. Why a group is behind it says after six of them. Shorter costs more where there are many groups. 0 = 10 s.
+	// LagInterval is how often the node measures the lag of the consumer groups that it
+	// coordinates, for metrics and health checks. The node reports a cause for the lag after six
+	// measurements. A shorter interval costs more when there are many consumer groups. The default
+	// is 10 seconds.
 	LagInterval time.Duration
 	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it is
 	// removed, in groups whose partitions the coordinator assigns: those of the Go client and of Kafka's
 	// consumer protocol. Give all nodes the same value, from 6 s to 30 min. 0 = 45 s.
 	ConsumerSessionTimeout time.Duration
-	// Version is shown to who asks; empty = "devel".
+	// Version is the build version that the node reports. The default is "devel".
 	Version string
-	// Tracing says what of the traffic is traced, and where the spans go: Ratio, Endpoint, Exporter and RingSpansMax;
-	// the node fills in who it is. The zero value traces what callers sample, and what is rare, and exports only where
-	// the OTEL_* variables say so.
+	// Tracing configures trace sampling and export. Set Ratio, Endpoint, Exporter and RingSpansMax;
+	// the node fills in its own identity. The zero value traces rare events and requests that the
+	// caller has sampled, and exports spans only if the OTEL_* environment variables configure an
+	// exporter.
 	Tracing tracing.Config
-	// Logger takes what the node has to say; nil = nothing. It must not wait for who reads: the node would.
+	// Logger receives the node's log. If Logger is nil, the log is discarded. The handler must not
+	// block, because that would block the node.
 	Logger *slog.Logger
-	// LogLinesLost says how many lines of Logger's were lost so far, which becomes a metric; nil = it loses none.
+	// LogLinesLost returns how many log lines Logger has dropped so far. The node exports the count
+	// as a metric. Leave it nil if Logger never drops lines.
 	LogLinesLost func() uint64
 
-	// KV is the store to use instead of Pebble in DataDir. Close leaves it open: it belongs to the caller.
+	// KV, if set, replaces the Pebble store in DataDir. The caller owns KV: [Node.Close] leaves it
+	// open.
 	KV store.KV
-	// FreeSpace says how many bytes are free for the node on the disk that holds a directory, and of how many.
-	// nil = the system is asked about DataDir; without DataDir nobody is.
+	// FreeSpace returns the available and total bytes of the disk that holds dir. If FreeSpace is
+	// nil, the node queries the operating system for DataDir, or does not monitor disk space when
+	// KV is set.
 	FreeSpace func(dir string) (free, total uint64, err error)
-	// Dispatcher runs all actors; nil = protoactor's default, and for the replicas of partitions one that runs a few at a time.
+	// Dispatcher, if set, runs all actors. By default partition replicas share a small worker pool
+	// and every other actor gets its own goroutine.
 	Dispatcher actor.Dispatcher
 
 	lenient        func() bool // tlsfiles.Config's, of ClientTLS
@@ -148,24 +181,26 @@ type Config struct {
 	retentionTicks int         // ticks between retention checks; 0 = the default, tests want fewer
 }
 
-// UsageError says what is wrong with a Config; all faults at once.
+// UsageError reports an invalid [Config]. Faults has one message for each problem.
 type UsageError struct{ Faults []string }
 
+// Error returns all messages in Faults, separated by semicolons.
 func (e *UsageError) Error() string { return strings.Join(e.Faults, "; ") }
 
-// Validate reports every fault of c at once, as a *UsageError.
+// Validate checks c and returns a [*UsageError] that lists every problem, or nil. The messages name
+// the corresponding flags of "multiraftd start".
 func (c *Config) Validate() error {
 	var faults []string
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	if c.DataDir == "" && c.KV == nil {
-		bad("--data-dir is missing: the directory in which the node keeps its data")
+		bad("--data-dir is missing: set it to the directory for the node's data")
 	}
 	c.validateAddrs(bad)
 	for _, f := range []struct{ flag, text string }{
 		{"--rack", c.Rack}, {"--advertise-client", cmp.Or(c.AdvertiseClient, c.ClientAddr)}, {"--advertise-peer", c.advertisedPeer()},
 	} {
 		if n := len(f.text); n > metadata.NodeFieldBytesMax {
-			bad("%s has %d bytes: at most %d", f.flag, n, metadata.NodeFieldBytesMax)
+			bad("%s is %d bytes long: the maximum is %d", f.flag, n, metadata.NodeFieldBytesMax)
 		} else if !utf8.ValidString(f.text) {
 			bad("%s %q is not UTF-8", f.flag, f.text)
 		}
@@ -216,7 +251,7 @@ func (c *Config) validateAddrs(bad func(string, ...any)) {
 	} {
 		if a.addr == "" {
 			if a.required {
-				bad("%s is missing: host:port", a.flag)
+				bad("%s is missing: set it to a listen address (host:port)", a.flag)
 			}
 			continue
 		}
@@ -228,13 +263,14 @@ func (c *Config) validateAddrs(bad func(string, ...any)) {
 		{"client", c.ClientAddr, c.AdvertiseClient}, {"peer", c.PeerAddr, c.AdvertisePeer},
 	} {
 		if told := cmp.Or(a.advertise, a.addr); isEveryAddr(told) {
-			bad("--advertise-%s must name this host, as host:port: %s is nothing that others can dial", a.flag, told)
+			bad("--advertise-%s must name this host, as host:port: other hosts cannot connect to the wildcard address %s", a.flag, told)
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.PeerAddr); err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
-		bad("--tls-optional leaves --peer-addr %s open to whoever speaks plaintext, as it was: give --insecure too, until it goes", c.PeerAddr)
+		bad("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: add --insecure until you remove --tls-optional", c.PeerAddr)
 	} else if err == nil && !c.Insecure && !c.PeerTLS.Set() && !isLoopback(host) {
-		bad("--peer-addr %s is not a loopback address, and peers are not authenticated: give --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or, on a network that you trust, --insecure", c.PeerAddr)
+		bad("--peer-addr %s is not a loopback address, and peers are not authenticated: "+
+			"set --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or --insecure on a trusted network", c.PeerAddr)
 	}
 }
 
@@ -243,7 +279,7 @@ func (c *Config) validateBootstrap(bad func(string, ...any)) {
 		return
 	}
 	if len(c.Bootstrap) > bootstrapNodesMax {
-		bad("--bootstrap lists %d nodes: at most %d found a cluster", len(c.Bootstrap), bootstrapNodesMax)
+		bad("--bootstrap lists %d nodes: the maximum is %d; add further nodes with --join", len(c.Bootstrap), bootstrapNodesMax)
 	}
 	seen := map[string]raftcore.NodeID{}
 	for _, id := range sortedIDs(c.Bootstrap) {
@@ -259,17 +295,18 @@ func (c *Config) validateBootstrap(bad func(string, ...any)) {
 	own, ok := c.Bootstrap[c.ID]
 	switch {
 	case c.ID == 0:
-		bad("--node-id is missing: with --bootstrap it says which of the listed nodes this one is")
+		bad("--node-id is missing: set it to this node's ID in --bootstrap")
 	case !ok:
 		bad("--node-id %d is not in --bootstrap, which lists %v", c.ID, sortedIDs(c.Bootstrap))
 	case own != c.advertisedPeer():
-		bad("--bootstrap lists node %d at %s, but its peer address is %s: the two must be the same (see --advertise-peer). A node that has data and has moved starts without --bootstrap", c.ID, own, c.advertisedPeer())
+		bad("--bootstrap lists node %d at %s, but its peer address is %s: the two must be the same (see --advertise-peer). "+
+			"To change the address of an existing node, start it without --bootstrap", c.ID, own, c.advertisedPeer())
 	}
 }
 
 func (c *Config) validateJoin(bad func(string, ...any)) {
 	if len(c.Join) > joinAddrsMax {
-		bad("--join lists %d addresses: at most %d", len(c.Join), joinAddrsMax)
+		bad("--join lists %d addresses: the maximum is %d", len(c.Join), joinAddrsMax)
 	}
 	for _, addr := range c.Join {
 		if err := checkAddr(addr); err != nil {
@@ -277,7 +314,7 @@ func (c *Config) validateJoin(bad func(string, ...any)) {
 		}
 	}
 	if len(c.Join) > 0 && len(c.Bootstrap) > 0 {
-		bad("--join and --bootstrap contradict each other: a node joins a cluster that exists or founds one")
+		bad("--join and --bootstrap cannot be combined: use --bootstrap for a new cluster or --join for an existing one")
 	}
 }
 
@@ -338,7 +375,7 @@ func sortedIDs(set map[raftcore.NodeID]string) []raftcore.NodeID {
 	return ids
 }
 
-// FormatBootstrap writes a bootstrap set as --bootstrap takes it, in ascending order of ids.
+// FormatBootstrap formats a bootstrap set in the syntax of --bootstrap, sorted by node ID.
 func FormatBootstrap(set map[raftcore.NodeID]string) string {
 	var parts []string
 	for _, id := range sortedIDs(set) {
@@ -347,14 +384,15 @@ func FormatBootstrap(set map[raftcore.NodeID]string) string {
 	return strings.Join(parts, ",")
 }
 
-// ParseBootstrap reads "1=host:port,2=host:port,...". Its error says what is wrong with which part.
+// ParseBootstrap parses a bootstrap set of the form "1=host:port,2=host:port,...". The error
+// identifies the invalid element.
 func ParseBootstrap(s string) (map[raftcore.NodeID]string, error) {
 	set := map[raftcore.NodeID]string{}
 	for part := range strings.SplitSeq(s, ",") {
 		id, addr, ok := strings.Cut(strings.TrimSpace(part), "=")
 		n, err := strconv.ParseUint(id, 10, 32)
 		if !ok || err != nil || n == 0 {
-			return nil, fmt.Errorf("%q: want ID=host:port with an id of at least 1", part)
+			return nil, fmt.Errorf("%q: want ID=host:port with an ID of at least 1", part)
 		}
 		if _, twice := set[raftcore.NodeID(n)]; twice {
 			return nil, fmt.Errorf("node %d is listed twice", n)

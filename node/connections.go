@@ -38,7 +38,7 @@ func connectionsFor(memory, files uint64) int {
 func (c *Config) checkConnections() error {
 	_, files := systemRoom()
 	if most := files / connectionFilesShare; files > 0 && uint64(c.ClientConnectionsMax) > most {
-		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d is too much: the process may open %d files, and half of them are for connections (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, files)}}
+		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, files)}}
 	}
 	return nil
 }

@@ -21,9 +21,9 @@ func withRemedy(err error, id raftcore.NodeID) error {
 	}
 	name, hint := fmt.Sprint(id), ""
 	if id == 0 { // what is damaged would have said it
-		name, hint = "ID", " (mrctl cluster status has the ID of each node, and says which is down)"
+		name, hint = "ID", " (mrctl cluster status shows the ID of the node that is down)"
 	}
-	return fmt.Errorf("%w. Have another node take its place: mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join ADDR", err, name, hint)
+	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join ADDR", err, name, hint)
 }
 
 // checkMarks refuses a store whose replica of the metadata group is damaged.
@@ -41,5 +41,5 @@ func checkMarks(kv store.KV, id raftcore.NodeID) error {
 		return nil
 	}
 	damage := &store.DamageError{Group: raftcore.MetadataGroup, File: marks[i].File, Err: errors.New(cmp.Or(marks[i].Reason, "unknown"))}
-	return &StorageError{withRemedy(fmt.Errorf("the metadata group: %w", damage), id)}
+	return &StorageError{withRemedy(fmt.Errorf("the metadata Raft group: %w", damage), id)}
 }

@@ -273,7 +273,7 @@ func TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo(t *testing.T) {
 	r.append("t", 10, 20, 10)
 	health, err := r.client.ClusterHealth(r.ctx)
 	must(t, err)
-	want := fmt.Sprintf("the replica of group %d (topic t, partition 0) on node %d is damaged: %s", g, id, rot.File)
+	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.File)
 	if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
 		t.Errorf("health says %v, not %q", health.GetReasons(), want)
 	}

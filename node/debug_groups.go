@@ -38,7 +38,7 @@ func (p *pages) debugGroups(mux *http.ServeMux) {
 func (p *pages) started503(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.started.Load() {
-			http.Error(w, "the node has no replicas yet: it is no member of a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "the node has no replicas yet: it is still starting or has not joined a cluster", http.StatusServiceUnavailable)
 			return
 		}
 		page(w, r)
@@ -63,12 +63,12 @@ func (p *pages) groupsPage(w http.ResponseWriter, r *http.Request) {
 func (p *pages) groupPage(w http.ResponseWriter, r *http.Request) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("a group is a number, not %q", r.PathValue("id")), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("the Raft group ID must be a number, not %q", r.PathValue("id")), http.StatusBadRequest)
 		return
 	}
 	st := p.services.Replica(r.Context(), raftcore.GroupID(id))
 	if st == nil {
-		http.Error(w, fmt.Sprintf("group %d has no replica on node %d", id, p.self.NodeID), http.StatusNotFound)
+		http.Error(w, fmt.Sprintf("Raft group %d has no replica on node %d", id, p.self.NodeID), http.StatusNotFound)
 		return
 	}
 	if wantsJSON(r) {
@@ -79,7 +79,7 @@ func (p *pages) groupPage(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
-	fmt.Fprintf(t, "group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.holds(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
+	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.holds(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
 	if st.GetFailure() != "" {
 		fmt.Fprintf(t, "failed\t%s\n", st.GetFailure())
 	}
@@ -90,11 +90,11 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	fmt.Fprintf(t, "mailbox\t%d messages, quiet: %s, disk stalled: %s\n", st.GetMailboxMessages(), yes(st.GetQuiet()), yes(st.GetStalled()))
 	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on %v, joint: %s\n", st.GetVoters(), st.GetLearners(), yes(st.GetJoint()))
 	if d == nil {
-		fmt.Fprintln(t, "\nthe replica did not answer: this is what it showed last")
+		fmt.Fprintln(t, "\nthe replica did not respond: showing its last published status")
 		return
 	}
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", orDash(d.GetVote()), d.GetGeneration())
-	fmt.Fprintf(t, "waiting\t%d proposals, %d reads of the end, %d readers, %d unsynced writes\n",
+	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
 	fmt.Fprintf(t, "snapshots\t%d being sent, receiving: %s\n", d.GetSnapshotsSending(), yes(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")

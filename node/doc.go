@@ -1,19 +1,41 @@
-// Package node is a whole node as a library: Start(ctx, Config) builds it, Close takes it apart in reverse.
+// Package node runs a multiraftd node (a broker, in Kafka's terms) inside a Go program. The
+// multiraftd command is a thin wrapper around this package.
 //
-//	listeners, probes -> store -> founding or identity -> router.Core (actors) -> peer transport -> services -> loops
+// # Usage
 //
-// It owns the order in which things start and stop, the node's identity (which cluster, which store, how
-// often started), the founding of a cluster, and the goroutines that drive the actors from outside: the tick
-// loop and the registrar. It does not know Raft and decides nothing about data. Between the peer transport and the
-// actors it holds up who sends faster than its messages are worked off (intake): mailboxes never refuse.
+// Fill in a [Config] and call [Start]. Call [Node.Ready] to wait until the node can serve requests.
+// To stop the node, call [Node.Handover], which transfers its leaderships to other nodes, and then
+// [Node.Close]. Use package [github.com/multiraftd/multiraftd/client] to produce and consume
+// records.
 //
-// It watches the free space of its data directory's disk: when it is low, appends are refused; when it is short, what
-// leaders append is not taken either, and a reserve file is given up (space.go).
+// A node never exits the process. If its storage fails, the node stops acknowledging writes, closes
+// the [Node.Done] channel and returns the cause from [Node.Err]. The caller decides what happens
+// next; the multiraftd command exits by default.
 //
-// A node never ends the process. When its store fails it stops acknowledging, Done is closed and Err says
-// why; what to do then is the caller's: cmd/multiraftd exits.
+// [OpenOffline], [CopyOffline], [RaiseOffline] and [ReadmitOffline] work on the data directory of a
+// stopped node, for "multiraftd recover". [Assemble], [NextStart] and [NewGate] let the simulator
+// build a node from its parts. Most programs need neither set of functions.
 //
-// Long-lived goroutines, in the order of their start: the watch over the disk's space, the peer transport's (one
-// per peer and connection), the tick loop, the registrar, the servers of the client and the HTTP address. Actors have
-// goroutines while they have something to do: the replicas of partitions share a few (crew.go), each of the others has its own.
+// # Responsibilities
+//
+// Start creates the components in this order, and Close stops them in reverse:
+//
+//	listeners, HTTP probes -> store -> bootstrap or join -> actors -> peer transport -> services -> loops
+//
+// The package owns the node's identity (cluster ID, store ID and start number), cluster bootstrap,
+// and the goroutines that drive the actors. It contains no Raft logic and makes no decisions about
+// records. Actor mailboxes are unbounded, so the package applies backpressure to any peer that
+// sends messages faster than the actors process them.
+//
+// The node monitors the free space on the disk of its data directory. When space is low, the node
+// rejects appends from clients. When space is nearly exhausted, the node also rejects entries
+// replicated by leaders and deletes its reserve file.
+//
+// # Goroutines
+//
+// The long-lived goroutines are the disk space monitor, those of the peer transport (one per peer
+// and connection), the tick loop, the loop that registers the node in the cluster metadata, and the
+// servers for the client, Kafka and HTTP addresses. An actor holds a goroutine only while it has
+// messages to process. Partition replicas share a small worker pool; every other actor gets its own
+// goroutine.
 package node

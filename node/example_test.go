@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A whole node inside another program: a cluster of one, which three would join in founding with three
-// addresses in Bootstrap.
+// This example embeds a single-node cluster and creates a topic. To form a three-node cluster,
+// start three nodes with the same three peer addresses in Bootstrap.
 func ExampleStart() {
 	dir, err := os.MkdirTemp("", "example-")
 	if err != nil {

@@ -15,11 +15,11 @@ const excludedFile = "EXCLUDED-BY-RECOVERY"
 
 // diskIsOld stops a node after a peer has reported that the cluster was recovered without its disk.
 func (r *registration) diskIsOld(peer uint64) {
-	reason := fmt.Sprintf("node %d reports that the cluster was recovered without the disk here (%s): its data is no longer part of the cluster and "+
+	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s): the node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
 		if err := writeSynced(r.cfg.DataDir, excludedFile, reason+"\n"); err != nil {
-			reason += fmt.Sprintf(". This could not be recorded in the directory: %v", err)
+			reason += fmt.Sprintf(". Recording the exclusion in the data directory failed: %v", err)
 		}
 	}
 	r.fail(&DataError{reason})
@@ -32,12 +32,12 @@ func checkExcluded(dir string) error {
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("data directory: %v", err)}
 	}
-	return &DataError{fmt.Sprintf("the cluster was recovered without the disk here (%s has the file %s): its data is no longer part of the cluster. "+
+	return &DataError{fmt.Sprintf("the cluster was recovered without this data directory (%s has the file %s): its data is no longer part of the cluster. "+
 		"Start a replacement with --join on an empty data directory", dir, excludedFile)}
 }
 
-// ReadmitOffline lets a node start again on a data directory that an earlier recovery had left out.
-// Call it after a recovery has been applied to that directory.
+// ReadmitOffline allows a node to start again on a data directory that an earlier recovery
+// excluded. Call it after a recovery has been applied to that directory.
 func ReadmitOffline(dir string) error {
 	if err := os.Remove(filepath.Join(dir, excludedFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil

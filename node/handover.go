@@ -15,23 +15,29 @@ import (
 // transfersMax bounds how many groups are handed over at the same time.
 const transfersMax = 256
 
-// HandoverError says which groups this node still leads, and why the last try to hand one over failed.
+// HandoverError reports that [Node.Handover] could not transfer every leadership. Groups lists the
+// Raft groups that the node still leads, and Err is the last transfer error.
 type HandoverError struct {
 	Groups []raftcore.GroupID
 	Err    error
 }
 
+// Error returns the number of remaining Raft groups and the last transfer error.
 func (e *HandoverError) Error() string {
-	return fmt.Sprintf("%d groups are still led here: %v", len(e.Groups), e.Err)
+	return fmt.Sprintf("this node still leads %d Raft groups: %v", len(e.Groups), e.Err)
 }
 
-// Unwrap returns why the last try failed.
+// Unwrap returns the last transfer error.
 func (e *HandoverError) Unwrap() error { return e.Err }
 
-// Handover hands every group that this node leads to another of its voters, so that what follows, a Close, stops
-// no append for as long as an election takes. It tries until ctx ends, and returns a *HandoverError when groups
-// are left then. Groups do not count whose other voters are all silent or about to stop as well: when a whole cluster
-// stops, nobody waits. The node serves on meanwhile, but from now on others hand it no leadership.
+// Handover transfers the leadership of every Raft group that this node leads to another voter. Call
+// it before [Node.Close] so that appends do not have to wait for a leader election. Handover
+// retries until ctx is done, and returns a [*HandoverError] if the node still leads any Raft groups
+// then.
+//
+// Handover skips Raft groups whose other voters are all unreachable or also shutting down, so
+// stopping a whole cluster does not block. The node keeps serving requests, but other nodes no
+// longer transfer leadership to it.
 func (n *Node) Handover(ctx context.Context) error {
 	if !n.started.Load() {
 		return nil

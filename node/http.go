@@ -74,7 +74,7 @@ func (h *host) api() http.Handler {
 	return h.apiHandler
 }
 
-var errOpening = errors.New("the node opens its store: after kill -9 it first reads its log again")
+var errOpening = errors.New("the node is opening its store; after a crash this includes replaying the write-ahead log")
 
 func answer(w http.ResponseWriter, err error) {
 	if err != nil {

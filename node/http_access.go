@@ -203,7 +203,7 @@ func (p *pages) near(r *http.Request, who access.Caller) error {
 		return nil
 	}
 	if !isLoopback(who.Host) || proxied(r) {
-		return errors.New("records are served to this host only: turn authorization on, or start the node with --http-open")
+		return errors.New("the HTTP API serves only local clients while authorization is disabled: enable authorization, or start the node with --http-open")
 	}
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
@@ -211,7 +211,7 @@ func (p *pages) near(r *http.Request, who access.Caller) error {
 	}
 	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // Validate has seen it
 	if !isLoopback(strings.Trim(host, "[]")) && host != own {
-		return fmt.Errorf("this host is not called %.100q here: ask for localhost", host)
+		return fmt.Errorf("the Host header %.100q is not allowed: use localhost, enable authorization, or start the node with --http-open", host)
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func (p *pages) only(may func(context.Context) error, page http.HandlerFunc) htt
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !p.started.Load() && p.cfg.Authorization:
-			http.Error(w, "the node does not know yet who may see this: it opens its store, or is no member of a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "the node cannot authorize requests yet: it is still opening its store or has not joined a cluster", http.StatusServiceUnavailable)
 			return
 		case !p.started.Load() || !p.gate.On():
 			page(w, r)

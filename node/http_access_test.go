@@ -137,7 +137,7 @@ func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
 	must(t, err)
 	want := []string{
 		"User:root 127.0.0.1 log in: refused, user or password is wrong",
-		"User:eve 127.0.0.1 describe cluster: refused, User:eve may not describe cluster: no rule allows it. An admin can: mrctl acl allow User:eve describe cluster",
+		"User:eve 127.0.0.1 describe cluster: refused, User:eve is not authorized to describe cluster: no ACL allows it; to grant access, run: mrctl acl allow User:eve describe cluster",
 		"User:root 10.0.0.9 delete topic:orders: allowed, ",
 		"User:root 10.0.0.9 add rule: allow User:ada read topic:orders: done, ",
 	}

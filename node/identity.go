@@ -44,7 +44,9 @@ func openStore(cfg Config, b budget, onFatal func(error), counters *store.Counte
 	}
 	kv, err := store.Open(store.PebbleOptions{
 		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtable, CacheBytes: int64(b.blocks),
-		Logf: func(format string, args ...any) { cfg.Logger.Warn("store", "says", fmt.Sprintf(format, args...)) },
+		Logf: func(format string, args ...any) {
+			cfg.Logger.Warn("storage engine message", "says", fmt.Sprintf(format, args...))
+		},
 	})
 	if err != nil {
 		return nil, refusedStore(err, cfg.DataDir, cfg.ID)
@@ -60,7 +62,7 @@ func refusedStore(err error, dir string, id raftcore.NodeID) error {
 	case errors.Is(err, store.ErrForeign), errors.Is(err, store.ErrNewerFormat):
 		return &DataError{fmt.Sprintf("data directory %s: %v", dir, err)}
 	}
-	return &StorageError{withRemedy(fmt.Errorf("the store in %s does not open, and the node stays out: %w", dir, err), id)}
+	return &StorageError{withRemedy(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
 }
 
 // makeDurableDir creates dir and what is missing above it, for this user alone, and syncs each parent: a
@@ -98,7 +100,7 @@ func checkDataDir(dir string) error {
 	}
 	for _, n := range names {
 		if !slices.Contains([]string{storeDir, journalDir, reserveFile, laterFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), copiesPrefix) && !ofFileSystem(n.Name()) {
-			return &DataError{fmt.Sprintf("%s is not a data directory: it holds %q; name an empty or a new directory", dir, n.Name())}
+			return &DataError{fmt.Sprintf("%s is not a data directory: it contains %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
 	return checkMark(dir)
@@ -116,12 +118,12 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 		return store.Node{}, &DataError{withRemedy(err, cfg.ID).Error()}
 	}
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
-		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d with --join: the cluster gives a node that joins its id, so leave --node-id out", cfg.ID)}}
+		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
 	}
 	set := FormatBootstrap(cfg.Bootstrap)
 	if !ok {
 		if set == "" && len(cfg.Join) == 0 {
-			return store.Node{}, &UsageError{[]string{"the data directory is empty: --bootstrap must list the nodes that found the cluster, or --join name members of one that exists"}}
+			return store.Node{}, &UsageError{[]string{"the data directory is empty: set --bootstrap to create a new cluster, or --join to join an existing one"}}
 		}
 		return store.Node{
 			Format: store.FormatVersion, StoreID: uuid.NewString(), NodeID: cfg.ID,
@@ -129,18 +131,21 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 		}, nil
 	}
 	if self.NodeID == 0 && len(cfg.Join) == 0 { // EMPTY, with a store id: it had begun to join
-		return store.Node{}, &UsageError{[]string{"this node had begun to join a cluster: --join must name members of it"}}
+		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: set --join to the addresses of members of that cluster"}}
 	}
 	if cfg.ID != 0 && self.NodeID != 0 && cfg.ID != self.NodeID {
-		return store.Node{}, &DataError{fmt.Sprintf("this data directory belongs to node %d, not to node %d: start it with --node-id %d, or name the right directory", self.NodeID, cfg.ID, self.NodeID)}
+		return store.Node{}, &DataError{fmt.Sprintf("this data directory belongs to node %d, not to node %d: start with --node-id %d, or correct --data-dir", self.NodeID, cfg.ID, self.NodeID)}
 	}
 	if set != "" && set != self.Bootstrap {
-		return store.Node{}, &DataError{fmt.Sprintf("this data directory was founded with --bootstrap %s, not %s: start it with that set, or without --bootstrap. If most nodes have moved, name their new peer addresses with --join", self.Bootstrap, set)}
+		return store.Node{}, &DataError{fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, or without --bootstrap. "+
+			"If most nodes have changed address, list their new peer addresses in --join", self.Bootstrap, set)}
 	}
 	return self, nil
 }
 
-// NextStart syncs the node's next start number (rule 19), and draws the boot id that goes with it.
+// NextStart increments the node's start number, generates a random boot ID for this start, and
+// fsyncs both to kv. It returns the updated identity. Peers use the two values to detect a node
+// that runs on an old copy of its data directory.
 func NextStart(kv store.KV, self store.Node) (store.Node, error) {
 	bootID := make([]byte, lineage.IDBytes)
 	if _, err := rand.Read(bootID); err != nil {

@@ -138,7 +138,7 @@ func TestAnAddressThatOthersCannotDialIsNotTold(t *testing.T) {
 func TestWhatTheClusterWouldNotRecordOfANodeIsRefusedAtOnce(t *testing.T) {
 	cfg := config(t, t.TempDir())
 	for rack, want := range map[string]string{
-		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`, strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack has 513 bytes: at most 512", "Zürich": "",
+		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`, strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack is 513 bytes long: the maximum is 512", "Zürich": "",
 	} {
 		cfg.Rack = rack
 		if err := cfg.Validate(); (err == nil) != (want == "") || err != nil && err.Error() != want {
@@ -198,7 +198,7 @@ func TestANodeThatWaitsForOthersLivesAndIsNotReady(t *testing.T) {
 	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)
 	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.Addr(t)}
 	ctx, cancel := context.WithCancel(t.Context())
-	cfg.Logger = slog.New(slog.NewTextHandler(cancelOn{"does not answer", func() {
+	cfg.Logger = slog.New(slog.NewTextHandler(cancelOn{"is unreachable", func() {
 		for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {
 			resp, err := http.Get("http://" + cfg.HTTPAddr + path)
 			if err != nil {

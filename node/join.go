@@ -82,7 +82,7 @@ func (j *joiner) ask(ctx context.Context, addr string) (*multiraftv1.JoinNodeRes
 	cancel()
 	switch {
 	case err == nil && answer.GetState() != raftv1.StoreState_STORE_STATE_FORMED:
-		return nil, errors.New("the node there is not a member of a cluster yet")
+		return nil, errors.New("the node at this address is not a member of a cluster yet")
 	case err == nil && answer.GetClientAddr() != "":
 		addr = answer.GetClientAddr()
 	case err != nil && status.Code(err) != codes.Unimplemented && !j.secure:
@@ -104,7 +104,7 @@ func (j *joiner) refused(err error) error {
 	}
 	switch status.Code(err) {
 	case codes.FailedPrecondition:
-		return &DataError{fmt.Sprintf("the cluster refuses this node: %v. Start it with --join on an empty data directory", status.Convert(err).Message())}
+		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. Start the node with --join on an empty data directory", status.Convert(err).Message())}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}

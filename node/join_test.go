@@ -27,7 +27,7 @@ func TestANodeThatJoinsDoesNotChooseItsID(t *testing.T) {
 	refused := func(when string) {
 		t.Helper()
 		var usage *UsageError
-		if _, err := loadIdentity(kv, cfg); !errors.As(err, &usage) || !strings.Contains(err.Error(), "leave --node-id out") {
+		if _, err := loadIdentity(kv, cfg); !errors.As(err, &usage) || !strings.Contains(err.Error(), "remove --node-id") {
 			t.Errorf("%s: %v", when, err)
 		}
 	}

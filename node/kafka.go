@@ -18,10 +18,10 @@ const kafkaConnectionsMax = 4096
 
 func (c *Config) validateKafka(bad func(string, ...any)) {
 	if n := len(c.KafkaAddrs); n > api.KafkaAddrsMax {
-		bad("--kafka-addr lists %d addresses: at most %d", n, api.KafkaAddrsMax)
+		bad("--kafka-addr lists %d addresses: the maximum is %d", n, api.KafkaAddrsMax)
 	}
 	if n := len(c.AdvertiseKafka); n > 0 && n != len(c.KafkaAddrs) {
-		bad("--advertise-kafka lists %d addresses, and --kafka-addr %d: they belong together pair by pair", n, len(c.KafkaAddrs))
+		bad("--advertise-kafka lists %d addresses, but --kafka-addr lists %d: set one advertised address for each listener", n, len(c.KafkaAddrs))
 		return
 	}
 	for i, addr := range c.KafkaAddrs {
@@ -34,7 +34,7 @@ func (c *Config) validateKafka(bad func(string, ...any)) {
 		} else if err := checkAddr(told); err != nil {
 			bad("--advertise-kafka %q: %v", told, err)
 		} else if isEveryAddr(told) {
-			bad("--advertise-kafka must name this host, as host:port: Kafka's clients are sent to %s, which is nothing that they can dial", told)
+			bad("--advertise-kafka must name this host, as host:port: Kafka clients cannot connect to the wildcard address %s", told)
 		}
 	}
 }
@@ -60,7 +60,8 @@ func (n *Node) probeKafka(ctx context.Context) error {
 	return nil
 }
 
-// KafkaAddrs returns where the node serves Kafka's clients, as they are told; none = nowhere.
+// KafkaAddrs returns the advertised addresses for Kafka clients. The list is empty if the Kafka
+// protocol is disabled.
 func (h *host) KafkaAddrs() []string { return slices.Clone(h.cfg.AdvertiseKafka) }
 
 // kafkaRecorded says whether metadata have the node's addresses for Kafka's clients. Before Version4 they need not.
@@ -77,7 +78,7 @@ func (r *registration) kafkaAddrs() []string {
 }
 
 // errKafkaClosed is why a node is not ready: who reads that it is may start a client at once.
-var errKafkaClosed = errors.New("the addresses for Kafka's clients are not open yet")
+var errKafkaClosed = errors.New("the Kafka listeners are not open yet")
 
 // kafkaOpen says whether the node serves Kafka's clients, if it is to.
 func (r *registration) kafkaOpen() bool {
@@ -98,7 +99,7 @@ func (n *Node) serveKafka(ctx context.Context) {
 		n.loops.Go(func() { n.kafkaFailed(ctx, n.kafka.Serve(lis, i)) })
 	}
 	n.kafkaServed.Store(true)
-	n.cfg.Logger.Info("serving Kafka's clients", "addr", n.cfg.KafkaAddrs, "told", n.cfg.AdvertiseKafka)
+	n.cfg.Logger.Info("serving Kafka clients", "addr", n.cfg.KafkaAddrs, "told", n.cfg.AdvertiseKafka)
 }
 
 func (n *Node) kafkaFailed(ctx context.Context, err error) {
@@ -118,7 +119,7 @@ func (n *Node) awaitKafka(ctx context.Context) bool {
 		}
 		if known, behind := meta.KnownByAll(); !told && v < raftcore.Version4 && len(meta.Nodes()) > 0 {
 			told = true
-			n.cfg.Logger.Warn("Kafka's clients are refused until the cluster's version is raised: upgrade all nodes, then type mrctl cluster finalize",
+			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version is raised: upgrade all nodes, then run mrctl cluster finalize",
 				"version", v, "needs", raftcore.Version4, "known_by_all", known, "earlier_builds", behind)
 		}
 		select {

@@ -19,7 +19,7 @@ func TestAClusterIsHealthyWhenKafkasClientsCanStart(t *testing.T) {
 		must(t, err)
 		closed := false
 		for _, r := range health.GetReasons() {
-			closed = closed || strings.Contains(r.GetWhat(), "node 1 does not serve Kafka's clients yet")
+			closed = closed || strings.Contains(r.GetWhat(), "node 1 does not serve Kafka clients yet")
 		}
 		if closed == served || closed && health.GetHealthy() {
 			t.Errorf("Kafka's clients are served: %v, and health says %v", served, health)

@@ -31,9 +31,11 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// StorageError says that the node's log can no longer be written. It has acknowledged nothing since.
+// StorageError reports that the node's storage has failed or is corrupt. The node acknowledges no
+// writes after the failure.
 type StorageError struct{ Err error }
 
+// Error describes the storage failure.
 func (e *StorageError) Error() string { return fmt.Sprintf("storage failed: %v", e.Err) }
 
 // Unwrap returns the cause.
@@ -110,12 +112,19 @@ func newNode() *Node {
 	return n
 }
 
-// Start starts a node and returns when it serves; Ready waits until the cluster does. On an empty store it
-// first founds the cluster with the other nodes of cfg.Bootstrap, for which it waits until ctx ends.
+// Start starts a node and returns when the node accepts connections. Call [Node.Ready] to wait
+// until it can serve requests. With an empty data directory, Start first bootstraps a cluster with
+// the other nodes in cfg.Bootstrap, or joins one through cfg.Join. It waits for those nodes until
+// ctx is done.
 //
-// Errors: *UsageError for a Config that can't be right; *DataError when the data directory is refused (in
-// use, another node's, another cluster's, newer, damaged; or empty where a cluster exists already); else
-// what the system said, such as a port in use. Nothing is left running after an error.
+// After an error nothing is left running. The error is one of:
+//
+//   - [*UsageError] if cfg is invalid.
+//   - [*DataError] if the data directory cannot be used: for example, it is locked, belongs to
+//     another node or cluster, was written by a newer build, or is empty although the cluster in
+//     cfg.Bootstrap already exists.
+//   - [*StorageError] if the store cannot be opened or written, or is corrupt.
+//   - Another error, such as an address that is already in use.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cmp.Or(cfg.Validate(), cfg.checkConnections()); err != nil {
 		return nil, err
@@ -216,7 +225,7 @@ func (n *Node) tellOpening() (opened func()) {
 			case <-ctx.Done():
 				return
 			case <-t.C:
-				n.cfg.Logger.Info("still opening the store: it reads its log again", "data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
+				n.cfg.Logger.Info("still opening the store: replaying the write-ahead log", "data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
 			}
 		}
 	})
@@ -286,7 +295,7 @@ func (o *origin) founder() (func(context.Context) error, error) {
 	// is still FOUNDING must wait for the same nodes as before.
 	peers, err := parseContacts(o.id.Bootstrap)
 	if err != nil {
-		return nil, &DataError{fmt.Sprintf("the stored bootstrap set: %v", err)}
+		return nil, &DataError{fmt.Sprintf("parse the bootstrap set stored in the data directory: %v", err)}
 	}
 	delete(peers, o.id.NodeID)
 	f := founder{
@@ -311,7 +320,7 @@ func (n *Node) startCore(ctx context.Context) (err error) {
 		return &StorageError{err}
 	}
 	n.setIdentity(n.self)
-	n.cfg.Logger.Info("member", "node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
+	n.cfg.Logger.Info("starting as a cluster member", "node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
 	if err := n.startTracing(ctx); err != nil {
 		return err
 	}
@@ -380,10 +389,10 @@ func (n *Node) tickLoop(ctx context.Context) {
 	}
 }
 
-// Done is closed when the node has failed; Err then says why.
+// Done returns a channel that is closed when the node fails. [Node.Err] then returns the cause.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns why the node failed, or nil.
+// Err returns the error that made the node fail, or nil if the node has not failed.
 func (h *host) Err() error {
 	select {
 	case <-h.done:
@@ -403,98 +412,4 @@ func (h *host) fail(err error) {
 
 func (n *Node) storeFailed(err error) {
 	n.fail(&StorageError{withRemedy(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
-}
-
-// ErrStoreInUse says that Close has returned while something of the node still hung on its failed store.
-var ErrStoreInUse = errors.New("the store is still in use")
-
-// Close stops the node: services first, then connections, actors and the store. Calls under way end, and nothing uses
-// Config.KV any more. After a storage failure the node's own store is left as it is, and ErrStoreInUse says that its writer or
-// a reader did not return in time.
-func (n *Node) Close() error {
-	n.closing.Do(func() { n.closeErr = n.close() })
-	return n.closeErr
-}
-
-func (n *Node) close() error {
-	var errs []error
-	for _, stop := range []context.CancelFunc{n.stopSpace, n.stop} {
-		if stop != nil {
-			stop()
-		}
-	}
-	if n.http != nil {
-		errs = append(errs, n.http.Close())
-	}
-	if n.meters != nil {
-		errs = append(errs, n.meters.Shutdown(context.Background()))
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- errors.Join(n.closeServers(), n.stopCore()) }()
-	var storage *StorageError
-	if errors.As(n.Err(), &storage) {
-		// A handler that reads from the failed store may never return, and the store's writer neither.
-		select {
-		case err := <-ended:
-			errs = append(errs, err)
-		case <-time.After(failedCloseTimeout):
-			errs = append(errs, fmt.Errorf("%w after %v: it has failed", ErrStoreInUse, failedCloseTimeout))
-		}
-		n.stopTracing()
-		return errors.Join(append(errs, n.closeListeners())...)
-	}
-	errs = append(errs, <-ended)
-	n.stopTracing()
-	if n.audit != nil {
-		n.audit.close()
-	}
-	if n.kv != nil && n.cfg.KV == nil {
-		errs = append(errs, n.kv.Close())
-	}
-	return errors.Join(append(errs, n.closeListeners())...)
-}
-
-// failedCloseTimeout bounds how long Close waits for what may hang on a failed store.
-const failedCloseTimeout = 3 * time.Second
-
-func (n *Node) stopCore() error {
-	if n.core == nil {
-		return nil
-	}
-	defer n.hands.close()
-	return n.core.Stop()
-}
-
-func (n *Node) closeServers() (err error) {
-	if c := n.console.Load(); c != nil {
-		c.Close()
-	}
-	if n.server != nil {
-		n.server.Close()
-	}
-	if n.services != nil {
-		n.services.Close()
-	}
-	if n.kafka != nil {
-		n.kafka.Close()
-	}
-	if n.peers != nil {
-		err = n.peers.Close()
-	}
-	n.loops.Wait()
-	return err
-}
-
-// closeListeners closes what no server has taken over; closing one again is no fault.
-func (n *Node) closeListeners() error {
-	var errs []error
-	for _, l := range []net.Listener{n.clientLis, n.peerLis, n.httpLis} {
-		if l == nil {
-			continue
-		}
-		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
-			errs = append(errs, err)
-		}
-	}
-	return errors.Join(errs...)
 }

@@ -18,11 +18,12 @@ import (
 // what lets them take no room.
 const copiesPrefix = "before-recovery-"
 
-// OpenOffline opens the store in a data directory of which no node runs. Unless it is to be changed, nothing on the disk is: what is
-// committed ends with Close. Errors are those of Start.
+// OpenOffline opens the store in the data directory of a stopped node. If change is false, nothing
+// on disk is modified, and any commits are discarded when the store is closed. OpenOffline returns
+// the same error types as [Start].
 func OpenOffline(dir string, change bool) (store.KV, error) {
 	if _, err := os.Stat(filepath.Join(dir, storeDir)); err != nil {
-		return nil, &DataError{fmt.Sprintf("%s is no data directory of a node: %v", dir, err)}
+		return nil, &DataError{fmt.Sprintf("%s is not a node's data directory: %v", dir, err)}
 	}
 	if err := checkDataDir(dir); err != nil {
 		return nil, err
@@ -38,8 +39,9 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	return kv, nil
 }
 
-// RaiseOffline keeps builds that do not know a version out of a data directory. It comes before anything of that version is stored there.
-// A directory that has a later version keeps it.
+// RaiseOffline marks a data directory so that builds that do not support cluster version v refuse
+// to open it. Call RaiseOffline before storing any data of that version. A directory that is
+// already marked with a later version keeps that version.
 func RaiseOffline(dir string, v raftcore.Version) error {
 	has, err := markedVersion(dir)
 	if err != nil {
@@ -48,9 +50,13 @@ func RaiseOffline(dir string, v raftcore.Version) error {
 	return markDataDir(dir, max(has, v))
 }
 
-// CopyOffline copies what a node has stored, within its data directory, and returns where to. Files that are written only once are linked
-// where the file system can do that. The store must be open, so that no node changes it meanwhile, and not for changes. A copy that is
-// there already under that name stays: it was made before anything was changed.
+// CopyOffline copies a node's data to the subdirectory "before-recovery-NAME" of its data
+// directory, and returns the path of the copy. Immutable files are hard-linked if the file system
+// supports that. If a copy with the same name exists, CopyOffline keeps it, because it predates any
+// change.
+//
+// The caller must hold the store open with OpenOffline(dir, false), so that no node can modify the
+// data during the copy.
 func CopyOffline(dir, name string) (to string, err error) {
 	to = filepath.Join(dir, copiesPrefix+name)
 	if _, err := os.Stat(to); err == nil {

@@ -28,8 +28,9 @@ import (
 // registerInterval is the pause between two looks at the metadata, and between two attempts to register.
 const registerInterval = 50 * time.Millisecond
 
-// Ready waits until this node knows a metadata leader, is registered there, has caught up with it, and
-// has started its replicas.
+// Ready waits until the node can serve requests: it knows the metadata leader, is registered in the
+// cluster metadata, has caught up with that leader, and has started its replicas. Ready returns an
+// error if the node fails or ctx is done first.
 func (n *Node) Ready(ctx context.Context) error {
 	select {
 	case <-n.ready:
@@ -41,8 +42,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 }
 
-// Ticks counts the ticks of its clock that the node's Router has taken. While it grows, messages pass through it;
-// the clock ticks ten times in an election timeout.
+// Ticks returns the number of clock ticks that the node's router actor has processed. The clock
+// ticks ten times per election timeout. A growing count shows that the router is not stuck, so a
+// watchdog can use it as a liveness signal.
 func (n *Node) Ticks() uint64 {
 	if !n.started.Load() {
 		return 0
@@ -69,7 +71,7 @@ func (r *registration) unready() error {
 		return errOpening
 	}
 	if !r.started.Load() {
-		return errors.New("the cluster is being founded: not all nodes of --bootstrap have answered yet")
+		return errors.New("the cluster is bootstrapping: not all nodes in --bootstrap have responded yet")
 	}
 	t := r.core.Table()
 	h, ok := t.Hosted(raftcore.MetadataGroup)
@@ -77,7 +79,7 @@ func (r *registration) unready() error {
 		return errors.New("the metadata replica has not started")
 	}
 	if !hearsLeader(h.Board.Load(), r.core.Liveness()) {
-		return errors.New("no leader of the metadata group is known here")
+		return errors.New("this node knows no leader of the metadata Raft group")
 	}
 	if !r.registered(t.Meta) {
 		return errors.New("this node is not registered in the metadata yet")
@@ -95,10 +97,10 @@ func (r *registration) unready() error {
 		return errors.New("this node has not confirmed its metadata with the leader yet")
 	}
 	if r.gate.On() && !r.core.Informed() {
-		return errors.New("this node does not know yet whether it has all rules")
+		return errors.New("this node has not confirmed that its ACLs are current")
 	}
 	if r.foundsAccess() {
-		return errors.New("the cluster's first user is not made yet")
+		return errors.New("the cluster's first user has not been created yet")
 	}
 	return nil
 }
@@ -191,7 +193,7 @@ func (r *registration) register(ctx context.Context) {
 func (r *registration) refused(err error) error {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.NotFound: // it was removed, or this is not its store, or an old copy
-		return &DataError{fmt.Sprintf("the cluster refuses this node: %v. It can't come back as node %d: mrctl node remove %d --force (unless it is removed already), "+
+		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d: run mrctl node remove %d --force (unless it is already removed), "+
 			"then start it with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
@@ -216,7 +218,7 @@ func (r *registration) seek(ctx context.Context) {
 		}
 		if known && from != addr && r.nodeAt(ctx, from) != id {
 			found[id] = moved{from, addr}
-			r.cfg.Logger.Debug("a node is not where it was", "node", id, "from", from, "to", addr)
+			r.cfg.Logger.Debug("found a node at a new peer address", "node", id, "from", from, "to", addr)
 		}
 	}
 	r.moved, r.sought = found, time.Now()
@@ -261,12 +263,12 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 		return err
 	}
 	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
-		return status.Errorf(codes.Unavailable, "node %d at %s cannot register others", answer.GetNodeId(), addr)
+		return status.Errorf(codes.Unavailable, "node %d at %s cannot register other nodes", answer.GetNodeId(), addr)
 	}
 	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "the client address of node %d, %s, leads to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+			return status.Errorf(codes.Unavailable, "the client address of node %d, %s, belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
 		}
 		return err
 	})
@@ -293,7 +295,7 @@ func (r *registration) recordedAddrs() map[uint64]string {
 	for _, set := range []string{r.self.Bootstrap, r.self.Contacts} {
 		known, err := parseContacts(set)
 		if err != nil { // it was parsed when it was stored
-			r.cfg.Logger.Error("the stored addresses of other nodes can't be read", "stored", set, "err", err)
+			r.cfg.Logger.Error("cannot parse the stored addresses of other nodes", "stored", set, "err", err)
 		}
 		for id, addr := range known {
 			if _, removed := meta.Removed(id); !removed {
@@ -332,16 +334,16 @@ func (r *registration) probe() *raftv1.ProbeResponse {
 	}
 }
 
-// ID returns the node's id.
+// ID returns the node ID.
 func (h *host) ID() raftcore.NodeID { return h.self.NodeID }
 
 // Cluster returns the cluster's UUID.
 func (h *host) Cluster() string { return h.self.Cluster }
 
-// ClientAddr returns where the node serves clients; HTTPAddr where it serves HTTP, or "".
+// ClientAddr returns the advertised address for gRPC clients.
 func (h *host) ClientAddr() string { return h.cfg.AdvertiseClient }
 
-// HTTPAddr returns where the node serves HTTP; empty = nowhere.
+// HTTPAddr returns the HTTP listen address, or "" if HTTP is disabled.
 func (n *Node) HTTPAddr() string { return addrOf(n.httpLis) }
 
 func addrOf(l net.Listener) string {

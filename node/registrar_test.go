@@ -56,7 +56,7 @@ func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
 	leader.Lock()
 	defer leader.Unlock()
 	testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
-		if err := n.unready(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata group") {
+		if err := n.unready(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
 			return fmt.Errorf("its readiness error is %v", err)
 		}
 		if s := n.sight(); s.leaderless != len(s.groups)-s.leading {
@@ -98,7 +98,7 @@ func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.
 	n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })
 	err := n.registerAt(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
 		NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "leads to another cluster") {
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "belongs to another cluster") {
 		t.Fatalf("want a reason to try elsewhere, got %v", err)
 	}
 }

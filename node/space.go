@@ -79,7 +79,7 @@ type spaceWatch struct {
 func (w *spaceWatch) look() {
 	if err := w.act(); err != nil && err.Error() != w.fault {
 		w.fault = err.Error()
-		w.log.Warn("the disk's free space is not watched as it should be", "err", err)
+		w.log.Warn("cannot check free disk space or maintain the reserve file", "err", err)
 	}
 }
 
@@ -101,7 +101,7 @@ func (w *spaceWatch) act() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("the reserve file is given up", "bytes", marks.reserve)
+		w.log.Warn("disk is nearly full: deleting the reserve file to free space", "bytes", marks.reserve)
 	case w.rest > 0:
 		w.rest--
 	case level == actors.SpaceEnough && free >= marks.enough()+marks.reserve:

@@ -27,7 +27,7 @@ func (r *registration) raise(v raftcore.Version) error {
 		}
 	}
 	r.peers.RequireVersion(uint32(v))
-	r.cfg.Logger.Info("this node uses a later version from now on: earlier builds can't open its data directory", "version", v)
+	r.cfg.Logger.Info("cluster version raised on this node: older builds can no longer open its data directory", "version", v)
 	return nil
 }
 
@@ -94,7 +94,7 @@ func markedVersion(dir string) (v raftcore.Version, err error) {
 func checkMark(dir string) error {
 	v, err := markedVersion(dir)
 	if v > raftcore.VersionKnown {
-		return &DataError{fmt.Sprintf("data directory %s: %v", dir, &raftcore.NewerError{What: "it", Has: v})}
+		return &DataError{fmt.Sprintf("data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
 	}
 	return err
 }

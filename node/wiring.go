@@ -42,7 +42,7 @@ func (l linesLost) Each(f func(name, label, value, help string, v uint64)) {
 	if l != nil {
 		lost = l()
 	}
-	f("stderr_lines_lost_total", "", "", "Lines of the node's log that were lost because nobody read stderr fast enough.", lost)
+	f("stderr_lines_lost_total", "", "", "Log lines dropped because stderr was not read fast enough.", lost)
 }
 
 // epoch is what nanos counts from: a difference to it comes from the clock that never goes back.
@@ -134,6 +134,6 @@ func (n *Node) stopTracing() {
 	ctx, cancel := context.WithTimeout(context.Background(), traceCloseTimeout)
 	defer cancel()
 	if err := n.tracer.Close(ctx); err != nil {
-		n.cfg.Logger.Warn("traces", "err", err)
+		n.cfg.Logger.Warn("cannot export the remaining trace spans at shutdown", "err", err)
 	}
 }

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+)
+
+// ErrStoreInUse is returned by [Node.Close] when a read or write is still blocked on a failed
+// store.
+var ErrStoreInUse = errors.New("the store is still in use")
+
+// Close stops the node's services, connections, actors and store, in that order. Requests in
+// progress end, and the node no longer uses Config.KV afterward. Close does not transfer
+// leadership; call [Node.Handover] first.
+//
+// After a storage failure, Close leaves the node's own store open. It returns [ErrStoreInUse] if a
+// read or write on that store does not return in time.
+func (n *Node) Close() error {
+	n.closing.Do(func() { n.closeErr = n.close() })
+	return n.closeErr
+}
+
+func (n *Node) close() error {
+	var errs []error
+	for _, stop := range []context.CancelFunc{n.stopSpace, n.stop} {
+		if stop != nil {
+			stop()
+		}
+	}
+	if n.http != nil {
+		errs = append(errs, n.http.Close())
+	}
+	if n.meters != nil {
+		errs = append(errs, n.meters.Shutdown(context.Background()))
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- errors.Join(n.closeServers(), n.stopCore()) }()
+	var storage *StorageError
+	if errors.As(n.Err(), &storage) {
+		// A handler that reads from the failed store may never return, and the store's writer neither.
+		select {
+		case err := <-ended:
+			errs = append(errs, err)
+		case <-time.After(failedCloseTimeout):
+			errs = append(errs, fmt.Errorf("%w after %v: a read or write is blocked on the failed storage", ErrStoreInUse, failedCloseTimeout))
+		}
+		n.stopTracing()
+		return errors.Join(append(errs, n.closeListeners())...)
+	}
+	errs = append(errs, <-ended)
+	n.stopTracing()
+	if n.audit != nil {
+		n.audit.close()
+	}
+	if n.kv != nil && n.cfg.KV == nil {
+		errs = append(errs, n.kv.Close())
+	}
+	return errors.Join(append(errs, n.closeListeners())...)
+}
+
+// failedCloseTimeout bounds how long Close waits for what may hang on a failed store.
+const failedCloseTimeout = 3 * time.Second
+
+func (n *Node) stopCore() error {
+	if n.core == nil {
+		return nil
+	}
+	defer n.hands.close()
+	return n.core.Stop()
+}
+
+func (n *Node) closeServers() (err error) {
+	if c := n.console.Load(); c != nil {
+		c.Close()
+	}
+	if n.server != nil {
+		n.server.Close()
+	}
+	if n.services != nil {
+		n.services.Close()
+	}
+	if n.kafka != nil {
+		n.kafka.Close()
+	}
+	if n.peers != nil {
+		err = n.peers.Close()
+	}
+	n.loops.Wait()
+	return err
+}
+
+// closeListeners closes what no server has taken over; closing one again is no fault.
+func (n *Node) closeListeners() error {
+	var errs []error
+	for _, l := range []net.Listener{n.clientLis, n.peerLis, n.httpLis} {
+		if l == nil {
+			continue
+		}
+		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
