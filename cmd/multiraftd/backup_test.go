@@ -243,7 +243,7 @@ func TestABackupToAFullDiskLeavesNothingThatLooksWhole(t *testing.T) {
 	fill(ctx, t, cl, "large", 30)
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
 		_, says, err := tryCtl(ctx, c, args...)
-		if err == nil || !strings.Contains(says, "no space left on device") || !strings.Contains(says, args[1]+" is as it was before") {
+		if err == nil || !strings.Contains(says, "no space left on device") || !strings.Contains(says, args[1]+" is unchanged") {
 			t.Errorf("mrctl %v: %v: %s", args, err, says)
 		}
 	}

@@ -179,7 +179,7 @@ const sizeMax = 1 << 40
 func parseBytes(s string) (int, error) {
 	n, err := typed.Size(s)
 	if err == nil && (n > sizeMax || int64(int(n)) != n) {
-		err = errors.New("out of range: more than 1TiB")
+		err = errors.New("out of range: the maximum is 1TiB")
 	}
 	return int(n), err
 }

@@ -13,8 +13,10 @@ import (
 
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "config", Short: "Check a configuration, or show it with where each value comes from", Args: cobra.NoArgs,
+		Use: "config", Short: "Validate a configuration or show the effective settings", Args: cobra.NoArgs,
 		RunE: needCommand("config needs a command: check or show"),
+		Example: `  multiraftd config check --config /etc/multiraftd/multiraftd.yaml
+  multiraftd config show --config /etc/multiraftd/multiraftd.yaml`,
 	}
 	cmd.AddCommand(configCheckCommand(), configShowCommand())
 	return cmd
@@ -23,10 +25,13 @@ func configCommand() *cobra.Command {
 func configCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check --config FILE",
-		Short: "Say everything that is wrong with a configuration; exits with 2 when something is",
-		Long: "Say everything that is wrong with a configuration, all at once and with the place of each. It takes what start\n" +
-			"takes: the file, the environment and flags. Nothing is opened but the file.",
-		Args: cobra.NoArgs,
+		Short: "Validate a configuration without starting the node",
+		Long: "Validate a configuration without starting the node. The command reads the same flags,\n" +
+			"environment variables and configuration file as multiraftd start. It reports every problem\n" +
+			"together with its source, and exits with code 2 if there are any. It does not open the data\n" +
+			"directory or any port.",
+		Example: "  multiraftd config check --config /etc/multiraftd/multiraftd.yaml",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, _, err := loadConfig(cmd.Flags(), io.Discard); err != nil {
 				return err
@@ -42,14 +47,18 @@ func configCheckCommand() *cobra.Command {
 func configShowCommand() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
-		Use:   "show --config FILE",
-		Short: "Print every setting as it counts, and where its value comes from",
-		Long: "Print every setting as it counts, and where its value comes from: a flag, else the environment, else the file, else\n" +
-			"the default. It prints what there is even when something is wrong with it, and then says what, and exits with 2.",
+		Use: "show --config FILE",
+		Example: `  multiraftd config show --config /etc/multiraftd/multiraftd.yaml
+  multiraftd config show --config /etc/multiraftd/multiraftd.yaml --output json`,
+		Short: "Print the effective value and the source of every setting",
+		Long: "Print the effective value and the source of every setting. Flags override environment variables,\n" +
+			"which override the configuration file, which overrides the defaults.\n\n" +
+			"If the configuration is invalid, the command still prints the settings, then reports the\n" +
+			"problems and exits with code 2.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
-				return &node.UsageError{Faults: []string{fmt.Sprintf("-o is text or json, not %q", output)}}
+				return &node.UsageError{Faults: []string{fmt.Sprintf("-o must be text or json, not %q", output)}}
 			}
 			e, _, _ := gather(cmd.Flags())
 			if err := e.print(cmd.OutOrStdout(), output == "json"); err != nil {
@@ -60,7 +69,7 @@ func configShowCommand() *cobra.Command {
 		},
 	}
 	defineStartFlags(cmd.Flags())
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")
+	cmd.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	return cmd
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"flag"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,7 +55,7 @@ log-level: loud
 		t.Errorf("exit %d, stdout %q", code, stdout)
 	}
 	for _, want := range []string{
-		`%s:6: unknown key "bootsrap"`, `%s:9: rack must have one value`, `%s:10: rack is set in line 9 already`, `%s:11: rack is set in line 9 already`,
+		`%s:6: unknown key "bootsrap"`, `%s:9: rack must have one value`, `%s:10: rack is already set on line 9`, `%s:11: rack is already set on line 9`,
 		`environment: unknown setting MULTIRAFT_RAKC`,
 		`--node-id (%s:3) "one": want a number`, `--client-addr (%s:4) "127.0.0.1": want host:port`, `--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
 		`--election-timeout (%s:7) "1": want a duration`, `--record-bytes-max (%s:8) 9663676416 is out of range`,
@@ -91,7 +90,7 @@ func TestAConfigurationIsOneDocument(t *testing.T) {
 	}
 	file := written(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
 	code, _, stderr := command(t, "config", "check", "--config", file)
-	if code != exitUsage || !strings.Contains(stderr, file+":2: a second document begins here") || !strings.Contains(stderr, `"one": want a number`) {
+	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") || !strings.Contains(stderr, `"one": want a number`) {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }
@@ -139,45 +138,8 @@ func TestConfigNeedsACommand(t *testing.T) {
 	if code, stdout, stderr := command(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
 		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
 	}
-	if code, _, stderr := command(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o is text or json") {
+	if code, _, stderr := command(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
 		t.Errorf("exit %d, %q", code, stderr)
-	}
-}
-
-const configIntro = "# Configuration\n\n" +
-	"Everything that `multiraftd start` can be told. Each setting is a flag (`--data-dir D`), a variable of the environment\n" +
-	"(`MULTIRAFT_DATA_DIR=D`) and a key of the YAML file that `--config` names (`data-dir: D`). A flag wins over the environment,\n" +
-	"the environment over the file, the file over the default. A key or variable that is not on this page is an error. Sizes are\n" +
-	"numbers with or without a unit (4MiB, 500MB), durations have one (500ms, 90m, 7d); `~` at the beginning of a path is the home\n" +
-	"directory. In the file, what lists several things may be a YAML list.\n\n" +
-	"`multiraftd config check --config FILE` says everything that is wrong at once, each with its line; `multiraftd config show\n" +
-	"--config FILE` prints what counts, and where each value comes from. This page is made from the code (`make gen`).\n\n" +
-	"| Key | Default | What it is |\n|---|---|---|\n"
-
-func configurationDoc() []byte {
-	var b bytes.Buffer
-	b.WriteString(configIntro)
-	for _, s := range allSettings {
-		text := "none"
-		if s.value != "" {
-			text = "`" + s.value + "`"
-		}
-		usage := strings.ReplaceAll(s.usage, "`", "")
-		fmt.Fprintf(&b, "| `%s` | %s | %s. %s |\n", s.name, text, strings.ToUpper(usage[:1])+usage[1:], s.about)
-	}
-	return b.Bytes()
-}
-
-func TestThePageOnConfigurationIsWhatTheCodeSays(t *testing.T) {
-	const page = "../../docs/configuration.md"
-	want := configurationDoc()
-	if *update {
-		must(t, os.WriteFile(page, want, 0o644))
-	}
-	have, err := os.ReadFile(page)
-	must(t, err)
-	if !bytes.Equal(have, want) {
-		t.Errorf("%s is not what the code says: make gen, and commit it", page)
 	}
 }
 

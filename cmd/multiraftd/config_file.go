@@ -22,7 +22,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 		faults = append(faults, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
 	}
 	if second != nil {
-		bad(second.Line, "a second document begins here, and nothing in it would count: remove this line")
+		bad(second.Line, "a second YAML document begins here and would be ignored: remove this line")
 	}
 	switch {
 	case root == nil:
@@ -39,7 +39,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 			continue
 		}
 		if before, twice := lines[key.Value]; twice {
-			bad(key.Line, "%s is set in line %d already", key.Value, before)
+			bad(key.Line, "%s is already set on line %d", key.Value, before)
 			continue
 		}
 		lines[key.Value] = key.Line
@@ -81,15 +81,15 @@ var invisible = []struct {
 	at   *regexp.Regexp
 	what string
 }{
-	{regexp.MustCompile(`(?m)^ *\t`), "begins with a tab: YAML wants spaces"},
-	{regexp.MustCompile("\u00a0"), "has a no-break space, as web pages do: type it anew"},
-	{regexp.MustCompile("(?m)^```"), "is Markdown, not YAML: remove it"},
+	{regexp.MustCompile(`(?m)^ *\t`), "begins with a tab: indent YAML with spaces"},
+	{regexp.MustCompile("\u00a0"), "contains a no-break space, often copied from a web page: replace it with a normal space"},
+	{regexp.MustCompile("(?m)^```"), "is a Markdown code fence, not YAML: remove the line"},
 }
 
 // notYAML ends the complaint about a file with what is behind it, where that cannot be seen or guessed.
 func notYAML(data []byte) string {
 	if !utf8.Valid(data) {
-		return ": it is not in UTF-8; save it as that"
+		return ": the file is not UTF-8; save it with UTF-8 encoding"
 	}
 	for _, c := range invisible {
 		if found := c.at.FindIndex(data); found != nil {

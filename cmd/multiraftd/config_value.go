@@ -37,7 +37,7 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
 		return n.Value, ""
 	case n.Kind == yaml.ScalarNode:
-		return "", "must have one value, in quotes if it is empty"
+		return "", "must have one value; write \"\" for an empty value"
 	case !list:
 		return "", "must have one value, not several"
 	case n.Kind == yaml.MappingNode:
@@ -51,7 +51,7 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 			text, fault = textOf(part, false)
 		}
 		if fault != "" {
-			return "", "is a list, and each part of it " + fault
+			return "", "is a list, and each element " + fault
 		}
 		parts = append(parts, text)
 	}

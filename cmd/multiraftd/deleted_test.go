@@ -38,7 +38,7 @@ func TestADeletedTopicMakesRoomWhenTheDiskIsNearlyFull(t *testing.T) {
 		}
 		return string(out)
 	}
-	if said := ctl("topic", "delete", "a"); !strings.Contains(said, "it can be taken back") {
+	if said := ctl("topic", "delete", "a"); !strings.Contains(said, "to undo the deletion") {
 		t.Fatal(said)
 	}
 	stock(ctx, t, c, "b", disk/8)

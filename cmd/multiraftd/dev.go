@@ -52,10 +52,18 @@ func devCommand() *cobra.Command {
 	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole cluster in this process, to try things out",
-		Long: "Run a whole cluster in this process, on loopback: node i serves clients on port 7070+i. Its data are fsynced as\n" +
-			"in production. Without --data-dir they are in a temporary directory that is removed at the end.",
+		Short: "Run a local cluster in one process, for development",
+		Long: "Run a local cluster in one process, for development. The nodes listen on 127.0.0.1. By default,\n" +
+			"node 1 serves Kafka clients on port 9092, mrctl and Go clients on port 7071, and the web console\n" +
+			"on port 7091. Each further node uses the next higher ports.\n\n" +
+			"Records are fsynced as in production. Without --data-dir, the data goes to a temporary directory\n" +
+			"that is deleted when the cluster stops.",
 		Args: cobra.NoArgs,
+		Example: `  # Run three nodes with temporary data.
+  multiraftd dev
+
+  # Run one node and keep its data between runs.
+  multiraftd dev --nodes 1 --data-dir dev-data`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("kafka-port") {
@@ -63,11 +71,11 @@ func devCommand() *cobra.Command {
 		}
 		return o.run(cmd.Context(), cmd.ErrOrStderr())
 	}
-	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "how many nodes, 1 to 5")
-	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "keep the data here, for the next run to find")
-	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "node i: client BASE+i, peer BASE+10+i, http BASE+20+i")
-	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "node i serves Kafka's clients on `PORT`-1+i (default 9092, or BASE+30)")
-	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "debug, info, warn or error")
+	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
+	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory that keeps the data between runs (default: a temporary directory)")
+	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base port: node i listens on BASE+i (clients), BASE+10+i (peers) and BASE+20+i (HTTP)")
+	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; further nodes use the next ports, and 0 disables Kafka (default 9092, or BASE+30 with --base-port)")
+	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	return cmd
 }
 
@@ -97,7 +105,7 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	begin := time.Now()
 	nodes, err := o.start(ctx, logger)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		err = fmt.Errorf("%w; does another cluster run here? --base-port %d takes other ports: make run BASE_PORT=%[2]d", err, o.basePort+100)
+		err = fmt.Errorf("%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)", err, o.basePort+100)
 	}
 	if err != nil {
 		return stopped(ctx, errors.Join(err, closeAll(nodes)))
@@ -145,7 +153,7 @@ func (o *devOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 		faults = append(faults, fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPOffset-devNodesMax))
 	}
 	if o.kafka < 0 || o.kafka > 65535-devNodesMax {
-		faults = append(faults, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 for none", o.kafka, 65535-devNodesMax))
+		faults = append(faults, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka", o.kafka, 65535-devNodesMax))
 	}
 	logger, more := newLogger(stderr, o.logLevel, "text")
 	faults = append(faults, more...)
@@ -214,27 +222,27 @@ func (o *devOptions) waitReady(ctx context.Context, nodes []*node.Node) error {
 }
 
 func (o *devOptions) greet(w io.Writer, nodes []*node.Node, took time.Duration) {
-	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgement)\n", release, len(nodes), nodes[0].Cluster(), o.dataDir)
+	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n", release, len(nodes), nodes[0].Cluster(), o.dataDir)
 	var addrs []string
 	for _, n := range nodes {
-		fmt.Fprintf(w, "  node %d   clients %s   page http://%s/\n", n.ID(), n.ClientAddr(), n.HTTPAddr())
+		fmt.Fprintf(w, "  node %d   clients %s   web console http://%s/\n", n.ID(), n.ClientAddr(), n.HTTPAddr())
 		addrs = append(addrs, n.ClientAddr())
 	}
-	fmt.Fprintf(w, "ready in %v. In another terminal, in this directory:\n\n", took.Round(time.Millisecond))
+	fmt.Fprintf(w, "ready in %v. Try these commands in another terminal, from this directory:\n\n", took.Round(time.Millisecond))
 	if o.basePort != devBasePort || o.nodes != 3 {
 		fmt.Fprintf(w, "  export MULTIRAFT_ADDR=%s\n", strings.Join(addrs, ","))
 	}
-	fmt.Fprintf(w, "  bin/mrctl topic create hello --partitions 3 --replicas %d\n", min(o.nodes, 3))
-	fmt.Fprint(w, "  seq 1 10 | bin/mrctl append hello\n  bin/mrctl read hello --from start --to end\n  bin/mrctl cluster status\n")
+	fmt.Fprint(w, "  bin/mrctl topic create hello\n")
+	fmt.Fprint(w, "  seq 1 10 | bin/mrctl produce hello\n  bin/mrctl consume hello --from earliest\n  bin/mrctl cluster status\n")
 	if o.kafka > 0 {
-		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # with any client for Kafka\n", nodes[0].KafkaAddrs()[0])
+		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # consume with a Kafka client\n", nodes[0].KafkaAddrs()[0])
 	}
-	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # or with none\n\n", nodes[0].HTTPAddr())
+	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # produce over HTTP\n\n", nodes[0].HTTPAddr())
 	if o.passing {
-		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. --data-dir DIR keeps them: make run ARGS='--data-dir DIR'.")
+		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. To keep the data, use --data-dir DIR (or make run ARGS='--data-dir DIR').")
 		return
 	}
-	fmt.Fprintln(w, "Ctrl-C stops the cluster. Its data stay, for the next start to find.")
+	fmt.Fprintln(w, "Ctrl-C stops the cluster. The data is kept for the next run.")
 }
 
 // firstFailure waits until ctx ends or a node fails.

@@ -27,7 +27,7 @@ func (o *devOptions) defaultKafkaPort(stderr io.Writer) int {
 			err = lis.Close()
 		}
 		if err != nil {
-			fmt.Fprintf(stderr, "no port for Kafka's clients: %v. --kafka-port takes others: make run ARGS='--kafka-port %d'\n", err, port+100)
+			fmt.Fprintf(stderr, "starting without Kafka listeners: %v. Choose other ports with --kafka-port (make run ARGS='--kafka-port %d')\n", err, port+100)
 			return 0
 		}
 	}

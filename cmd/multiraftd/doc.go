@@ -1,6 +1,6 @@
-// Command multiraftd is the server: flags, environment and file become a node.Config; the node runs until a
-// signal, or until it fails.
+// Command multiraftd is the server. It builds a node.Config from flags, environment variables and a
+// configuration file, and runs the node until it receives a signal or the node fails.
 //
-// It holds no logic of the server's own. It alone decides about the process: exit codes, signals, where the
-// log goes.
+// The command contains no server logic. It handles only what concerns the process: exit codes,
+// signals and log output.
 package main

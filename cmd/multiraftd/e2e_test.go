@@ -278,7 +278,7 @@ func TestWipedNodesFindNoSecondClusterAndNothingIsLost(t *testing.T) {
 	must(t, err)
 
 	wipe(t, c, 3)
-	if out := endOf(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "lost its data") {
+	if out := endOf(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("node 3 says:\n%s", out)
 	}
 	wantRecords(ctx, t, cl, "t", n)
@@ -337,7 +337,7 @@ func TestARefusedStartSaysWhyAndChangesNothing(t *testing.T) {
 		{"a peer address beyond loopback", []string{"start", "--data-dir", dir("e"), "--client-addr", "127.0.0.1:0", "--peer-addr", "0.0.0.0:0"}, exitUsage, "--insecure"},
 		{"a directory of something else", append([]string{"start", "--data-dir", foreign}, addrs...), exitData, "letter.txt"},
 		{"the directory of another node", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "3"}, addrs...), exitData, "belongs to node 2"},
-		{"another bootstrap set", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"}, addrs...), exitData, "was founded with"},
+		{"another bootstrap set", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"}, addrs...), exitData, "was created with --bootstrap"},
 		{"a directory in use", append([]string{"start", "--data-dir", c.DataDir(1)}, addrs...), exitData, "in use"},
 		{"a port in use", []string{"start", "--data-dir", c.DataDir(2), "--client-addr", c.ClientAddr(1), "--peer-addr", "127.0.0.1:0"}, exitFailed, "address already in use"},
 	} {

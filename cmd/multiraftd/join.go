@@ -23,11 +23,15 @@ const (
 func joinCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join < FILE",
-		Short: "Have this machine's node join another machine's cluster: multiraftd open, there, makes FILE and prints the line",
-		Long: "Have the node that the package has installed here join the cluster of another machine. What it needs comes on stdin,\n" +
-			"from the file that multiraftd open has made there; it has a private key in it.\n\n" +
-			"What the node has stored by itself is moved aside, not deleted.",
+		Short: "Join this machine's node to a cluster, using a join file from multiraftd open",
+		Long: "Join the node that the .deb or .rpm package installed on this machine to an existing cluster.\n" +
+			"The command reads a join file from standard input. Create that file by running multiraftd open\n" +
+			"on the cluster's first machine. The join file contains a private key.\n\n" +
+			"If this node already has data, the command renames the data directory to DIR-before-join.\n" +
+			"Nothing is deleted.",
 		Args: cobra.NoArgs,
+		Example: `  # On machine-2.example, with the join file copied from the first machine:
+  multiraftd join < machine-2.example`,
 	}
 	file := bindMachine(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -48,14 +52,14 @@ func readInvitation(r io.Reader) (to invitation, err error) {
 	decoder := json.NewDecoder(io.LimitReader(r, invitationBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.Join == "" {
-		return to, usageFault("what comes on stdin is no file that multiraftd open has made")
+		return to, usageFault("standard input is not a join file created by multiraftd open")
 	}
 	return to, nil
 }
 
 func (m *machine) join(ctx context.Context, to invitation) error {
 	if m.isOpen() {
-		return usageFault("this machine's node is %s, in a cluster with others or open for them: only one that nobody else reaches can join", m.settings.String("advertise-peer"))
+		return usageFault("cannot join: this machine's node is already open to other machines as %s, and only a local-only node can join a cluster", m.settings.String("advertise-peer"))
 	}
 	if err := reach(ctx, to.Join); err != nil {
 		return err
@@ -84,7 +88,7 @@ func reach(ctx context.Context, address string) error {
 	dialer := net.Dialer{Timeout: reachTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return fmt.Errorf("the cluster can't be reached from here: %w", err)
+		return fmt.Errorf("cannot reach the cluster from this machine: %w", err)
 	}
 	return conn.Close()
 }
@@ -109,11 +113,11 @@ func (m *machine) setAside() error {
 	}
 	aside := data + "-before-join"
 	if exists(aside) {
-		return fmt.Errorf("%s is there already: delete it, or move it away", aside)
+		return fmt.Errorf("cannot move the old data aside: %s already exists; delete or rename it", aside)
 	}
 	if err := os.Rename(data, aside); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(m.out, "What this node had stored by itself is in %s now. Delete it when you do not need it.\n", aside)
+	_, err := fmt.Fprintf(m.out, "This node's previous data was moved to %s. Delete that directory when you no longer need it.\n", aside)
 	return err
 }

@@ -103,11 +103,11 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 500)
 	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
-	if !strings.Contains(said, "MOVED") || !strings.Contains(said, "t/0: on nodes [2 3 4]") {
+	if !strings.Contains(said, "MOVED") || !strings.Contains(said, "t/0: replicas on nodes [2 3 4]") {
 		t.Fatalf("mrctl says\n%s", said)
 	}
 	said = ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
-	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(said, "[3 4 2]") || !strings.Contains(said, "t/0: led by node 3") {
+	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(said, "[3 4 2]") || !strings.Contains(said, "t/0: the leader is node 3") {
 		t.Fatalf("node %d leads, and mrctl says\n%s", leader, said)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
@@ -120,7 +120,7 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 		t.Fatalf("node %d leads", leader)
 	}
 	said = ctl(ctx, t, c, "node", "drain", "1")
-	if !strings.Contains(said, "nothing is left on it") || !strings.Contains(said, "DRAINED") {
+	if !strings.Contains(said, "no replicas or leaders remain") || !strings.Contains(said, "DRAINED") {
 		t.Fatalf("mrctl says\n%s", said)
 	}
 	for p, nodes := range replicas(ctx, t, c, "t") {
@@ -204,7 +204,7 @@ func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
 	lines, why := bufio.NewScanner(said), false
 	for lines.Scan() {
 		t.Log(lines.Text())
-		if !why && strings.Contains(lines.Text(), "waits for node 4, which is not alive") {
+		if !why && strings.Contains(lines.Text(), "waiting for node 4, which is not alive") {
 			why = true
 			must(t, c.Start(4))
 		}
@@ -287,7 +287,7 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 	var health string
 	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool { // the others heard its refused start
 		health = refusedCtl(ctx, t, c, 10, "cluster", "health")
-		return !strings.Contains(health, "has just heard of it")
+		return !strings.Contains(health, "still receives peer traffic from the node")
 	})
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
 		t.Fatalf("health says\n%s", health)
@@ -336,7 +336,7 @@ func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T)
 			}
 		}
 		must(t, c.Start(3))
-		if says := endOf(ctx, t, c, 3); !strings.Contains(says, "a copy of the node's store") || !strings.Contains(says, "mrctl node remove 3 --force") {
+		if says := endOf(ctx, t, c, 3); !strings.Contains(says, "node was started from a copy of its data directory") || !strings.Contains(says, "mrctl node remove 3 --force") {
 			t.Fatalf("start %d: node 3 says\n%s", try+1, says)
 		}
 	}

@@ -42,7 +42,7 @@ type machine struct {
 
 // bindMachine adds the flag that says which machine's settings a command changes.
 func bindMachine(cmd *cobra.Command) (file *string) {
-	return cmd.Flags().String("config", packagedFile, "YAML `file` with the node's settings")
+	return cmd.Flags().String("config", packagedFile, "the node's YAML configuration `file`")
 }
 
 func newMachine(file string, out io.Writer) (*machine, error) {
@@ -105,7 +105,7 @@ func (m *machine) covers(host string) error {
 		return err
 	}
 	if err := pair.Leaf.VerifyHostname(host); err != nil {
-		return fmt.Errorf("%s: %w; without node.crt and node.key there, this command brings new ones", m.at("tls", "node.crt"), err)
+		return fmt.Errorf("%s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.at("tls", "node.crt"), err)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (m *machine) systemctl(ctx context.Context, verb string) error {
 	cmd := exec.CommandContext(ctx, "systemctl", verb, serviceUnit)
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("systemctl %s %s: %w; journalctl -u %s says why", verb, serviceUnit, err, serviceUnit)
+		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause", verb, serviceUnit, err, serviceUnit)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (m *machine) restart(ctx context.Context) error {
 	if m.supervised() {
 		return m.systemctl(ctx, "restart")
 	}
-	_, err := fmt.Fprintf(m.out, "systemd does not run this node. Stop it if it runs, and start it again:\n\n    multiraftd start --config %s\n\n", m.file)
+	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", m.file)
 	return err
 }
 
@@ -141,7 +141,7 @@ func (m *machine) stop(ctx context.Context) error {
 	}
 	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
 	if err != nil {
-		return fmt.Errorf("the node has to be stopped first: %w", err)
+		return fmt.Errorf("the node has to be stopped first: cannot bind its client address: %w", err)
 	}
 	return listener.Close()
 }

@@ -63,7 +63,7 @@ func signalContext(stderr io.Writer) (context.Context, context.CancelFunc) {
 	go func() {
 		<-signals
 		first := time.Now()
-		fmt.Fprintln(stderr, "stopping; once more to stop at once")
+		fmt.Fprintln(stderr, "stopping; press Ctrl-C or send the signal again to exit immediately")
 		cancel()
 		for range signals {
 			if time.Since(first) > doubledSignal {
@@ -103,12 +103,17 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "multiraftd",
-		Short:         "A server for partitioned, replicated logs: every append is fsynced on a majority before it is acknowledged",
+		Short:         "A Kafka-compatible streaming log that fsyncs every record on a majority of replicas",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
 		RunE:          needCommand("a command is missing"),
 		Version:       release,
+		Example: `  # Try a three-node cluster on this machine.
+  multiraftd dev
+
+  # Run one node of a cluster.
+  multiraftd start --config /etc/multiraftd/multiraftd.yaml`,
 	}
 	root.SetVersionTemplate("multiraftd {{.Version}} " + runtime.Version() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -174,7 +179,7 @@ func exitCode(err error) int {
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
+		Use: "version", Short: "Print the version", Example: "  multiraftd version", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "multiraftd %s %s\n", release, runtime.Version())
 			return err

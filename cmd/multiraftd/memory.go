@@ -37,7 +37,7 @@ func (e effective) memory() (int64, error) {
 	}
 	n, err := parseBytes(text)
 	if err != nil || n < memoryMin {
-		return 0, fmt.Errorf("%s %q: want auto, or at least 256MiB", e.at("memory"), text)
+		return 0, fmt.Errorf("%s %q: want auto, or at least 256MiB (use a unit such as MiB, GiB or GB)", e.at("memory"), text)
 	}
 	return int64(n), nil
 }
@@ -66,7 +66,7 @@ func limitMemory(set int64, cgroup func() (uint64, error), logger *slog.Logger) 
 func containerMemory(cgroup func() (uint64, error), logger *slog.Logger) int64 {
 	found, err := cgroup()
 	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {
-		logger.Warn("how much memory there is for the node is not known: say it with --memory", "err", err)
+		logger.Warn("cannot determine the memory limit of the process: set --memory", "err", err)
 	}
 	if err != nil || found > math.MaxInt64 {
 		return 0

@@ -22,12 +22,12 @@ func newSupervisor(log *slog.Logger) *supervisor {
 
 func (s *supervisor) notify(state string) {
 	if _, err := s.say(state); err != nil {
-		s.log.Warn("the service manager was not told", "state", state, "err", err)
+		s.log.Warn("cannot notify systemd", "state", state, "err", err)
 	}
 }
 
 func (s *supervisor) starting() {
-	s.notify("STATUS=starting: on an empty directory it waits for the nodes of --bootstrap, or to join")
+	s.notify("STATUS=starting: a new node waits for the nodes in --bootstrap or --join")
 }
 
 func (s *supervisor) ready() { s.notify(daemon.SdNotifyReady + "\nSTATUS=ready") }
@@ -54,7 +54,7 @@ const watchdogShare = 3
 func (s *supervisor) watch(ctx context.Context, n *node.Node) {
 	patience, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		s.log.Warn("no watchdog", "err", err)
+		s.log.Warn("cannot read the systemd watchdog settings: the watchdog is not notified", "err", err)
 	}
 	if err != nil || patience == 0 {
 		return

@@ -20,18 +20,27 @@ var hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]*$`)
 func openCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "open HOST [OTHER...]",
-		Short: "Open this machine's node for clients and other nodes, and print the line with which each OTHER joins it",
-		Long: "Open the node that the package has installed here, which is reached from this machine only. HOST is this machine's name\n" +
-			"or IP address, by which the others reach it; each OTHER is one that shall join, with the package installed.\n\n" +
-			"It makes a CA and a certificate, or takes tls/ca.crt, tls/node.crt and tls/node.key beside the file of settings, changes\n" +
-			"the settings, and starts the node again. For machines that come later, type the same with their names.",
+		Short: "Make this machine's node reachable over TLS, and prepare other machines to join it",
+		Long: "Make the node that the .deb or .rpm package installed on this machine reachable from other\n" +
+			"machines. After installation, that node accepts only local connections.\n\n" +
+			"HOST is the name or IP address that other machines use to reach this machine. Each OTHER is a\n" +
+			"machine that has the package installed and will join the cluster. For each OTHER, the command\n" +
+			"writes a join file and prints the command that joins the machine.\n\n" +
+			"The command creates a CA and a node certificate, updates the configuration file and restarts the\n" +
+			"node. To use your own CA, first put tls/ca.crt, tls/node.crt and tls/node.key in the directory\n" +
+			"of the configuration file.",
 		Args: cobra.MinimumNArgs(1),
+		Example: `  # On machine-1.example, prepare a cluster of three machines.
+  multiraftd open machine-1.example machine-2.example machine-3.example
+
+  # Later, add a fourth machine.
+  multiraftd open machine-1.example machine-4.example`,
 	}
 	file := bindMachine(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, host := range args {
 			if !hostName.MatchString(host) {
-				return usageFault("%q is neither a name nor an IP address of a machine; it has no port", host)
+				return usageFault("%q is not a valid host: want a host name or IP address, without a port", host)
 			}
 		}
 		m, err := newMachine(*file, cmd.OutOrStdout())
@@ -49,7 +58,7 @@ func (m *machine) open(ctx context.Context, host string, others []string) error 
 		return err
 	}
 	if m.isOpen() && m.settings.String("advertise-peer") != address {
-		return usageFault("this machine is open as %s already, not as %s", m.settings.String("advertise-peer"), address)
+		return usageFault("this machine is already open as %s and cannot be reopened as %s", m.settings.String("advertise-peer"), address)
 	}
 	ca, err := m.authority()
 	if err != nil {
@@ -148,14 +157,14 @@ func (m *machine) invite(ca *issue.Authority, other, address string) error {
 // explain says what to type next.
 func (m *machine) explain(host string, others []string) error {
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(m.out, "%s is open. For each further machine, type its name here: multiraftd open %s NAME\n", host, host)
+		_, err := fmt.Fprintf(m.out, "%s is open to other machines. To add a machine, run: multiraftd open %s NAME\n", host, host)
 		return err
 	}
-	fmt.Fprintf(m.out, "%s is open. With the package installed on the others, type here:\n\n", host)
+	fmt.Fprintf(m.out, "%s is open to other machines. Install the package on each of them, then run on this machine:\n\n", host)
 	for _, other := range others {
 		fmt.Fprintf(m.out, "    %s\n", m.joinLine(other))
 	}
-	_, err := fmt.Fprint(m.out, "\nThen give each topic its copies:\n\n    mrctl topic alter NAME --replicas 3\n")
+	_, err := fmt.Fprint(m.out, "\nThen raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err
 }
 

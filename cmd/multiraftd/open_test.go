@@ -60,12 +60,12 @@ func TestOpenRefusesWhatItCouldNotPrintOrHasNotMade(t *testing.T) {
 	file := installed(t)
 	for _, host := range []string{"a b", "-oProxyCommand=x", "a;b", "../a", "a$(b)", ""} {
 		_, err := entered(t, "", "open", "--config", file, "--", host)
-		refused(t, err, "neither a name nor an IP address")
+		refused(t, err, "is not a valid host")
 	}
 	_, err := entered(t, "", "open", "--config", file, "machine-1.example")
 	must(t, err)
 	_, err = entered(t, "", "open", "--config", file, "machine-2.example")
-	refused(t, err, "open as machine-1.example:7081 already")
+	refused(t, err, "already open as machine-1.example:7081")
 }
 
 func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
@@ -88,7 +88,7 @@ func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
 	must(t, err)
 
 	_, err = entered(t, "hello", "join", "--config", second)
-	refused(t, err, "no file that multiraftd open has made")
+	refused(t, err, "not a join file created by multiraftd open")
 	_, err = entered(t, string(invitation), "join", "--config", second)
 	must(t, err)
 	e, err := settingsIn(second)
@@ -102,7 +102,7 @@ func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
 		t.Error("what the node had stored by itself is not aside")
 	}
 	_, err = entered(t, string(invitation), "join", "--config", second)
-	refused(t, err, "in a cluster with others")
+	refused(t, err, "already open to other machines")
 }
 
 func TestOpenTakesTheCertificatesOfSomebodyElsesCAAndInvitesWithout(t *testing.T) {

@@ -12,9 +12,12 @@ import (
 // so it has those settings alone that the package gives a value, or that people set first.
 const packagedPage = "../../deploy/package/multiraftd.yaml"
 
-const packagedIntro = `# Settings of this machine's node. It serves this machine only; "multiraftd open HOST" opens it for others, and changes this file.
-# Every setting: man multiraftd-start. What is wrong with this file: multiraftd config check --config /etc/multiraftd/multiraftd.yaml.
-# What a change takes: systemctl restart multiraftd.
+const packagedIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
+# "multiraftd open HOST" edits this file to make the node reachable from other machines.
+#
+# List all settings:  man multiraftd-start
+# Validate this file: multiraftd config check --config /etc/multiraftd/multiraftd.yaml
+# Apply changes:      systemctl restart multiraftd
 `
 
 // packaged are the settings in that file. One that begins with a # is an example.
@@ -34,7 +37,7 @@ func packagedDoc(t *testing.T) []byte {
 		if usage == "" {
 			t.Fatalf("%s is no setting", key)
 		}
-		fmt.Fprintf(b, "\n# %s.\n%s\n", strings.ToUpper(usage[:1])+usage[1:], line)
+		fmt.Fprintf(b, "\n# %s\n%s\n", sentence(usage), line)
 	}
 	return b.Bytes()
 }

@@ -36,18 +36,26 @@ func recoverCommand() *cobra.Command {
 	var o recoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Go on from the disks that are left when most disks of some partitions are gone for good",
-		Long: "Say what is left on the disk of a node that does not run, of which partitions most disks are gone, and what to type next.\n" +
-			"Nothing is changed without --apply. With it, the newest copy of each of these partitions becomes the only one, from which\n" +
-			"the cluster goes on. What had been acknowledged and is on none of the disks that are left is lost then.\n\n" +
-			"As long as most disks of every partition can be read, do not use it: start the nodes, and nothing is lost.",
+		Short: "Recover a cluster whose partitions have permanently lost a majority of replicas",
+		Long: "Recover a cluster whose partitions have permanently lost a majority of their replicas. Stop all\n" +
+			"nodes first, then run the command on each surviving data directory.\n\n" +
+			"Without --apply, the command changes nothing. It lists the affected partitions and prints the\n" +
+			"next command to run. With --apply, the most recent surviving replica of each affected partition\n" +
+			"becomes its only replica. Acknowledged records that are on no surviving disk are lost.\n\n" +
+			"Do not use this command if a majority of every partition's replicas is still readable. Start\n" +
+			"those nodes instead, and no data is lost.",
 		Args: cobra.NoArgs,
+		Example: `  # Show what a recovery would do.
+  multiraftd recover --data-dir /var/lib/multiraftd/data
+
+  # Recover from this node alone, after the disks of nodes 2 and 3 were lost.
+  multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
-	cmd.Flags().StringVar(&o.report, "report", "", "write what is left here to this `file`, for the machines of the other nodes that are left")
-	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "`files` that the other nodes that are left have written: FILE,...")
-	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "`nodes` whose disks are gone for good, and must never be started again: 2,3")
-	cmd.Flags().BoolVar(&o.apply, "apply", false, "change this node's disk, after a copy")
+	cmd.Flags().StringVar(&o.report, "report", "", "write a report of this node's replicas to `file`, for use with --reports on the other surviving nodes")
+	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
+	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
+	cmd.Flags().BoolVar(&o.apply, "apply", false, "apply the recovery to this node's data directory, after saving a copy of the data")
 	typed.Require(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := typed.Paths(&o.dataDir, &o.report); err != nil {
@@ -116,7 +124,7 @@ func nodesNamed(words []string) (nodes []raftcore.NodeID, err error) {
 	for _, w := range words {
 		id, err := strconv.ParseUint(strings.TrimSpace(w), 10, 64)
 		if err != nil || id == 0 {
-			return nil, usageFault("--lost takes the numbers of nodes, such as 2,3, and not %q", w)
+			return nil, usageFault("--lost must list node IDs such as 2,3, not %q", w)
 		}
 		if !slices.Contains(nodes, raftcore.NodeID(id)) {
 			nodes = append(nodes, raftcore.NodeID(id))
@@ -151,7 +159,7 @@ func (r *recoverer) gather() (all []*recovery.Report, err error) {
 			return nil, err
 		}
 		if string(again) != string(said) {
-			return nil, &node.DataError{Reason: fmt.Sprintf("%s is a report of node %d, whose disk is here and has changed since: make a new one with --report, and use it on the other machines too", file, r.own.Node)}
+			return nil, &node.DataError{Reason: fmt.Sprintf("%s is an outdated report of this node (node %d): write a new report with --report, and use it on the other machines too", file, r.own.Node)}
 		}
 	}
 	return all, nil
@@ -167,7 +175,7 @@ func readReport(file string) (*recovery.Report, error) {
 	}
 	r := new(recovery.Report)
 	if err := json.Unmarshal(text, r); err != nil || r.Cluster == "" || r.Node == 0 {
-		return nil, usageFault("%s is no report that multiraftd recover --report has written", file)
+		return nil, usageFault("%s is not a report written by multiraftd recover --report", file)
 	}
 	return r, nil
 }
@@ -191,7 +199,7 @@ func (r *recoverer) write() (err error) {
 		return err
 	}
 	if self.Start != r.own.Start {
-		return &node.DataError{Reason: fmt.Sprintf("node %d was started meanwhile: type the same line again", self.NodeID)}
+		return &node.DataError{Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again", self.NodeID)}
 	}
 	b := new(store.Batch)
 	if err := r.plan.Put(kv, self, r.contacts(), now(), b); err != nil {

@@ -36,10 +36,10 @@ func now() int64 { return time.Now().UnixMilli() }
 // mayApply refuses what can't be taken back while there is another way.
 func (r *recoverer) mayApply(ctx context.Context) error {
 	if slices.Contains(r.plan.Strangers, r.own.Node) {
-		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; another one can take its place on an empty directory", r.own.Node, recovery.ErrStranger)}
+		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.own.Node, recovery.ErrStranger)}
 	}
 	if len(r.plan.Missing) > 0 {
-		return usageFault("--apply has to know what became of %s: name a file of --reports for each whose disk can be read, and the others with --lost", nodes(r.plan.Missing))
+		return usageFault("--apply needs the status of %s: pass a report in --reports for each node with a readable disk, and list the other nodes in --lost", nodes(r.plan.Missing))
 	}
 	if len(r.plan.Groups) == 0 {
 		return &node.DataError{Reason: recovery.ErrNothing.Error()}
@@ -71,7 +71,7 @@ func (r *recoverer) silent(ctx context.Context, n recovery.Node) error {
 	if answer, err := transport.Probe(ctx, n.Peer, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
 		return nil
 	}
-	return &node.DataError{Reason: fmt.Sprintf("node %d answers at %s: stop it first, or, if its disk is sound, start this node too and recover nothing", n.ID, n.Peer)}
+	return &node.DataError{Reason: fmt.Sprintf("node %d is still running at %s: stop it first. If its disk is intact, start this node too instead of running a recovery", n.ID, n.Peer)}
 }
 
 // contacts are where the other nodes are that are left.
@@ -87,7 +87,7 @@ func (r *recoverer) contacts() string {
 
 // tell says what is left, what would be lost, and what to type next.
 func (r *recoverer) tell() {
-	fmt.Fprintf(r.out, "Cluster %s. This is the disk of node %d; nothing on it was changed.\n\n", r.plan.Cluster, r.own.Node)
+	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.plan.Cluster, r.own.Node)
 	r.tellGroups()
 	r.tellBack()
 	switch {
@@ -96,7 +96,7 @@ func (r *recoverer) tell() {
 	case len(r.plan.Groups) == 0:
 		fmt.Fprintf(r.out, "%s.\n", upper(recovery.ErrNothing.Error()))
 	default:
-		fmt.Fprintf(r.out, "To go on from the disks that are left, type here:\n\n    %s\n", r.line(quoted(r.dataDir), r.own.Node, r.plan.Lost))
+		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.line(quoted(r.dataDir), r.own.Node, r.plan.Lost))
 	}
 }
 
@@ -110,10 +110,10 @@ func (r *recoverer) tellGroups() {
 		g := &r.plan.Groups[i]
 		where, sure, end, lost := fmt.Sprintf("node %d", g.Node), "-", "-", "-"
 		if g.Empty {
-			where = fmt.Sprintf("none: begins anew on node %d", g.Node)
+			where = fmt.Sprintf("none: restarts empty on node %d", g.Node)
 		}
 		if g.Damaged != 0 {
-			where = fmt.Sprintf("damaged, on node %d: begins anew on node %d", g.Damaged, g.Node)
+			where = fmt.Sprintf("corrupt on node %d: restarts empty on node %d", g.Damaged, g.Node)
 		}
 		if g.Topic != 0 {
 			sure, end = fmt.Sprint(g.Sure), fmt.Sprint(g.End)
@@ -131,22 +131,23 @@ func (r *recoverer) tellGroups() {
 	if len(gone) > 0 {
 		without = " without " + nodes(gone)
 	}
-	fmt.Fprintf(r.out, "\nThat is how %d groups would go on%s. %s\n", len(r.plan.Groups), without, leftAlone(r.plan.Sound))
-	fmt.Fprint(r.out, "From the offsets under ALL IS THERE BELOW on, any record that had been acknowledged may be lost: the disks that are left can't know.\n"+
-		"SURELY LOST is what somebody has read of that.\n\n")
+	fmt.Fprintf(r.out, "\nThe table shows how %d Raft groups would be recovered%s. %s\n", len(r.plan.Groups), without, leftAlone(r.plan.Sound))
+	fmt.Fprint(r.out, "NEWEST COPY is the most recent surviving replica, and NEXT OFFSET is its log end offset.\n"+
+		"Records below the offset in ALL IS THERE BELOW are intact. Acknowledged records at or above that offset may be lost.\n"+
+		"SURELY LOST lists the offsets that are known to be lost. A \"-\" in that column does not rule out a loss.\n\n")
 }
 
 func leftAlone(groups int) string {
 	if groups == 0 {
-		return "No group has most of its disks."
+		return "No Raft group has a majority of its replicas left."
 	}
-	return fmt.Sprintf("%d others have most of their disks, and are left alone.", groups)
+	return fmt.Sprintf("%d other Raft groups still have a majority of their replicas and are not changed.", groups)
 }
 
 func (r *recoverer) tellBack() {
 	for i := range r.plan.Back {
 		b := &r.plan.Back[i]
-		fmt.Fprintf(r.out, "Consumer group %s goes from offset %d to %d in %s.\n", b.Consumers, b.Offset, b.To, &b.Partition)
+		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", b.Consumers, b.Offset, b.To, &b.Partition)
 	}
 	if len(r.plan.Back) > 0 {
 		fmt.Fprintln(r.out)
@@ -155,30 +156,30 @@ func (r *recoverer) tellBack() {
 
 // tellMissing says what to type for either answer to what became of the nodes without a report.
 func (r *recoverer) tellMissing() {
-	fmt.Fprintf(r.out, "There is no report of %s. Where such a disk can be read, type there, while no node runs on it, and bring the file here:\n\n", nodes(r.plan.Missing))
+	fmt.Fprintf(r.out, "There is no report from %s. If the disk of such a node is readable, stop the node, run this command on its machine, and copy the report here:\n\n", nodes(r.plan.Missing))
 	var files []string
 	for _, n := range r.plan.Missing {
 		files = append(files, reportName(n.ID))
 		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", reportName(n.ID))
 	}
-	fmt.Fprintf(r.out, "\nand then here, with those files that there are:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
+	fmt.Fprintf(r.out, "\nThen run this command on this machine, listing only the reports that you have:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
 		quoted(r.dataDir), reportName(r.own.Node), strings.Join(append(r.reportsAt(r.own.Node), files...), ","))
-	fmt.Fprintf(r.out, "\nIf their disks are gone for good, and nobody will ever start them again, type here:\n\n    %s\n",
+	fmt.Fprintf(r.out, "\nIf those disks are permanently lost and the nodes will never be started again, run on this machine:\n\n    %s\n",
 		r.line(quoted(r.dataDir), r.own.Node, append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)))
 }
 
 // tellApplied says what was done, and what is left to do.
 func (r *recoverer) tellApplied() {
-	fmt.Fprintf(r.out, "Recovery %s is on the disk of node %d. What was there before is in %s: delete it when all is well.\n\n", r.plan.Number, r.own.Node, r.copied)
+	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.plan.Number, r.own.Node, r.copied)
 	for _, n := range r.plan.Left {
 		if n.ID != r.own.Node {
-			fmt.Fprintf(r.out, "On the machine of node %d, unless that is done; it has to say recovery %s too:\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
+			fmt.Fprintf(r.out, "Run this command on the machine of node %d, unless you already have. It must also report recovery %s:\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
 		}
 	}
 	var join string
 	for _, n := range r.plan.Left {
 		if n.ID == r.own.Node {
-			fmt.Fprintf(r.out, "Start this node as always, by systemctl or a line such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", quoted(r.dataDir), n.Client, n.Peer)
+			fmt.Fprintf(r.out, "Start this node as usual, with systemctl or a command such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", quoted(r.dataDir), n.Client, n.Peer)
 		}
 		if n.ID == r.plan.Voter {
 			join = n.Peer
@@ -187,9 +188,9 @@ func (r *recoverer) tellApplied() {
 	if len(r.plan.Lost) == 0 { // they were removed before
 		return
 	}
-	fmt.Fprintf(r.out, "Appends go on then. For each node that is lost start another one on an empty directory; it gets copies by itself:\n\n"+
+	fmt.Fprintf(r.out, "The cluster then accepts writes again. For each lost node, start a replacement on an empty data directory; it receives replicas automatically:\n\n"+
 		"    multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --join %s\n\n", join)
-	fmt.Fprintf(r.out, "Never start %s again on the old disks: they are not part of the cluster any more.\n", nodes(r.plan.Lost))
+	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", nodes(r.plan.Lost))
 }
 
 // line is what to type on the machine of a node.

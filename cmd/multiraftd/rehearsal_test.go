@@ -41,7 +41,7 @@ func TestARehearsalComparesABackupAndLeavesNothing(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
-	if _, says, err := tryCtl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(says, "the backup is damaged") {
+	if _, says, err := tryCtl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(says, "the backup is corrupt") {
 		t.Errorf("a damaged one: %v\n%s", err, says)
 	}
 }

@@ -19,13 +19,26 @@ func startCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start",
 		Short: "Run one node", SuggestFor: []string{"run", "serve", "server", "up"},
-		Long: "Run one node. On an empty data directory --bootstrap is required, and the nodes listed there found the cluster\n" +
-			"together; or --join, which names members of a cluster that exists. With data present the same line, with or\n" +
-			"without either, just starts the node. One that has another address now starts without --bootstrap; when most\n" +
-			"nodes have moved at once, --join names the new peer addresses.\n\n" +
-			"Every flag can also be set in the environment (--data-dir as MULTIRAFT_DATA_DIR) or in the file named by\n" +
-			"--config (YAML, data-dir: ...). A flag wins over the environment, the environment over the file.",
+		Long: "Run one node (a broker, in Kafka's terms).\n\n" +
+			"A node with an empty data directory needs either --bootstrap, to create a new cluster with the\n" +
+			"listed nodes, or --join, to join an existing cluster. A node that already has data restarts with\n" +
+			"or without these flags.\n\n" +
+			"To change a node's address, restart it without --bootstrap. If most nodes change address at the\n" +
+			"same time, also list the new peer addresses in --join.\n\n" +
+			"Every flag can also be set as an environment variable (MULTIRAFT_DATA_DIR for --data-dir) or in\n" +
+			"the YAML file given by --config (data-dir: ...). Flags override environment variables, which\n" +
+			"override the file.",
 		Args: cobra.NoArgs,
+		Example: `  # Create a single-node cluster that serves Kafka clients.
+  multiraftd start --data-dir data1 --node-id 1 --bootstrap 1=127.0.0.1:7081 \
+    --client-addr 127.0.0.1:7071 --peer-addr 127.0.0.1:7081 --kafka-addr 127.0.0.1:9092
+
+  # Add a second node to that cluster.
+  multiraftd start --data-dir data2 --join 127.0.0.1:7081 \
+    --client-addr 127.0.0.1:7072 --peer-addr 127.0.0.1:7082 --kafka-addr 127.0.0.1:9093
+
+  # Read the settings from a file.
+  multiraftd start --config /etc/multiraftd/multiraftd.yaml`,
 	}
 	defineStartFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -78,7 +91,7 @@ func handOver(n *node.Node, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
 	if err := n.Handover(ctx); err != nil {
-		logger.Warn("leadership not handed over", "node", n.ID(), "err", err)
+		logger.Warn("leadership not handed over before shutdown: the remaining Raft groups will elect new leaders", "node", n.ID(), "err", err)
 	}
 }
 

@@ -44,7 +44,7 @@ func newStderrQueue(to io.Writer) *stderrQueue {
 	return q
 }
 
-const lostLines = "lines of the log were lost: stderr was not read"
+const lostLines = "log lines were dropped because stderr was not read"
 
 func plainNotice(lost uint64) []byte { return fmt.Appendf(nil, "multiraftd: %d %s\n", lost, lostLines) }
 

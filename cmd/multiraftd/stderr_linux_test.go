@@ -119,7 +119,7 @@ func TestWhatANodeSaysBeforeItsEndGetsOut(t *testing.T) {
 	must(t, cmd.Wait())
 	text, err := os.ReadFile(log.Name())
 	must(t, err)
-	for _, want := range []string{"msg=starting", "stopping; once more", "msg=stopping"} {
+	for _, want := range []string{"msg=starting", "stopping; press Ctrl-C", "msg=stopping"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the log lacks %q:\n%s", want, text)
 		}

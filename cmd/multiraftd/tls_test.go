@@ -168,13 +168,13 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 
 	status := []string{"cluster", "status", "--timeout", "1s", "--addr", c.ClientAddr(1)}
 	none := []string{"--tls-cert", "", "--tls-key", ""}
-	says(ctx, t, 4, "wants TLS", append(append(status, none...), "--tls-ca", "")...)
-	says(ctx, t, 4, "wants a certificate of the client", append(status, none...)...)
+	says(ctx, t, 4, "requires TLS", append(append(status, none...), "--tls-ca", "")...)
+	says(ctx, t, 4, "requires a client certificate", append(status, none...)...)
 	says(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.file("client-test.crt"), "--tls-key", foreign.file("client-test.key"))...)
 	says(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.file("ca.crt"))...)
-	says(ctx, t, 4, "give one that it has as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
+	says(ctx, t, 4, "set that name as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
 	says(ctx, t, 2, "--tls-key is missing", append(status, "--tls-key", "")...)
-	says(ctx, t, 1, "is there already", "cert", "node", o.dir, "1", "127.0.0.1")
+	says(ctx, t, 1, "already exists", "cert", "node", o.dir, "1", "127.0.0.1")
 
 	for _, tc := range []struct {
 		name  string
@@ -182,12 +182,12 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 		code  int // 0 = it runs, and is kept out
 		words string
 	}{
-		{"an expired certificate", o.flags("old"), exitUsage, "--peer-tls-cert " + o.file("old.crt") + ": the certificate has expired at"},
-		{"another node's certificate", append(o.clientFlags("node-3"), o.peerFlags("node-2")...), exitUsage, "certificate is bound to another node: it is for [2], not for 3"},
-		{"a client's certificate", append(o.clientFlags("node-3"), o.peerFlags("client-test")...), exitUsage, "the certificate is not one for servers"},
+		{"an expired certificate", o.flags("old"), exitUsage, "--peer-tls-cert " + o.file("old.crt") + ": the certificate expired at"},
+		{"another node's certificate", append(o.clientFlags("node-3"), o.peerFlags("node-2")...), exitUsage, "certificate is bound to another node: issued for node IDs [2], not for node 3"},
+		{"a client's certificate", append(o.clientFlags("node-3"), o.peerFlags("client-test")...), exitUsage, "the certificate is not valid for server authentication"},
 		{"half of the settings", append(o.clientFlags("node-3"), o.peerFlags("node-3")[:2]...), exitUsage, "--peer-tls-key is missing"},
 		{"a certificate of another CA", append(o.clientFlags("node-3"), foreign.peerFlags("node-3")...), 0, "certificate signed by unknown authority"},
-		{"plaintext between nodes", o.clientFlags("node-3"), 0, "wants TLS"},
+		{"plaintext between nodes", o.clientFlags("node-3"), 0, "requires TLS"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			must(t, killed(c, 3))
@@ -255,7 +255,7 @@ func TestCertificatesAndTheCAAreReplacedWithoutARestart(t *testing.T) {
 	for range 3 {
 		ctl(ctx, t, c, "cluster", "status", "--addr", c.ClientAddr(1))
 	}
-	if n := strings.Count(c.Tail(1), "node-1.crt: no certificate is in it"); n < 1 || n > 2 { // for each address once
+	if n := strings.Count(c.Tail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 { // for each address once
 		t.Errorf("said %d times:\n%s", n, c.Tail(1))
 	}
 	l.end(t)

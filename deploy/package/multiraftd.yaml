@@ -1,60 +1,63 @@
-# Settings of this machine's node. It serves this machine only; "multiraftd open HOST" opens it for others, and changes this file.
-# Every setting: man multiraftd-start. What is wrong with this file: multiraftd config check --config /etc/multiraftd/multiraftd.yaml.
-# What a change takes: systemctl restart multiraftd.
+# Configuration of this machine's node. As installed, the node accepts only local connections.
+# "multiraftd open HOST" edits this file to make the node reachable from other machines.
+#
+# List all settings:  man multiraftd-start
+# Validate this file: multiraftd config check --config /etc/multiraftd/multiraftd.yaml
+# Apply changes:      systemctl restart multiraftd
 
-# Directory for everything that the node keeps.
+# Directory for all of the node's data.
 data-dir: /var/lib/multiraftd/data
 
-# This node's number in --bootstrap.
+# This node's ID number in --bootstrap.
 node-id: 1
 
-# The nodes that found the cluster: 1=host:port,2=host:port,... (peer addresses).
+# Initial nodes of a new cluster, with their peer addresses: 1=host:port,2=host:port,...
 bootstrap: 1=127.0.0.1:7081
 
-# Members of a cluster to join: host:port,... (peer or client addresses).
+# Peer or client addresses (host:port,...) of members of an existing cluster to join.
 # join: machine-1.example:7081
 
-# Host:port for clients.
+# Listen address (host:port) for mrctl, the Go client and other gRPC clients.
 client-addr: 127.0.0.1:7071
 
-# What clients are told instead of --client-addr.
+# Address that gRPC clients use to reach this node, if it differs from --client-addr.
 # advertise-client: machine-1.example:7071
 
-# Host:port for the other nodes.
+# Listen address (host:port) for traffic between nodes.
 peer-addr: 127.0.0.1:7081
 
-# What the other nodes are told instead of --peer-addr.
+# Address that other nodes use to reach this node, if it differs from --peer-addr.
 # advertise-peer: machine-1.example:7081
 
-# Host:port for the page for people, /livez, /readyz, /metrics and /debug.
+# Listen address (host:port) for the web console, HTTP API, health probes and metrics.
 http-addr: 127.0.0.1:7091
 
-# Host:port,... for Kafka's clients; empty = none are served.
+# Listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol.
 # kafka-addr: 127.0.0.1:9092
 
-# Where the node stands; replicas are spread over racks.
+# Rack or availability zone of this node; replicas are spread across racks.
 # rack: r1
 
-# How much memory the node may use, such as 2GiB; auto = what its container or unit may.
+# Memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit.
 # memory: 2GiB
 
-# Debug, info, warn or error.
+# Log level: debug, info, warn or error.
 # log-level: debug
 
-# PEM file with the certificate for --client-addr; empty = plaintext.
+# PEM certificate file for --client-addr; empty means plaintext.
 # client-tls-cert: /etc/multiraftd/tls/node.crt
 
-# PEM file with its private key.
+# PEM private key file for --client-tls-cert.
 # client-tls-key: /etc/multiraftd/tls/node.key
 
-# PEM file with the CAs of which clients must show a certificate.
+# PEM file with the CAs that sign client certificates; enables mutual TLS for clients.
 # client-tls-ca: /etc/multiraftd/tls/ca.crt
 
-# PEM file with the certificate for --peer-addr; empty = plaintext.
+# PEM certificate file for --peer-addr; empty means plaintext.
 # peer-tls-cert: /etc/multiraftd/tls/node.crt
 
-# PEM file with its private key.
+# PEM private key file for --peer-tls-cert.
 # peer-tls-key: /etc/multiraftd/tls/node.key
 
-# PEM file with the CAs that sign nodes' certificates.
+# PEM file with the CAs that sign node certificates.
 # peer-tls-ca: /etc/multiraftd/tls/ca.crt

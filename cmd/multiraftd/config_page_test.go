@@ -1,0 +1,110 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// configIntro is the fixed text of docs/configuration.md, with ' in place of backticks.
+const configIntro = `# Configuration
+
+This page lists every setting of 'multiraftd start'. It is generated from the code by 'make gen'.
+
+## Sources and precedence
+
+Each setting can be given in three ways. A source higher in the table overrides the sources below it.
+
+| Source | Example |
+|---|---|
+| Flag | '--data-dir /data' |
+| Environment variable | 'MULTIRAFT_DATA_DIR=/data' |
+| YAML file given by '--config' | 'data-dir: /data' |
+
+A node reads its settings at startup. An unknown key in the file is an error, and so is a 'MULTIRAFT_' variable that neither the node nor 'mrctl' uses.
+
+## Value formats
+
+- Sizes are a number of bytes with an optional unit: '4MiB', '500MB', '1000'.
+- Durations need a unit: '500ms', '90m', '7d'.
+- Lists are separated by commas. The configuration file also accepts YAML lists.
+- A '~' at the start of a path stands for the home directory.
+
+## Validation
+
+'config check' reports every problem in a configuration, with the file and line of each. 'config show' prints the effective value and the source of every setting.
+
+'''sh
+multiraftd config check --config /etc/multiraftd/multiraftd.yaml
+multiraftd config show --config /etc/multiraftd/multiraftd.yaml
+'''
+`
+
+// configSections groups the settings by topic, in the order of the page.
+var configSections = []struct{ title, settings string }{
+	{"Node and cluster membership", "config data-dir node-id bootstrap join rack"},
+	{"Listeners", "client-addr advertise-client peer-addr advertise-peer http-addr"},
+	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
+	{"Replication and failover", "election-timeout replace-after snapshot-rate on-storage-failure"},
+	{"Resource limits", "memory record-bytes-max client-connections-max"},
+	{"Logging and tracing", "log-level log-format otlp-endpoint trace-ratio"},
+	{"TLS", "client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key peer-tls-ca tls-optional insecure"},
+	{"Authentication and authorization", "authorization admins user password-file audit-log http-open metrics-open"},
+	{"OAuth", "oauth-keys oauth-issuer oauth-audience oauth-user-claim"},
+}
+
+// sentence turns the help text of a flag into a sentence.
+func sentence(usage string) string {
+	usage = strings.ReplaceAll(usage, "`", "")
+	if !strings.HasSuffix(usage, "...") {
+		usage += "."
+	}
+	return strings.ToUpper(usage[:1]) + usage[1:]
+}
+
+func configurationDoc() []byte {
+	b := bytes.NewBufferString(strings.ReplaceAll(configIntro, "'", "`"))
+	for _, section := range configSections {
+		fmt.Fprintf(b, "\n## %s\n", section.title)
+		for name := range strings.FieldsSeq(section.settings) {
+			s := settingNamed(name)
+			fmt.Fprintf(b, "\n### `%s`\n\n%s", name, sentence(s.usage))
+			if s.value != "" {
+				fmt.Fprintf(b, " Default: `%s`.", s.value)
+			}
+			fmt.Fprintf(b, "\n\n%s\n", s.about)
+		}
+	}
+	return b.Bytes()
+}
+
+func TestConfigSectionsListEverySettingOnce(t *testing.T) {
+	var got, want []string
+	for _, section := range configSections {
+		got = append(got, strings.Fields(section.settings)...)
+	}
+	for _, s := range allSettings {
+		want = append(want, s.name)
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
+		t.Errorf("configSections lists\n%v, want\n%v", got, want)
+	}
+}
+
+func TestThePageOnConfigurationIsWhatTheCodeSays(t *testing.T) {
+	const page = "../../docs/configuration.md"
+	want := configurationDoc()
+	if *update {
+		must(t, os.WriteFile(page, want, 0o644))
+	}
+	have, err := os.ReadFile(page)
+	must(t, err)
+	if !bytes.Equal(have, want) {
+		t.Errorf("%s is out of date: run make gen and commit the result", page)
+	}
+}
