@@ -5,8 +5,9 @@ import "runtime/debug"
 // unversioned is what Go notes of a build from a working directory, unless it stamps that with its commit.
 const unversioned = "(devel)"
 
-// Version returns what the linker was told (-X main.version=v1.2.3), else the version of the module, which go install
-// NAME@VERSION leaves in the program, else what it is called without one.
+// Version returns linked, the version set by the linker (-X main.version=v1.2.3). If linked is
+// empty, Version returns the module version that "go install NAME@VERSION" embeds. If there is
+// neither, it returns otherwise.
 func Version(linked, otherwise string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		return choose(linked, info.Main.Version, otherwise)

@@ -1,2 +1,3 @@
-// Package built says which build a program is. It does not ask git, or anybody else: the linker and Go's own notes know.
+// Package built reports the version of the running program. The version comes from a linker flag or
+// from the build information that Go embeds; the package never runs git.
 package built

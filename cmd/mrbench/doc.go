@@ -1,27 +1,46 @@
-// Command mrbench loads a multiraftd cluster and says how it did: append, read, or append while following
-// (mixed).
+// Command mrbench benchmarks a running multiraftd cluster. It can produce records (append), consume
+// them (read), or do both at the same time (mixed). It does not start clusters or evaluate results;
+// test/bench starts a cluster for it.
 //
-// Every client is a producer of its own, with its own share of the window; package load says how they take turns and
-// what is measured. The latency of a record is from its Append call to the acknowledgement of its batch: it contains the
-// linger, the queues of the client, and every retry. A client stays on a partition for a batch as the client library does
-// for records without a key, but so that it is known which record each acknowledgement is about. Unary mode sends each
-// batch in a call of its own, one at a time per client and partition.
+// # Load
 //
-// Figures: throughput counts acknowledged records from the first Append to the last acknowledgement, and
-// values only, 1 MB = 10^6 bytes. There is no warm-up: connecting is in the maximum. Quantiles come from a
-// histogram whose buckets are less than 1/128 wide; the bucket's upper edge is shown, so they are overstated by
-// at most 0.8 %, never understated; the maximum is exact. A stop is a time in which something was in flight and
-// nothing was acknowledged, in one partition or in all; with a small window, one partition that stops soon stops all,
-// since each client waits for room. CPU is of the whole process while it loads.
+// Each client is a separate producer with its own share of the window of records in flight; package
+// load describes the scheduling. A client fills one batch for a partition before it moves to the
+// next partition, as the client library does for records without a key. In unary mode each batch is
+// a separate RPC, with one in flight per client and partition.
 //
-// The first batch that fails, after --timeout without success, ends the run: it is reported and the exit code is
-// 1. With --verify every record carries run, client and sequence (16 bytes, from which the rest follows), and all
-// of the run is read back: an acknowledged record that is missing, stored twice, changed, or behind a later one of its
-// client in its partition makes the exit code 1. read --verify compares what was read with the bounds of the partitions; of
-// a read that --records or --duration ends it says that offsets continued and checksums were right, as far as it came.
+// # Measurements
 //
-// Long-lived goroutines: one generator per client, one reader per worker or followed partition, and one that
-// prints progress; with --until-eof one that reads standard input, to its end or that of the process. All others end before the report.
+// The latency of a record is the time from its Append call to the acknowledgment of its batch. It
+// includes the linger time, client-side queueing and all retries. There is no warm-up, so the
+// maximum includes connection setup. Quantiles come from a histogram whose buckets are less than
+// 1/128 wide. The report shows a bucket's upper edge, so a quantile is at most 0.8% too high and
+// never too low. The maximum is exact.
 //
-// It does not start clusters or judge figures; test/bench does the former.
+// Throughput counts acknowledged records from the first Append to the last acknowledgment. Only
+// values count toward bytes, and 1 MB is 10^6 bytes. CPU time covers the whole mrbench process
+// during the load.
+//
+// A stop is a period in which records were in flight but none was acknowledged, in one partition or
+// in all. With a small window, one stalled partition soon stalls the others, because every client
+// waits for space in its window.
+//
+// # Failures and verification
+//
+// The first batch that still fails after --timeout ends the run with exit code 1.
+//
+// With --verify, each record starts with 16 bytes that identify the run, client and sequence number
+// and determine the rest of the value. mrbench reads the whole run back. It exits with code 1 if an
+// acknowledged record is missing, duplicated, modified, or stored after a later record of the same
+// client in the same partition.
+//
+// "read --verify" compares the number of records read with the start and end offsets of the
+// partitions. If --records or --duration ends the read early, only offset continuity and checksums
+// are verified.
+//
+// # Goroutines
+//
+// mrbench runs one generator per client, one reader per worker or followed partition, and one
+// goroutine that prints progress. All of them end before the report is printed. With --until-eof,
+// one more goroutine reads standard input until EOF or process exit.
 package main

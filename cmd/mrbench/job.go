@@ -113,7 +113,7 @@ func (j *job) grown(ctx context.Context) ([]bounds, error) {
 		return nil, err
 	}
 	if now.partitions != j.topic.partitions {
-		return nil, fmt.Errorf("the topic had %d partitions and has %d", j.topic.partitions, now.partitions)
+		return nil, fmt.Errorf("the partition count of the topic changed from %d to %d during the run", j.topic.partitions, now.partitions)
 	}
 	ranges := make([]bounds, now.partitions)
 	for p := range ranges {
@@ -147,7 +147,7 @@ func runMixed(ctx context.Context, j *job) error {
 		return err
 	case f.ctx.Err() != nil:
 		f.abort(errDone) // too late to be the cause
-		return fmt.Errorf("following: %w", context.Cause(f.ctx))
+		return fmt.Errorf("consuming during the load: %w", context.Cause(f.ctx))
 	}
 	ranges, rerr := j.grown(ctx)
 	if rerr != nil {
@@ -156,7 +156,7 @@ func runMixed(ctx context.Context, j *job) error {
 	}
 	late, ferr := f.finish(ranges, loadEnd)
 	if ferr != nil {
-		return errors.Join(err, fmt.Errorf("following: %w", ferr))
+		return errors.Join(err, fmt.Errorf("consuming during the load: %w", ferr))
 	}
 	j.report.read(followed, time.Since(begun))
 	j.report.Read.CaughtUpMillis = millis(late)
@@ -210,7 +210,7 @@ func (j *job) judgeRead(t *tally, ended bool) error {
 	v.Missing, v.Doubled = max(v.Acknowledged, read)-read, max(v.Acknowledged, read)-v.Acknowledged
 	j.report.Verify = v
 	if v.failed() {
-		return fmt.Errorf("%w: %d records are there, %d were read", errVerify, v.Acknowledged, read)
+		return fmt.Errorf("%w: the topic has %d records, but %d were read", errVerify, v.Acknowledged, read)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mrbench",
-		Short:         "Load a multiraftd cluster, and verify what it stored",
+		Short:         "Benchmark a multiraftd cluster and verify the stored records",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -76,26 +76,31 @@ func newRoot() *cobra.Command {
 		},
 		Args:    cobra.ArbitraryArgs,
 		Version: release,
+		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(typed.Flag(cmd, err)) })
 	root.AddCommand(
-		newCommand("append", "Append records from many clients, and measure", true, runAppend),
-		newCommand("read", "Read all partitions back as fast as possible", false, runRead),
-		newCommand("mixed", "Append, and follow every partition meanwhile", true, runMixed),
-		&cobra.Command{Use: "version", Short: "Print the version", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		newCommand("append", "Produce records from many clients, and measure throughput and latency",
+			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
+		newCommand("read", "Consume all partitions of a topic as fast as possible, and measure throughput",
+			"--topic bench --clients 4", false, runRead),
+		newCommand("mixed", "Produce records while consuming every partition, and measure both",
+			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runMixed),
+		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", release, runtime.Version())
 			return err
 		}})
 	return root
 }
 
-func newCommand(name, short string, appends bool, f func(context.Context, *job) error) *cobra.Command {
+func newCommand(name, short, exampleFlags string, appends bool, f func(context.Context, *job) error) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
-		Use:   name + " --topic T",
-		Short: short,
-		Args:  noArgs,
+		Use:     name + " --topic T",
+		Short:   short,
+		Example: "  mrbench " + name + " " + exampleFlags,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.validate(appends); err != nil {
 				return err

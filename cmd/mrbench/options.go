@@ -55,31 +55,31 @@ type options struct {
 }
 
 func (o *options) bind(f *pflag.FlagSet) {
-	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "client addresses of some nodes, separated by commas (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA of the nodes' certificates, where nodes want TLS (environment "+tlsEnv+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with a certificate to show to nodes that want one (environment "+tlsEnv+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with its private key (environment "+tlsEnv+"KEY)")
-	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "`name` that the nodes' certificates have, where it is not that in their addresses; alone: TLS by the system's CAs (environment "+tlsEnv+"SERVER_NAME)")
+	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "client addresses of one or more nodes, separated by commas (environment "+addrEnv+")")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnv+"CA)")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
+	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to verify in node certificates, if it differs from the address; without --tls-ca, enables TLS with the system's CAs (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(f)
-	f.StringVar(&o.topic, "topic", "", "topic (required)")
-	f.BoolVar(&o.create, "create", false, "create the topic, unless it exists with as many partitions; append and mixed")
-	f.Uint32Var(&o.partitions, "partitions", 0, "partitions that the topic shall have; 0 = what it has")
-	f.Uint32Var(&o.replicas, "replicas", 3, "replicas of each, for --create")
-	f.Uint64Var(&o.records, "records", 0, "end after so many records, of all clients")
-	typed.DurationVar(f, &o.duration, "duration", 0, "end after this time; append and mixed without --records: 10s")
-	f.BoolVar(&o.untilEOF, "until-eof", false, "end when standard input does; append and mixed")
-	f.IntVar(&o.size, "size", 128, "bytes of a record's value")
-	f.IntVar(&o.clients, "clients", 16, "clients, each a producer of its own; read: partitions read at a time")
-	f.IntVar(&o.window, "window", 16384, "records in flight at most, all clients together")
-	f.StringVar(&o.send, "mode", "stream", "stream, or unary: a call for each batch")
-	f.Float64Var(&o.rate, "rate", 0, "records per second, all clients together; 0 = as many as the window allows")
-	f.BoolVar(&o.verify, "verify", false, "read back and count missing, doubled and changed records; exits with 1 if there are any")
-	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "size at which a client closes a batch")
-	f.BoolVar(&o.text, "text", false, "values are lines like those of a log, each another one; otherwise noise that does not compress")
-	f.StringVar(&o.compress, "compress", "none", "compress batches: gzip, snappy, lz4 or zstd; values are then those of --text")
-	typed.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a batch waits for company")
-	typed.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "give up after this long without success")
-	f.StringVarP(&o.output, "output", "o", "text", "text or json")
+	f.StringVar(&o.topic, "topic", "", "topic name (required)")
+	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed only)")
+	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions to create or expect; 0 accepts any existing topic")
+	f.Uint32Var(&o.replicas, "replicas", 3, "replication factor for --create")
+	f.Uint64Var(&o.records, "records", 0, "stop after this many records, across all clients")
+	typed.DurationVar(f, &o.duration, "duration", 0, "stop after this time (default 10s for append and mixed, unless --records or --until-eof is set)")
+	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed only)")
+	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
+	f.IntVar(&o.clients, "clients", 16, "number of producers; for read, the number of partitions read concurrently")
+	f.IntVar(&o.window, "window", 16384, "maximum records in flight, across all clients")
+	f.StringVar(&o.send, "mode", "stream", "how batches are sent: stream, or unary (one RPC per batch)")
+	f.Float64Var(&o.rate, "rate", 0, "target records per second, across all clients; 0 means unlimited")
+	f.BoolVar(&o.verify, "verify", false, "read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
+	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
+	f.BoolVar(&o.text, "text", false, "use distinct log-like lines as values instead of incompressible random bytes")
+	f.StringVar(&o.compress, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; compression implies --text")
+	typed.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
+	typed.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
+	f.StringVarP(&o.output, "output", "o", "text", "output format: text or json")
 }
 
 // validate reports every fault of the flags. appends says that the command appends.
@@ -91,26 +91,26 @@ func (o *options) validate(appends bool) error {
 		}
 	}
 	refuse(o.topic == "", "--topic is required")
-	refuse(o.output != "text" && o.output != "json", "-o is text or json, not %q", o.output)
-	refuse(o.send != "stream" && o.send != "unary", "--mode is stream or unary, not %q", o.send)
-	refuse(o.clients < 1 || o.clients > load.ClientsMax, "--clients is 1 to %d, not %d", load.ClientsMax, o.clients)
+	refuse(o.output != "text" && o.output != "json", "-o must be text or json, not %q", o.output)
+	refuse(o.send != "stream" && o.send != "unary", "--mode must be stream or unary, not %q", o.send)
+	refuse(o.clients < 1 || o.clients > load.ClientsMax, "--clients must be between 1 and %d, not %d", load.ClientsMax, o.clients)
 	refuse(o.duration < 0 || o.linger < 0 || o.rate < 0, "--duration, --linger and --rate cannot be negative")
 	refuse(o.timeout <= 0, "--timeout must be positive")
 	var err error
 	o.compression, err = recordbatch.ParseCodec(o.compress)
-	refuse(err != nil, "--compress is gzip, snappy, lz4, zstd or none, not %q", o.compress)
+	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.compress)
 	o.text = o.text || o.compression != client.NoCompression
 	if appends {
 		refuse(o.create && (o.partitions == 0 || o.replicas == 0), "--create needs --partitions and --replicas")
-		refuse(o.size < 0 || o.size > sizeMax, "--size is 0 to %d, not %d", sizeMax, o.size)
-		refuse(o.window < o.clients || o.window > windowMax, "--window is at least one record per client (%d) and at most %d, not %d", o.clients, windowMax, o.window)
+		refuse(o.size < 0 || o.size > sizeMax, "--size must be between 0 and %d, not %d", sizeMax, o.size)
+		refuse(o.window < o.clients || o.window > windowMax, "--window must be between the number of clients (%d) and %d, not %d", o.clients, windowMax, o.window)
 		refuse(o.batchBytes < 1, "--batch-bytes must be positive")
-		refuse(o.verify && o.size < load.StampBytes, "--verify needs --size %d at least", load.StampBytes)
+		refuse(o.verify && o.size < load.StampBytes, "--verify needs a --size of at least %d", load.StampBytes)
 		if o.records == 0 && o.duration == 0 && !o.untilEOF {
 			o.duration = durationDefault
 		}
 	} else {
-		refuse(o.create, "there is nothing to read in a topic that --create makes")
+		refuse(o.create, "--create cannot be used with read: a new topic has no records")
 	}
 	return usage(errors.Join(errs...))
 }

@@ -145,7 +145,7 @@ func figuresText(w io.Writer, a *load.Figures) {
 	l := a.LatencyMillis
 	fmt.Fprintf(w, "latency ms\tp50 %.3f  p99 %.3f  p99.9 %.3f  max %.3f\n", l.P50, l.P99, l.P999, l.Max)
 	if a.BehindMillis != nil {
-		fmt.Fprintf(w, "behind\tat most %.1f ms behind the rate\n", *a.BehindMillis)
+		fmt.Fprintf(w, "behind\tat most %.1f ms behind the schedule set by --rate\n", *a.BehindMillis)
 	}
 	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.Errors)
 }
@@ -155,15 +155,15 @@ func (v *verdict) text(w io.Writer) {
 	if v.failed() {
 		result = "FAILED"
 	}
-	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d doubled, %d changed, %d reordered", result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered)
-	fmt.Fprintf(w, "; %d refused but stored, %d foreign\n", v.Refused, v.Foreign)
+	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered", result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered)
+	fmt.Fprintf(w, "; %d unacknowledged but stored, %d from other producers\n", v.Refused, v.Foreign)
 }
 
 func stopsText(w io.Writer, s *load.Stops) {
 	fmt.Fprintf(w, "longest stop ms\tall %.1f", s.All.Millis)
 	if len(s.Partitions) > 0 {
 		p := s.Partitions[0]
-		fmt.Fprintf(w, "  one partition %.1f (%d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
+		fmt.Fprintf(w, "  one partition %.1f (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

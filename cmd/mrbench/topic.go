@@ -26,7 +26,7 @@ func prepare(ctx context.Context, c *client.Client, o *options, reads bool, stde
 		_, _, err := c.CreateTopic(ctx, o.topic, o.partitions, o.replicas)
 		switch {
 		case errors.Is(err, client.TopicExists):
-			fmt.Fprintf(stderr, "topic %s exists already\n", o.topic)
+			fmt.Fprintf(stderr, "topic %s already exists\n", o.topic)
 		case err != nil:
 			return nil, err
 		}
@@ -64,7 +64,7 @@ func look(ctx context.Context, c *client.Client, topic string) (*topicInfo, erro
 	t := &topicInfo{partitions: len(desc.GetPartitions())}
 	for _, p := range desc.GetPartitions() {
 		if p.GetHighWatermark() < 0 {
-			return nil, fmt.Errorf("topic %s: the end of partition %d is not known", topic, p.GetPartition())
+			return nil, fmt.Errorf("topic %s: the end offset of partition %d is unknown", topic, p.GetPartition())
 		}
 		t.replicas = len(p.GetReplicas())
 		t.bounds = append(t.bounds, bounds{max(p.GetLogStart(), 0), p.GetHighWatermark()})

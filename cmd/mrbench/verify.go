@@ -64,12 +64,12 @@ func (c *checker) check(partition int, r *client.Record) {
 		return
 	case !intact || id >= len(c.seen) || r.Key != nil:
 		c.v.Changed++
-		c.v.example("the record at offset %d of partition %d has changed", r.Offset, partition)
+		c.v.example("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
 		return
 	}
 	if last := &c.last[partition][id]; seq+1 < *last {
 		c.v.Reordered++
-		c.v.example("record %d of client %d, at offset %d of partition %d, is behind its record %d", seq, id, r.Offset, partition, *last-1)
+		c.v.example("record %d of client %d, at offset %d of partition %d, is out of order: it follows record %d of the same client", seq, id, r.Offset, partition, *last-1)
 	} else {
 		*last = seq + 1
 	}
@@ -79,7 +79,7 @@ func (c *checker) check(partition int, r *client.Record) {
 	}
 	if c.seen[id][word]&bit != 0 {
 		c.v.Doubled++
-		c.v.example("record %d of client %d is stored again at offset %d of partition %d", seq, id, r.Offset, partition)
+		c.v.example("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
 	}
 	c.seen[id][word] |= bit
 }
@@ -123,7 +123,7 @@ func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
 	for seq := o.Appended; seq < 64*uint64(len(c.seen[o.Client])); seq++ {
 		if c.has(o.Client, seq) {
 			c.v.Changed++
-			c.v.example("record %d of client %d was never appended", seq, o.Client)
+			c.v.example("record %d of client %d is stored but was never sent", seq, o.Client)
 		}
 	}
 }

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// TestHelpExamples checks that every command has an example of its own, and that each example
+// is a valid command line.
+func TestHelpExamples(t *testing.T) {
+	for todo := []*cobra.Command{newRoot()}; len(todo) > 0; todo = todo[1:] {
+		cmd := todo[0]
+		todo = append(todo, cmd.Commands()...)
+		if !strings.Contains(cmd.Example, "  "+cmd.CommandPath()) {
+			t.Errorf("%s has no example", cmd.CommandPath())
+		}
+		for line := range strings.Lines(strings.ReplaceAll(cmd.Example, "\\\n", "")) {
+			words := strings.Fields(line)
+			if len(words) == 0 || words[0] == "#" {
+				continue
+			}
+			if err := checkExample(words); err != nil {
+				t.Errorf("%s: %v", strings.Join(words, " "), err)
+			}
+		}
+	}
+}
+
+// checkExample validates a command line without running it.
+func checkExample(words []string) error {
+	root := newRoot()
+	cmd, args, err := root.Find(words[1:])
+	if err != nil {
+		return err
+	}
+	if words[0] != root.Name() || cmd.HasSubCommands() {
+		return errors.New("not a complete command")
+	}
+	if err := cmd.ParseFlags(args); err != nil {
+		return err
+	}
+	if err := errors.Join(cmd.ValidateArgs(cmd.Flags().Args()), cmd.ValidateRequiredFlags()); err != nil {
+		return err
+	}
+	if cmd.Name() == "version" {
+		return nil
+	}
+	o, flags := new(options), pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
+	o.bind(flags)
+	return errors.Join(flags.Parse(args), o.validate(cmd.Name() != "read"))
+}
