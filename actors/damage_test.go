@@ -59,6 +59,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 
 func TestRepairStatusIsPublished(t *testing.T) {
 	r := newRig(t, nil)
+	r.run()
 	for _, want := range []RepairStatus{{rigGroup, Repairing, rot.File, r.self.log.Generation()}, {rigGroup, RepairStalled, rot.File, r.self.log.Generation()}, {Group: rigGroup}} {
 		r.tell(&want)
 		if r.run(); r.status().Repair != want.State || r.status().Damage != want.File {
@@ -70,6 +71,7 @@ func TestRepairStatusIsPublished(t *testing.T) {
 // A stalled repair of the replica that this one has replaced does not make this one corrupt.
 func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r := newRig(t, nil)
+	r.run()
 	r.tell(&RepairStatus{rigGroup, RepairStalled, rot.File, r.self.log.Generation() + 1})
 	if r.run(); r.status().Repair != NoRepair || r.status().Damage != "" {
 		t.Errorf("the status is %+v", r.status())
