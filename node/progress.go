@@ -45,7 +45,7 @@ func (p *progress) look(t *dispatch.Table) {
 			continue
 		}
 		stage := stageOf(st)
-		for p.stages[g] < stage && (stage < len(stages)-1 || p.stages[g] > 0) {
+		for p.stages[g] < stage && (stage < len(stages)-1 || p.stages[g] > 0 || h.Joined) { // it may pass all stages between two calls
 			p.stages[g]++
 			p.say(stages[p.stages[g]], g)
 		}

@@ -39,6 +39,13 @@ func lifeCluster(t *testing.T, joiners int, flags ...string) (*localcluster.Clus
 	return c, ctx
 }
 
+// placeOffNode4 moves partition 0 of topic t to nodes 1 to 3. Whether a new topic uses node 4 depends
+// on how recently that node has joined.
+func placeOffNode4(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+	t.Helper()
+	ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "1,2,3")
+}
+
 func waitLog(t *testing.T, c *localcluster.Cluster, id int, what string) {
 	t.Helper()
 	testkit.Eventually(t, fmt.Sprintf("node %d logs %q", id, what), func() error {
@@ -100,6 +107,7 @@ func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
 	c, ctx := lifeCluster(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 4)
+	placeOffNode4(ctx, t, c)
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 500)
 	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
@@ -195,6 +203,7 @@ func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
 	c, ctx := lifeCluster(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)
+	placeOffNode4(ctx, t, c)
 	must(t, killed(c, 4))
 	to := elsewhere(replicas(ctx, t, c, "t")[0], 5)
 	cmd := c.Ctl(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
@@ -222,6 +231,7 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 	t.Parallel()
 	c, ctx := lifeCluster(t, 1)
 	mustCreate(t, ctx, connect(t, c), "t", 1)
+	placeOffNode4(ctx, t, c)
 	must(t, killed(c, 4))
 	before := replicas(ctx, t, c, "t")[0]
 	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", elsewhere(before, 5), "--no-wait")

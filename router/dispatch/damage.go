@@ -116,7 +116,7 @@ func (b *births) startReplacement(ctx actor.Context, h *Hosted) {
 	b.unhost(h)
 	b.publishSoon(ctx)
 	b.buried[h.Group], b.birth[h.Group] = max(b.buried[h.Group], h.Replica), true
-	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &born{h.Group, h.replacement, false}}
+	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &born{group: h.Group, replica: h.replacement, joined: true}}
 	store.PutReplacement(w.Batch, h.Group, h.replacement)
 	ctx.Send(b.writer, w)
 }

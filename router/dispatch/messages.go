@@ -67,4 +67,5 @@ type born struct {
 	group    raftcore.GroupID
 	replica  raftcore.ReplicaID
 	campaign bool
+	joined   bool // added to an existing Raft group
 }

@@ -133,10 +133,10 @@ func (b *births) place(ctx actor.Context, p *metav1.Partition) {
 	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
 		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), Machine: Beginning(b.meta, g.ID)})
-		w.Done = &born{g.ID, me.ID, initial == 0 && !g.Moving}
+		w.Done = &born{group: g.ID, replica: me.ID, campaign: initial == 0 && !g.Moving}
 	} else {
 		store.PutJoin(w.Batch, g.ID, me.ID)
-		w.Done = &born{g.ID, me.ID, false}
+		w.Done = &born{group: g.ID, replica: me.ID, joined: true}
 		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
 	b.birth[g.ID] = true
@@ -159,7 +159,9 @@ func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []by
 // wasBorn starts a replica whose first records are durable.
 func (b *births) wasBorn(ctx actor.Context, m *born) {
 	delete(b.birth, m.group)
-	b.pace.track(ctx, b.spawn(ctx, m.group, m.replica, m.campaign))
+	h := b.spawn(ctx, m.group, m.replica, m.campaign)
+	h.Joined = m.joined
+	b.pace.track(ctx, h)
 	b.publishSoon(ctx)
 	if b.meta.Waits(m.group) {
 		b.rest(ctx, m.group)

@@ -17,6 +17,8 @@ type Hosted struct {
 	Replica raftcore.ReplicaID
 	PID     *actor.PID
 	Board   *actors.Board
+	// Joined reports whether the replica was added to an existing Raft group since the node started.
+	Joined bool
 	// Admission is what the services have let in for the replica and not ended: theirs alone.
 	Admission atomic.Value
 
