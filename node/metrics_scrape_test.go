@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
@@ -9,10 +10,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // scrapeBytesMax bounds what a node shows, however many groups it has.
 const scrapeBytesMax = 512 << 10
+
+// thousandGroups counts the partitions, the coordinators and the metadata Raft group.
+const thousandGroups = 1000 + 16 + 1
 
 // thousand is a node that hosts a thousand partitions.
 func thousand(t testing.TB) *Node {
@@ -25,6 +30,7 @@ func thousand(t testing.TB) *Node {
 		t.Fatalf("ready %v, %v", ready, err)
 	}
 	must(t, c.Close())
+	testkit.Eventually(t, "the node hosts the coordinators too", func() bool { return len(n.core.Table().Groups()) == thousandGroups })
 	return n
 }
 
@@ -40,7 +46,7 @@ func TestAScrapeOfAThousandGroupsIsBoundedAndCleanByConvention(t *testing.T) {
 	if got := strings.Count(text, "\nmultiraft_group_term{"); got != groupSeriesMax {
 		t.Errorf("%d groups have series, want %d", got, groupSeriesMax)
 	}
-	if want := "\nmultiraft_groups_without_series 745\n"; !strings.Contains(text, want) {
+	if want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", thousandGroups-groupSeriesMax); !strings.Contains(text, want) {
 		t.Errorf("%q is not there", want)
 	}
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
