@@ -267,8 +267,7 @@ func fromStatus(op string, err error) *Error {
 // advice says what to do about a connection that did not come to be for want of TLS, or by it, or that ends in another
 // cluster. The words are part of the message that Go, gRPC or the node gives.
 var advice = []struct{ words, means string }{
-	{"the client connected in plaintext", "set --tls-ca (Config.TLS in Go)"},
-	{"the client speaks plaintext", "set --tls-ca (Config.TLS in Go)"}, // nodes of earlier releases
+	{"the client speaks plaintext", "set --tls-ca (Config.TLS in Go)"},
 	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
 	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
 	{"tls: unknown certificate authority", "the node does not trust the CA that signed the client's certificate; --tls-cert must be signed by a CA in the node's --client-tls-ca"},

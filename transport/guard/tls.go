@@ -83,13 +83,14 @@ func (o *opening) refuse(raw net.Conn, c *conn, err error) {
 	o.failed(c.host, err)
 }
 
-// What is said to a client that begins HTTP/2 without TLS.
+// The response to a client that starts HTTP/2 without TLS. Clients, including released ones, match
+// "the client speaks plaintext" to add advice.
 const (
 	clientPreface          = "PRI *"
 	frameSettings          = 0x4
 	flagEndHeaders         = 0x4
 	codeInadequateSecurity = 0xc
-	wantsTLS               = "this address requires TLS, but the client connected in plaintext; configure the client with the cluster's CA certificate"
+	wantsTLS               = "this address requires TLS, but the client speaks plaintext; configure the client with the cluster's CA certificate"
 )
 
 var errPlaintext = errors.New("the client sent plaintext HTTP/2 to a TLS listener")
