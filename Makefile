@@ -88,7 +88,7 @@ gen: deps ## regenerate the protobuf code, the wire format image and the generat
 	cd proto && if [ -e image.binpb ]; then $(BUF) breaking --against image.binpb; fi
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
-	go test ./node ./cmd/multiraftd -run '^TestThePageOn' -update
+	go test ./node ./cmd/multiraftd ./router/kafka -run '^TestThePageOn' -update
 
 jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API on 16686 (the first build takes minutes)
 	@echo "multiraftd start ... --otlp-endpoint http://127.0.0.1:4317; then mrctl trace ID --jaeger http://127.0.0.1:16686"

@@ -10,13 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/client"
-)
-
-// The defaults of topic auto-creation in router/kafka. TestTopicCreateMatchesAutoCreation fails if
-// the two differ.
-const (
-	partitionsDefault = 4
-	replicasDefault   = 3 // or the number of nodes, if that is lower
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 )
 
 // bindReplicas defines --replicas and makes Kafka's --replication-factor another spelling of it.
@@ -73,27 +67,27 @@ unlimited retention.`,
 			})
 		},
 	}
-	cmd.Flags().Uint32Var(&partitions, "partitions", partitionsDefault, "number of partitions")
-	bindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes if lower)", replicasDefault))
+	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.Partitions, "number of partitions")
+	bindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes if lower)", topicdefaults.Replicas))
 	keep.bind(cmd)
 	return cmd
 }
 
 // createWithDefaultReplicas calls create with the default replication factor and returns that
-// factor. It counts the nodes only after the cluster has rejected replicasDefault, because
+// factor. It counts the nodes only after the cluster has rejected topicdefaults.Replicas, because
 // ClusterStatus needs more permissions than creating a topic does. Draining nodes count, as they do
 // in auto-creation, so a drain never lowers the replication factor of a new topic.
 func createWithDefaultReplicas(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
-	rejected := create(replicasDefault)
+	rejected := create(topicdefaults.Replicas)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
-		return replicasDefault, rejected
+		return topicdefaults.Replicas, rejected
 	}
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("cannot count the nodes to choose a replication factor below %d, so set one with --replicas: %w", replicasDefault, err)
+		return 0, fmt.Errorf("cannot count the nodes to choose a replication factor below %d, so set one with --replicas: %w", topicdefaults.Replicas, err)
 	}
 	nodes := uint32(len(status.GetNodes()))
-	if nodes >= replicasDefault {
+	if nodes >= topicdefaults.Replicas {
 		return 0, fmt.Errorf("%w; use --replicas to set a lower replication factor", rejected)
 	}
 	return nodes, create(nodes)

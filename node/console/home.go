@@ -14,11 +14,10 @@ import (
 )
 
 const (
-	rowsMax      = 25 // on a page
-	furthestMax  = 5  // groups on the first page
-	eventsShown  = 8
-	usualMs      = 10_000 // so far behind is who reads all the time, and commits now and then
-	replicasUsed = 3      // of a new topic, where there are so many nodes
+	rowsMax     = 25 // on a page
+	furthestMax = 5  // groups on the first page
+	eventsShown = 8
+	usualMs     = 10_000 // so far behind is who reads all the time, and commits now and then
 )
 
 // home is the first page.

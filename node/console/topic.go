@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -167,7 +168,7 @@ type newTopic struct {
 }
 
 func (c *Console) newTopic() newTopic {
-	return newTopic{Request: rand.Text(), Partitions: "3", Replicas: strconv.Itoa(min(max(len(c.heard()), 1), replicasUsed))}
+	return newTopic{Request: rand.Text(), Partitions: strconv.Itoa(topicdefaults.Partitions), Replicas: strconv.Itoa(min(max(len(c.heard()), 1), topicdefaults.Replicas))}
 }
 
 func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {

@@ -28,13 +28,13 @@ type aclFilter struct {
 func (f aclFilter) check() error {
 	switch {
 	case f.kind < kmsg.ACLResourceTypeAny || f.kind > kmsg.ACLResourceTypeUser:
-		return invalidACL("there is no kind %d of resources", f.kind)
+		return invalidACL("unknown ACL resource type %d", f.kind)
 	case f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed:
-		return invalidACL("there is no kind %d of patterns", f.pattern)
+		return invalidACL("unknown ACL pattern type %d", f.pattern)
 	case f.operation < kmsg.ACLOperationAny || f.operation > kmsg.ACLOperationDescribeTokens:
-		return invalidACL("there is no operation %d", f.operation)
+		return invalidACL("unknown ACL operation %d", f.operation)
 	case f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow:
-		return invalidACL("a rule denies or allows, and this one is of type %d", f.permission)
+		return invalidACL("invalid ACL permission type %d: use ALLOW or DENY", f.permission)
 	}
 	return nil
 }
@@ -83,9 +83,9 @@ func isProblem(err error) bool {
 
 // absent are the kinds of resources that Kafka has rules for, and that there are not here.
 var absent = map[kmsg.ACLResourceType]string{
-	kmsg.ACLResourceTypeTransactionalId: "transactions",
+	kmsg.ACLResourceTypeTransactionalId: "transactional IDs",
 	kmsg.ACLResourceTypeDelegationToken: "delegation tokens",
-	kmsg.ACLResourceTypeUser:            "delegation tokens, which are what rules on users are for",
+	kmsg.ACLResourceTypeUser:            "users",
 }
 
 // ruleWanted is the rule that a client describes.
@@ -94,11 +94,11 @@ func ruleWanted(w kmsg.CreateACLsRequestCreation) (rights.Rule, error) {
 		Pattern: rights.Pattern{Resource: rights.Resource{Kind: rights.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
 	switch what := absent[w.ResourceType]; {
 	case what != "":
-		return r, invalidACL("there are no %s here, so no rule can be about them", what)
+		return r, invalidACL("ACLs on %s are not supported", what)
 	case w.PermissionType != kmsg.ACLPermissionTypeDeny && w.PermissionType != kmsg.ACLPermissionTypeAllow:
-		return r, invalidACL("a rule denies or allows, and this one is of type %d", w.PermissionType)
+		return r, invalidACL("invalid ACL permission type %d: use ALLOW or DENY", w.PermissionType)
 	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
-		return r, invalidACL("a rule is for a name or for a prefix, and this pattern is of type %d", w.ResourcePatternType)
+		return r, invalidACL("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
 	}
 	if err := metadata.ValidateRule(metadata.RuleProto(r)); err != nil {
 		return r, invalidACL("%v", err)

@@ -101,14 +101,14 @@ func TestARuleThatCanNotBeIsRefusedByItself(t *testing.T) {
 	c := start(t, 1)
 	cl, right := c.kafka(), aclFor("ada", "orders")
 	wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
-		"no transactions":      func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
-		"no delegation tokens": func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
-		"rules on users":       func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeUser },
-		"none of topic":        func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeAny },
-		"no operation":         func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationCreateTokens },
-		"denies or allows":     func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
-		"for a prefix":         func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
-		"want User:NAME":       func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
+		"on transactional IDs":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
+		"on delegation tokens":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
+		"ACLs on users":                  func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeUser },
+		"is not topic, group or cluster": func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeAny },
+		"does not apply to":              func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationCreateTokens },
+		"ALLOW or DENY":                  func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
+		"LITERAL or PREFIXED":            func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
+		"must be User:NAME":              func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
 		"kafka-cluster": func(a *kmsg.CreateACLsRequestCreation) {
 			a.ResourceType, a.Operation = kmsg.ACLResourceTypeCluster, kmsg.ACLOperationAlter
 		},

@@ -15,7 +15,7 @@ const bearer = "OAUTHBEARER" // SASL's mechanism that shows a token, whoever has
 // as the same user (KIP-368).
 func (c *conn) proveBearer(message []byte) error {
 	if len(message) > tokenBytesMax {
-		return fmt.Errorf("%w: it has %d bytes, at most %d are taken", tokens.ErrInvalid, len(message), tokenBytesMax)
+		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d", tokens.ErrInvalid, len(message), tokenBytesMax)
 	}
 	token, as, err := tokens.Carried(message)
 	if err != nil {
@@ -26,13 +26,13 @@ func (c *conn) proveBearer(message []byte) error {
 		return err
 	}
 	if err := metadata.ValidateUserName(h.User); err != nil {
-		return fmt.Errorf("%w: nobody can be called so: %w", tokens.ErrInvalid, err)
+		return fmt.Errorf("%w: the user claim is not a valid user name: %w", tokens.ErrInvalid, err)
 	}
 	switch {
 	case as != "" && as != h.User:
-		return fmt.Errorf("the token is %s's, who can't act for %.80q", h.User, as)
+		return fmt.Errorf("the token is for user %s, but the authorization ID is %.80q", h.User, as)
 	case !c.until.IsZero() && c.user.User != h.User:
-		return fmt.Errorf("%s is logged in on this connection, and can't become %s", c.user.User, h.User)
+		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", c.user.User, h.User)
 	}
 	c.proof, c.until = proof{}, h.Until
 	c.user.User = h.User

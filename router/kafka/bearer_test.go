@@ -77,9 +77,9 @@ func TestClientsLogInByTokens(t *testing.T) {
 		t.Errorf("without one: %v", err)
 	}
 	for says, opt := range map[string]kgo.Opt{
-		"it has expired":           i.as("ada", time.Now().Add(-time.Second)),
-		"signature is wrong":       newIssuer(t).as("ada", time.Now().Add(time.Hour)),
-		"nobody can be called so:": i.as("a:b", time.Now().Add(time.Hour)),
+		"the token has expired":  i.as("ada", time.Now().Add(-time.Second)),
+		"signature is invalid":   newIssuer(t).as("ada", time.Now().Add(time.Hour)),
+		"not a valid user name:": i.as("a:b", time.Now().Add(time.Hour)),
 	} { // in any order
 		if err := g.kafka(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), says) {
 			t.Errorf("want %q, got %v", says, err)

@@ -51,11 +51,11 @@ func checkComponents(all []kmsg.DescribeClientQuotasRequestComponent) error {
 	for i, c := range all {
 		switch {
 		case !slices.Contains([]string{userEntity, "client-id", "ip"}, c.EntityType):
-			return &problem{kerr.UnsupportedVersion.Code, fmt.Sprintf("nothing of type %.40q has a quota", c.EntityType)}
+			return &problem{kerr.UnsupportedVersion.Code, fmt.Sprintf("unknown quota entity type %.40q", c.EntityType)}
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool { return o.EntityType == c.EntityType }):
-			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("%s is there twice", c.EntityType)}
+			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("the filter for %s takes a name with match type 0, and none with 1 and 2", c.EntityType)}
+			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for %s: match type 0 requires a name, and match types 1 and 2 do not allow one", c.EntityType)}
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (c *conn) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuota
 	for _, e := range req.Entries {
 		change, err := quotaChange(e)
 		if err == nil && done[change.GetName()] {
-			err = &problem{kerr.InvalidRequest.Code, "the request changes this quota twice"}
+			err = &problem{kerr.InvalidRequest.Code, "the request changes this quota more than once"}
 		} else if err == nil {
 			done[change.GetName()] = true
 		}
@@ -120,7 +120,7 @@ func quotaChange(e kmsg.AlterClientQuotasRequestEntry) (*multiraftv1.AlterUserRe
 		return nil, &problem{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 	}
 	if len(e.Entity) != 1 || e.Entity[0].Type != userEntity {
-		return refused("quotas are for users here, by name or for all, and for nothing else: not for client-id, nor for ip")
+		return refused("only user quotas are supported, not client-id or ip quotas")
 	}
 	change := &multiraftv1.AlterUserRequest{Quota: &multiraftv1.UserQuota{}, Partly: true}
 	if name := e.Entity[0].Name; name != nil {
@@ -132,7 +132,7 @@ func quotaChange(e kmsg.AlterClientQuotasRequestEntry) (*multiraftv1.AlterUserRe
 	seen := map[string]bool{}
 	for _, op := range e.Ops {
 		if seen[op.Key] {
-			return refused("%s is there twice", op.Key)
+			return refused("the request sets quota %s more than once", op.Key)
 		}
 		seen[op.Key] = true
 		if err := setBound(change.GetQuota(), op); err != nil {
@@ -145,7 +145,7 @@ func quotaChange(e kmsg.AlterClientQuotasRequestEntry) (*multiraftv1.AlterUserRe
 // setBound changes one bound. What is taken away is as all users have it.
 func setBound(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp) error {
 	if !op.Remove && (!(op.Value >= 1) || op.Value > math.MaxInt64 || op.Value != math.Trunc(op.Value)) {
-		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("%.40s is a whole number of bytes per second, from 1 on; to have no bound, delete it", op.Key)}
+		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit", op.Key)}
 	}
 	bytes := uint64(op.Value)
 	if op.Remove {
@@ -157,7 +157,7 @@ func setBound(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp)
 	case consumerRate:
 		q.ReadBytes, q.ReadsAsAll = bytes, op.Remove
 	default:
-		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("there is no bound %.60q here, only %s and %s", op.Key, producerRate, consumerRate)}
+		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerRate, consumerRate)}
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ func (c *conn) describeCluster(ctx context.Context, req *kmsg.DescribeClusterReq
 	resp.ClusterID, resp.EndpointType = c.Seam.Cluster(), req.EndpointType
 	if req.EndpointType != brokersType {
 		resp.ErrorCode = kerr.MismatchedEndpointType.Code
-		resp.ErrorMessage = kmsg.StringPtr("controllers have no address of their own here: ask with --bootstrap-server")
+		resp.ErrorMessage = kmsg.StringPtr("multiraftd has no separate controller listener: use --bootstrap-server")
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {

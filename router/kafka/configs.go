@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -69,13 +70,13 @@ func (c *conn) mayConfigure(ctx context.Context, req kmsg.Request, kind kmsg.Con
 }
 
 func noResource(kind kmsg.ConfigResourceType) error {
-	return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("only topics and brokers have settings here, and this is of kind %d (%v)", kind, kind)}
+	return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("config resource type %d (%v) is not supported: use a topic or a broker", kind, kind)}
 }
 
 // isHere says whether a node is this one: of its settings no other one knows.
 func (c *conn) isHere(name string) error {
 	if id, err := strconv.ParseUint(name, 10, 32); err != nil || id != c.Seam.Node() {
-		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("this is node %d, and only node %.40q knows its settings", c.Seam.Node(), name)}
+		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("broker %d cannot describe the configuration of broker %.40q: send the request to that broker", c.Seam.Node(), name)}
 	}
 	return nil
 }
@@ -90,12 +91,12 @@ func (c *conn) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) 
 		all = append(all, d)
 	}
 	node := strconv.FormatUint(c.Seam.Node(), 10)
-	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The node's id.")
-	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The node's id.")
-	add("auto.create.topics.enable", strconv.FormatBool(c.AutoCreate), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "--kafka-auto-create of the node.")
+	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
+	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
+	add("auto.create.topics.enable", strconv.FormatBool(c.AutoCreate), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
 	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Topics can be deleted.")
-	add("num.partitions", strconv.Itoa(partitionsDefault), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "Partitions of a topic whose creator does not say.")
-	add("default.replication.factor", strconv.Itoa(int(c.replicasByDefault())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "Replicas of a topic whose creator does not say.")
+	add("num.partitions", strconv.Itoa(topicdefaults.Partitions), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
+	add("default.replication.factor", strconv.Itoa(int(c.replicasByDefault())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
 	t := settings.Topic{Replicas: int(c.replicasByDefault()), BytesMax: c.Seam.RecordBytesMax()}
 	for i := range settings.All {
 		if s := &settings.All[i]; s.Node != "" {

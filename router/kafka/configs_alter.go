@@ -82,7 +82,7 @@ func (c *conn) alter(ctx context.Context, req kmsg.Request, a alteration) error 
 		return err
 	}
 	if a.twice {
-		return &problem{kerr.InvalidRequest.Code, "the request names it twice"}
+		return &problem{kerr.InvalidRequest.Code, "the request names this resource more than once"}
 	}
 	switch a.kind {
 	case kmsg.ConfigResourceTypeTopic:
@@ -121,7 +121,7 @@ func (c *conn) alterNode(a alteration) error {
 	changes, err := a.changes(settings.Topic{})
 	for _, s := range changes {
 		if err == nil && s.Value != nil {
-			err = badSetting("%s can't be set while the node runs: docs/configuration.md has its settings", s.GetName())
+			err = badSetting("broker setting %s cannot be changed at run time: use the flags in docs/configuration.md and restart the node", s.GetName())
 		}
 	}
 	return err
@@ -170,11 +170,11 @@ func changed(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestResourceConf
 	case o.Op == kmsg.IncrementalAlterConfigOpSet:
 		return setting(o.Name, *o.Value), nil
 	case o.Op != kmsg.IncrementalAlterConfigOpAppend && o.Op != kmsg.IncrementalAlterConfigOpSubtract:
-		return nil, &problem{kerr.InvalidRequest.Code, fmt.Sprintf("there is no operation %d", o.Op)}
+		return nil, &problem{kerr.InvalidRequest.Code, fmt.Sprintf("unknown config operation %d", o.Op)}
 	}
 	s, ok := settings.Find(o.Name)
 	if !ok || s.Kind != settings.List {
-		return nil, badSetting("%s is no list, to which something could be added", o.Name)
+		return nil, badSetting("cannot append to or subtract from %s: the setting is not a list", o.Name)
 	}
 	value, _ := s.Of(t)
 	items := slices.DeleteFunc(strings.Split(value, ","), func(v string) bool { return v == "" })

@@ -208,14 +208,14 @@ func (c *conn) next(ctx context.Context) (r request, err error) {
 	}
 	var ok bool
 	if r.offer, ok = c.offered(key); !ok {
-		return r, fmt.Errorf("it sent a request of kind %d (%s), which is not served here", key, kmsg.NameForKey(key))
+		return r, fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))
 	}
 	factor := unpackedFactor
 	if r.key == kmsg.Produce {
 		factor = 1
 	}
 	if most := c.Seam.RequestBytesMax() / factor; size < idBytes || size > most {
-		return r, fmt.Errorf("it sent a %s request of %d bytes: at most %d are taken", r.key.Name(), size, most)
+		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be at least %d and at most %d", r.key.Name(), size, idBytes, most)
 	}
 	r.held = size * factor
 	if err := c.in.Take(ctx, r.held); err != nil {
@@ -231,9 +231,9 @@ func (c *conn) next(ctx context.Context) (r request, err error) {
 func foreign(prefix [prefixBytes]byte) error {
 	switch {
 	case prefix[0] == 0x16 && prefix[1] == 3: // a handshake record of any version
-		return errors.New("it speaks TLS, and this address is plaintext: give the node --client-tls-cert, or the client security.protocol=PLAINTEXT")
+		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, or set security.protocol=PLAINTEXT in the client")
 	case !bytes.ContainsFunc(prefix[:4], func(r rune) bool { return r < ' ' || r > '~' }):
-		return fmt.Errorf("it speaks another protocol: it began with %q", prefix[:])
+		return fmt.Errorf("the client does not use the Kafka protocol: its first bytes were %q", prefix[:])
 	}
 	return nil
 }
@@ -276,7 +276,7 @@ func (c *conn) begin(r request) (p pending, err error) {
 	p.id = int32(binary.BigEndian.Uint32(r.body))
 	if r.version < r.min || r.version > r.max {
 		if r.key != kmsg.ApiVersions {
-			return p, fmt.Errorf("it sent %s version %d: %d to %d are served", r.key.Name(), r.version, r.min, r.max)
+			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.min, r.max)
 		}
 		p.version, p.answer = 0, r.offer.begin(c, c.as, &kmsg.ApiVersionsRequest{Version: -1}) // in version 0, which every client reads
 		return p, nil
@@ -285,7 +285,7 @@ func (c *conn) begin(r request) (p pending, err error) {
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
 	if c.client, err = unpack(req, r.body[idBytes:]); err != nil {
-		return p, fmt.Errorf("its %s request of version %d can't be read: %w", r.key.Name(), r.version, err)
+		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
 	c.watch(c.as, req, len(r.body))
 	p.flexible = req.IsFlexible() && r.key != kmsg.ApiVersions

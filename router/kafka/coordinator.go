@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	noTransactions = "transactions are not served here: an idempotent producer needs no transactional.id"
+	noTransactions = "transactions are not supported: remove transactional.id, which an idempotent producer does not need"
 
 	groupType = 0 // a coordinator's type; the others are for transactions and for groups that share partitions
 
@@ -59,7 +59,7 @@ func groupCode(err error) int16 {
 	return kerr.NotCoordinator.Code
 }
 
-var errNoAnswer = errors.New("the coordinator has not answered")
+var errNoAnswer = errors.New("the group coordinator did not respond")
 
 // consult asks the coordinator of a group, for who may do with that what a request takes, and waits for its answer.
 func consult[T any](ctx context.Context, c *conn, req kmsg.Request, group string, ask func(reply func(T, error)) coordinator.Request) (T, error) {
@@ -151,7 +151,7 @@ func (c *conn) coordinatorOf(ctx context.Context, req *kmsg.FindCoordinatorReque
 		return one
 	}
 	if err == nil {
-		err = errors.New("the node that coordinates the group has no address for Kafka's clients")
+		err = errors.New("the coordinator of this consumer group has no Kafka listener: start every node with --kafka-addr")
 	}
 	one.ErrorCode, one.ErrorMessage = kerr.CoordinatorNotAvailable.Code, kmsg.StringPtr(err.Error())
 	return one

@@ -50,7 +50,7 @@ type Counters struct {
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	const requests, errors = "Requests of Kafka's clients that were read here.", "Errors told to Kafka's clients here, one for each partition, group or topic that a request names."
+	const requests, errors = "Kafka requests received by this node.", "Error codes returned to Kafka clients, counted once per partition, consumer group or topic in a request."
 	for i, k := range countedKinds {
 		f("kafka_requests_total", "request", k.label, requests, c.requests[i].Load())
 	}

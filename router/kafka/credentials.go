@@ -55,7 +55,7 @@ func credentialsNamed(name string, mentions int, users []*multiraftv1.UserSummar
 	case mentions > 1:
 		result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, kmsg.StringPtr("the request names this user more than once")
 	case i < 0:
-		result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, kmsg.StringPtr(fmt.Sprintf("no user named %.80q has a password", name))
+		result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, kmsg.StringPtr(fmt.Sprintf("user %.80q has no SCRAM credentials", name))
 	default:
 		return credentialsOf(name, users[i])
 	}
@@ -122,11 +122,11 @@ func (k *keyChange) remove(user string, mechanism int8) {
 func (k *keyChange) put(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
 	m := scramMechanisms[u.Mechanism]
 	if m.Valid() && len(u.SaltedPassword) != m.KeyBytes() {
-		k.fail(kerr.UnacceptableCredential, "a salted password of %s has %d bytes, and this one has %d", m, m.KeyBytes(), len(u.SaltedPassword))
+		k.fail(kerr.UnacceptableCredential, "a salted password for %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
 		return
 	}
 	if u.Iterations < scram.Iterations || u.Iterations > scram.IterationsMax {
-		k.fail(kerr.UnacceptableCredential, "a password is hashed %d to %d times, and this one %d times", scram.Iterations, scram.IterationsMax, u.Iterations)
+		k.fail(kerr.UnacceptableCredential, "the SCRAM iteration count must be between %d and %d, but is %d", scram.Iterations, scram.IterationsMax, u.Iterations)
 		return
 	}
 	made := m.Salted(u.SaltedPassword, u.Salt, int(u.Iterations))
@@ -138,9 +138,9 @@ func (k *keyChange) add(user string, mechanism int8, keys *multiraftv1.PasswordK
 	keys.Mechanism = string(m)
 	switch {
 	case user == "":
-		k.fail(kerr.UnacceptableCredential, "a user has a name")
+		k.fail(kerr.UnacceptableCredential, "the user name must not be empty")
 	case !known:
-		k.fail(kerr.UnsupportedSaslMechanism, "there is no SCRAM mechanism of number %d", mechanism)
+		k.fail(kerr.UnsupportedSaslMechanism, "unknown SCRAM mechanism %d", mechanism)
 	case slices.ContainsFunc(k.keys, func(other *multiraftv1.PasswordKeys) bool { return other.GetMechanism() == string(m) }):
 		k.fail(kerr.DuplicateResource, "the request changes this user's password for %s more than once", m)
 	default:

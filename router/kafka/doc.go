@@ -13,7 +13,7 @@
 //
 // A request is read when there is room for it, and held until it has been answered. Its arrays may announce more than there is,
 // and unpack to many times their size: requests without records count for unpackedFactor times theirs, and those with records are
-// looked through first (records.go). An answer to a Fetch is made when there is room for that. Nobody is cut off for
+// looked through first (unpack.go). An answer to a Fetch is made when there is room for that. Nobody is cut off for
 // reading slowly, as consumers do by custom, unless others wait for the room. A client whose user is over its quota is answered, and then
 // not read from for a while (quota.go).
 //

@@ -106,11 +106,11 @@ func (c *conn) elect(ctx context.Context, topic string, n int32, kind int8) erro
 	to := v.Replicas[0]
 	switch {
 	case kind != preferredElection && v.Node == 0:
-		return &problem{kerr.EligibleLeadersNotAvailable.Code, "a majority of the replicas elects by itself, and no other one could know all that is acknowledged"}
+		return &problem{kerr.EligibleLeadersNotAvailable.Code, "unclean leader election is not supported: the partition elects a leader when a majority of its replicas is available"}
 	case v.Node == to, kind != preferredElection:
-		return &problem{kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d leads", v.Node)}
+		return &problem{kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node)}
 	case !c.Seam.Alive(to):
-		return &problem{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("node %d is not there", to)}
+		return &problem{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
 	}
 	err = c.handOver(ctx, topic, n, to)
 	if r := api.ReasonOf(err); r == refusal.NoSuccessor || r == refusal.NoLeader {

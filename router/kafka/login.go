@@ -91,7 +91,7 @@ func (c *conn) take(ctx context.Context, token []byte) answer {
 	var err error
 	if resp.SASLAuthBytes, err = c.prove(token); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(err.Error())
-		c.proof.failed = fmt.Errorf("its log-in has failed: %w", err)
+		c.proof.failed = fmt.Errorf("authentication failed: %w", err)
 		c.Gate.Note(access.Event{Who: access.Caller{User: c.proof.claimed, Host: c.user.Host}, Act: "log in", Decision: access.Refused, Why: err})
 		guard.Offend(ctx)
 	}
@@ -103,7 +103,7 @@ func (c *conn) prove(token []byte) (reply []byte, err error) {
 	p := &c.proof
 	switch m := scram.Mechanism(p.mechanism); {
 	case p.mechanism == "":
-		return nil, errors.New("a SaslHandshake has to come first")
+		return nil, errors.New("the client must send SaslHandshake before SaslAuthenticate")
 	case p.mechanism == plain:
 		return nil, c.provePlain(token)
 	case p.mechanism == bearer:
@@ -131,7 +131,7 @@ func (c *conn) prove(token []byte) (reply []byte, err error) {
 func (c *conn) provePlain(token []byte) error {
 	parts := strings.Split(string(token), "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
-		return errors.New("it can't be read: want a user's name and password, and nobody else to act for")
+		return errors.New("invalid SASL PLAIN message: expected a user name and a password, and no authorization ID of another user")
 	}
 	c.proof.claimed = parts[1]
 	user, err := c.Passwords.Check(parts[1], parts[2])
@@ -158,7 +158,7 @@ func (c *conn) nextToken(ctx context.Context) (r request, err error) {
 	}
 	size := int(binary.BigEndian.Uint32(prefix[:]))
 	if size > tokenBytesMax {
-		return r, fmt.Errorf("it logs in with %d bytes: at most %d are taken", size, tokenBytesMax)
+		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d", size, tokenBytesMax)
 	}
 	r.held = size
 	if err := c.in.Take(ctx, r.held); err != nil {

@@ -14,8 +14,8 @@ import (
 const loginsInterval = time.Second
 
 var (
-	errPasswordChanged = errors.New("its user has another password since, or is no user any more")
-	errTokenExpired    = errors.New("the token by which it has logged in has expired")
+	errPasswordChanged = errors.New("the user's password changed, or the user was deleted")
+	errTokenExpired    = errors.New("the client's OAuth token expired")
 )
 
 // login is how long one holds.

@@ -151,6 +151,6 @@ func (c *conn) complainLost(ctx context.Context) {
 			told = append(told, n.GetKafkaAddrs()[c.door])
 		}
 	}
-	c.Logger.Warn("a Kafka client asks where to go, and does not come: if it hangs, it can't reach the addresses that it is told. Start each node with --advertise-kafka and one that the client reaches",
+	c.Logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
 		"host", host, "client", callerOf(host, c.client).name, "told", told)
 }

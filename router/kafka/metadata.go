@@ -176,7 +176,7 @@ func (c *conn) lookUp(ctx context.Context, req kmsg.Request, name *string, id [1
 	if t, ok := c.Seam.Table().Meta.Topic(c.topicNumber(id)); ok && c.seesTopic(ctx, t.GetName()) {
 		return t, c.mayTopic(ctx, req, t.GetName())
 	}
-	return nil, &problem{kerr.UnknownTopicID.Code, "no topic has this id"}
+	return nil, &problem{kerr.UnknownTopicID.Code, "no topic has this ID"}
 }
 
 func (c *conn) describe(t *metav1.Topic, known map[uint64]bool) kmsg.MetadataResponseTopic {

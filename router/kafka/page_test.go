@@ -11,36 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-func pageOnKafka(t *testing.T) string {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/kafka.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(page)
-}
-
-// described is a need as people read it.
-func described(n need) string {
-	var own []string
-	for _, kind := range []rights.Kind{rights.Group, rights.Topic} {
-		if op := n.on(kind); op != 0 {
-			own = append(own, fmt.Sprintf("%v %v", op, kind))
-		}
-	}
-	switch text := strings.Join(own, " and "); {
-	case n == open:
-		return "nothing"
-	case n.cluster == 0:
-		return text
-	case text == "":
-		return fmt.Sprintf("%v cluster", n.cluster)
-	default:
-		return fmt.Sprintf("%s, or %v cluster", text, n.cluster)
-	}
-}
-
-var update = flag.Bool("update", false, "write the tables of requests in docs/kafka.md and docs/permissions.md anew")
+var update = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
 
 // holdTable holds the table that begins with a head against a page, or writes it there.
 func holdTable(t *testing.T, page, head, rows string) {
@@ -65,7 +36,7 @@ func holdTable(t *testing.T, page, head, rows string) {
 			t.Fatal(err)
 		}
 	} else if rest[:end] != rows {
-		t.Errorf("%s is not what requests need: go test ./router/kafka -run TestThePageOn -update\n%s", page, rows)
+		t.Errorf("%s is out of date: run go test ./router/kafka -run TestThePageOn -update\n%s", page, rows)
 	}
 }
 
@@ -76,9 +47,9 @@ func TestThePageOnKafkaListsWhatIsServed(t *testing.T) {
 		if o.min == o.max {
 			versions = fmt.Sprint(o.min)
 		}
-		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", o.key.Name(), versions, described(o.need))
+		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), versions)
 	}
-	holdTable(t, "../../docs/kafka.md", "| Request | Versions | With authorization it takes |\n|---|---|---|\n", want.String())
+	holdTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
 }
 
 // asRules is a need as rules are typed.
@@ -104,11 +75,11 @@ func TestThePageOnRightsListsWhatKafkasRequestsNeed(t *testing.T) {
 	for _, o := range offers() {
 		needs := asRules(o.need)
 		if o.need == open {
-			needs = "nothing"
+			needs = "none"
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), needs)
 	}
-	holdTable(t, "../../docs/permissions.md", "| Request | Rights |\n|---|---|\n", want.String())
+	holdTable(t, "../../docs/permissions.md", "| Request | Permissions |\n|---|---|\n", want.String())
 }
 
 func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {
@@ -116,7 +87,7 @@ func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {
 	for _, part := range []struct {
 		standing settings.Standing
 		title    string
-	}{{settings.Acts, "acts"}, {settings.Promised, "taken, since it holds already"}, {settings.Refused, "refused"}} {
+	}{{settings.Acts, "Supported"}, {settings.Promised, "Accepted"}, {settings.Refused, "Fixed"}} {
 		names := map[string][]string{}
 		var order []string
 		for _, s := range settings.All {
@@ -132,7 +103,5 @@ func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {
 			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)
 		}
 	}
-	if !strings.Contains(pageOnKafka(t), "| Setting | | |\n|---|---|---|\n"+want.String()+"\n") {
-		t.Errorf("docs/kafka.md should say:\n%s", want.String())
-	}
+	holdTable(t, "../../docs/kafka.md", "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
 }

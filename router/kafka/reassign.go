@@ -44,9 +44,9 @@ func (c *conn) reassign(ctx context.Context, topic string, to kmsg.AlterPartitio
 	}
 	switch {
 	case to.Replicas != nil && len(nodes) == 0:
-		return &problem{kerr.InvalidReplicaAssignment.Code, "it names no node"}
+		return &problem{kerr.InvalidReplicaAssignment.Code, "the replica list is empty"}
 	case to.Replicas == nil && !c.Seam.Partition(p).Moving:
-		return &problem{kerr.NoReassignmentInProgress.Code, "the partition is not on its way to other nodes"}
+		return &problem{kerr.NoReassignmentInProgress.Code, "no reassignment is in progress for this partition"}
 	}
 	err = c.Seam.Move(ctx, topic, to.Partition, nodes)
 	switch api.ReasonOf(err) {

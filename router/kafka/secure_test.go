@@ -22,7 +22,7 @@ func certified(t *testing.T) (tlsfiles.Paths, *tls.Config) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	must(t, root.Write(file("ca.crt"), file("ca.key")))
-	pair, err := ca.Node(1, []string{"127.0.0.1"}, time.Now().Add(time.Hour))
+	pair, err := ca.Node(1, []string{"127.0.0.1"}, ca.Until())
 	must(t, err)
 	must(t, pair.Write(file("node.crt"), file("node.key")))
 	paths := tlsfiles.Paths{Cert: file("node.crt"), Key: file("node.key"), CA: file("ca.crt")}

@@ -79,7 +79,7 @@ func (s *Server) Serve(lis net.Listener, door int) error {
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{Connections: s.ConnectionsMax, ConnectionsPerHost: s.ConnectionsMax, ConnectionRate: connectionsPerSecond,
 			Offences: offencesMax, OffenceRate: offencesPerSecond, WriteTimeout: writeTimeout},
-		Above:  guard.Above{Refusal: errors.New("too many connections of Kafka's clients, in all or from this host")},
+		Above:  guard.Above{Refusal: errors.New("too many Kafka connections, in total or from this host")},
 		Opaque: true, Counters: s.Shed, Logger: s.Logger,
 	})
 	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // Accept says so
@@ -139,5 +139,5 @@ func (s *Server) complain(host string, err error) {
 		s.complainedAt, log = now, s.Logger.Warn
 	}
 	s.mu.Unlock()
-	log("a Kafka client's connection was closed", "host", host, "why", err)
+	log("closed Kafka client connection", "host", host, "why", err)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rights"
@@ -17,10 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// What a topic has whose creator does not say.
 const (
-	partitionsDefault = 4
-	replicasDefault   = 3 // or as many as there are nodes
 	topicTimeoutMax   = 30 * time.Second
 	autoCreateTimeout = 5 * time.Second
 )
@@ -93,7 +91,7 @@ func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsRe
 	for _, t := range topics {
 		if mentions[t.Topic]++; mentions[t.Topic] == 2 {
 			got := kmsg.NewCreateTopicsResponseTopic()
-			got.Topic, got.ErrorCode, got.ErrorMessage = t.Topic, kerr.InvalidRequest.Code, kmsg.StringPtr("the request names it more than once")
+			got.Topic, got.ErrorCode, got.ErrorMessage = t.Topic, kerr.InvalidRequest.Code, kmsg.StringPtr("the request names this topic more than once")
 			resp.Topics = append(resp.Topics, got)
 		}
 	}
@@ -104,7 +102,7 @@ func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsRe
 func (c *conn) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
 	n := c.byDefault(t.Topic)
 	if len(t.ReplicaAssignment) > 0 {
-		return n, &problem{kerr.InvalidReplicaAssignment.Code, "replicas are placed by the cluster: say how many, and not where"}
+		return n, &problem{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
 	}
 	if t.NumPartitions != -1 {
 		n.partitions = uint32(t.NumPartitions)
@@ -121,11 +119,11 @@ func (c *conn) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
 }
 
 func (c *conn) byDefault(name string) creation {
-	return creation{name: name, partitions: partitionsDefault, replicas: c.replicasByDefault()}
+	return creation{name: name, partitions: topicdefaults.Partitions, replicas: c.replicasByDefault()}
 }
 
 func (c *conn) replicasByDefault() uint32 {
-	return uint32(min(replicasDefault, len(c.Seam.Table().Meta.Nodes())))
+	return uint32(min(topicdefaults.Replicas, len(c.Seam.Table().Meta.Nodes())))
 }
 
 // fieldCodes says what is wrong, by the field that metadata name.
@@ -144,7 +142,7 @@ func (c *conn) canCreate(n creation) error {
 		return &problem{fieldCodes[invalid.Field].Code, invalid.Reason}
 	}
 	if _, err := c.Seam.Topic(n.name); err == nil {
-		return &problem{kerr.TopicAlreadyExists.Code, "there is a topic of this name"}
+		return &problem{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
 	return nil
 }
@@ -189,7 +187,7 @@ func (c *conn) autoCreate(ctx context.Context, name string) (*metav1.Topic, erro
 	if err := c.create(ctx, n); err != nil {
 		return nil, err
 	}
-	c.Logger.Info("a Kafka client's request has created a topic", "topic", name, "partitions", n.partitions, "replicas", n.replicas, "retention", settings.RetentionDefault)
+	c.Logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", n.partitions, "replicas", n.replicas, "retention", settings.RetentionDefault)
 	return c.Seam.Topic(name)
 }
 

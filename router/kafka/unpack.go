@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	errShort = errors.New("it ends too early")
-	errMany  = errors.New("it announces more than its size can hold")
+	errShort = errors.New("the request is truncated")
+	errMany  = errors.New("the request declares more elements than fit in its size")
 )
 
 // unpack reads what follows a request's correlation id: the client's name, tags, and the request itself.

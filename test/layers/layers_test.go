@@ -15,7 +15,7 @@ const (
 
 // topLevel is everything that may stand at the top of the project (docs/design.md has their sentences).
 var topLevel = words(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
-	proto actors router raftcore transport node client cmd deploy docs test`)
+	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
 // badNames say nothing about what a package is for.
 var badNames = words("util utils common base types helper helpers misc shared lib")
@@ -33,6 +33,7 @@ var everyTest = words("test/testkit test/ports")
 
 var rooms = []room{
 	{at: "proto/...", ours: "proto/..."},
+	{at: "internal/topicdefaults", ours: ""},
 	{at: "raftcore", ours: "proto/...", tests: "raftcore/..."},
 	{at: "raftcore/measure", ours: ""},
 	{at: "raftcore/store", ours: "raftcore raftcore/measure raftcore/store/journal proto/..."},
@@ -60,8 +61,8 @@ var rooms = []room{
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
 	{at: "router/dispatch", ours: "router/refusal actors raftcore/... proto/... transport/guard"}, // guard: its counters
 	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/refusal router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "router/kafka", ours: "router/access router/outgoing router/api router/refusal router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
-	{at: "node/console", ours: "proto/... raftcore raftcore/metadata raftcore/rights router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
+	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/refusal router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
+	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/rights router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "node/tracing", ours: "proto/..."},
 	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore test/testkit/nodes"},
@@ -74,7 +75,7 @@ var rooms = []room{
 	{at: "cmd/built", ours: ""},
 	{at: "cmd/manual", ours: ""}, // pages from commands, whoever's
 	{at: "cmd/multiraftd", ours: "cmd/typed cmd/built cmd/manual proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
-	{at: "cmd/mrctl", ours: "cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
+	{at: "cmd/mrctl", ours: "internal/topicdefaults cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
 	{at: "cmd/mrbench", ours: "cmd/typed cmd/built cmd/manual proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
 	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},

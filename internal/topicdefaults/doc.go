@@ -1,0 +1,10 @@
+// Package topicdefaults holds the partition count and replication factor of a topic whose creator
+// specifies neither. Kafka auto-creation, "mrctl topic create" and the web console share them.
+package topicdefaults
+
+const (
+	// Partitions is the default partition count.
+	Partitions = 4
+	// Replicas is the default replication factor. A cluster with fewer nodes uses its node count.
+	Replicas = 3
+)
