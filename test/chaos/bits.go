@@ -90,7 +90,7 @@ func (c *cluster) flip(ctx context.Context, id int, kind fileKind, r *rand.Rand)
 		return "", false, err
 	}
 	progress("%s of node %d", where, id)
-	before, began := strings.Count(c.Tail(id), "replica is damaged"), time.Now()
+	before, began := strings.Count(c.Tail(id), "replica is corrupt"), time.Now()
 	if !kind.running {
 		if err := c.Start(id); err != nil {
 			return "", false, err
@@ -98,7 +98,7 @@ func (c *cluster) flip(ctx context.Context, id int, kind fileKind, r *rand.Rand)
 	}
 	noticed := false
 	err = until(ctx, "the damage is noticed", func() (bool, error) {
-		noticed = strings.Count(c.Tail(id), "replica is damaged") > before
+		noticed = strings.Count(c.Tail(id), "replica is corrupt") > before
 		left = c.PID(id) == 0
 		return noticed || left || time.Since(began) > noticeMax, nil
 	})

@@ -193,8 +193,8 @@ func (p *patient) lying(ctx context.Context) (string, error) {
 }
 
 var (
-	replicaFailed  = regexp.MustCompile(`^the replica of group \d+ .*on node 3 has failed`)
-	metadataFailed = regexp.MustCompile(`^the replica of the metadata group on node 3 has failed`)
+	replicaFailed  = regexp.MustCompile(`^the replica of Raft group \d+ .*on node 3 has failed`)
+	metadataFailed = regexp.MustCompile(`^the replica of the metadata Raft group on node 3 has failed`)
 )
 
 // cured types in what health says of failed replicas, until it is well.

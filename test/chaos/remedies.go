@@ -14,7 +14,7 @@ import (
 const (
 	remedyElection = time.Second
 	rollBacksMax   = 5
-	// bulkLines are more than the files of a node's write-ahead log hold, which it keeps for use (docs/retention.md).
+	// bulkLines are more than the files of a node's write-ahead log hold, which it keeps for use.
 	bulkLines = 400 << 20 / lineBytes
 )
 

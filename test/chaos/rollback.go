@@ -145,7 +145,7 @@ func (w *ward) failsAgain(ctx context.Context, id int, what string) (r reason, e
 		if r, err = w.ill(ctx, what); err != nil {
 			return r, err
 		}
-		if !strings.Contains(r.Try, fmt.Sprintf("restart node %d, and keep its log for a report. If it fails again, ", id)) {
+		if !strings.Contains(r.Try, fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, ", id)) {
 			return r, fmt.Errorf("the remedy is %q", r.Try)
 		}
 		if _, err := w.Kill(id); err != nil {
@@ -183,7 +183,7 @@ func (w *ward) backInTime(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(w.DataDir(n)), os.Rename(back, w.DataDir(n))); err != nil {
 		return err
 	}
-	r, err := w.failsAgain(ctx, n, fmt.Sprintf("^the replica of the metadata group on node %d has failed", n))
+	r, err := w.failsAgain(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
 	if err != nil {
 		return err
 	}

@@ -308,7 +308,7 @@ func TestOneAppendIsOneTraceOverThreeProcesses(t *testing.T) {
 	}
 	t.Logf("mrctl trace:\n%s\nmrctl trace --jaeger:\n%s", drawn, r.ctl("trace", spans[0].Trace, "--jaeger", r.jaeger.Base))
 	out, err := r.cluster.Ctl(r.ctx, "trace", strings.Repeat("1", 32), "--jaeger", r.jaeger.Base).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "has no trace") {
+	if err == nil || !strings.Contains(string(out), "not found in Jaeger") {
 		t.Errorf("a trace that Jaeger does not have: %v\n%s", err, out)
 	}
 }

@@ -152,7 +152,7 @@ func kafkaACLs(ctx context.Context, r *rig) error {
 	if err != nil || !strings.Contains(out, "User:acl") || !strings.Contains(out, "READ") {
 		return fmt.Errorf("the rules do not show: %s, %w", out, err)
 	}
-	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl", "--transactional-id", "x"); err == nil || !strings.Contains(err.Error(), "no transactions here") {
+	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl", "--transactional-id", "x"); err == nil || !strings.Contains(err.Error(), "ACLs on transactional IDs are not supported") {
 		return fmt.Errorf("a rule on a transactional id: %w", err)
 	}
 	if _, err := acls("--remove", "--force", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
@@ -208,7 +208,7 @@ func kafkaQuotas(ctx context.Context, r *rig) error {
 	if out, err := r.kafkaConfigs(ctx, "dave", "--describe"); err != nil || strings.Contains(out, "=") {
 		return fmt.Errorf("after it was deleted there is %s, %w", out, err)
 	}
-	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50"); err == nil || !strings.Contains(err.Error(), "there is no bound") {
+	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50"); err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
 		return fmt.Errorf("a quota of processor time: %w", err)
 	}
 	return nil
