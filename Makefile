@@ -193,6 +193,7 @@ bin/seaweedfs:
 
 test-page: build deps ## test the web console in headless Chromium (PICTURES=DIR saves screenshots; SHORT=1 for 300 topics, not 10,000)
 	@test/tools/need chromium=chromium
+	$(if $(PICTURES),@mkdir -p $(PICTURES))
 	PAGE_TEST_BIN=$(CURDIR)/bin PAGE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/page $(ARGS)
 
 SEEDS ?= 1000
