@@ -21,9 +21,9 @@
 // values count toward bytes, and 1 MB is 10^6 bytes. CPU time covers the whole mrbench process
 // during the load.
 //
-// A stop is a period in which records were in flight but none was acknowledged, in one partition or
-// in all. With a small window, one stalled partition soon stalls the others, because every client
-// waits for space in its window.
+// A stall ("stops" in the JSON report) is a period in which records were in flight but none was
+// acknowledged, in one partition or in all. With a small window, one stalled partition soon stalls
+// the others, because every client waits for space in its window.
 //
 // # Failures and verification
 //

@@ -16,13 +16,13 @@ const (
 
 var (
 	// errVerify: read back, the topic does not hold what was acknowledged. The report has the figures.
-	errVerify = errors.New("verification failed")
+	errVerify = errors.New("record verification failed")
 	// errLoad: some records were not acknowledged.
-	errLoad = errors.New("the load failed")
+	errLoad = errors.New("producing records failed")
 	// errInterrupted: a signal ended the run early. What it did until then has been reported.
-	errInterrupted = errors.New("interrupted")
+	errInterrupted = errors.New("the benchmark was interrupted")
 	// errDone ends reading once enough has been read.
-	errDone = errors.New("enough")
+	errDone = errors.New("no more records need to be read")
 )
 
 // usageError is a command line that makes no sense.

@@ -66,7 +66,7 @@ func runAppend(ctx context.Context, j *job) error {
 		rerr = readRanges(ctx, j.client, j.options, ranges, back.take)
 	}
 	if rerr != nil {
-		return errors.Join(err, fmt.Errorf("reading back: %w", rerr))
+		return errors.Join(err, fmt.Errorf("cannot read the records back for verification: %w", rerr))
 	}
 	j.report.read(back, time.Since(begun))
 	return errors.Join(err, j.judge(check, l.Outcomes()))
@@ -147,7 +147,7 @@ func runMixed(ctx context.Context, j *job) error {
 		return err
 	case f.ctx.Err() != nil:
 		f.abort(errDone) // too late to be the cause
-		return fmt.Errorf("consuming during the load: %w", context.Cause(f.ctx))
+		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}
 	ranges, rerr := j.grown(ctx)
 	if rerr != nil {
@@ -156,7 +156,7 @@ func runMixed(ctx context.Context, j *job) error {
 	}
 	late, ferr := f.finish(ranges, loadEnd)
 	if ferr != nil {
-		return errors.Join(err, fmt.Errorf("consuming during the load: %w", ferr))
+		return errors.Join(err, fmt.Errorf("consuming failed while the producers were running: %w", ferr))
 	}
 	j.report.read(followed, time.Since(begun))
 	j.report.Read.CaughtUpMillis = millis(late)

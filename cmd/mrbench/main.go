@@ -85,7 +85,7 @@ func newRoot() *cobra.Command {
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
 		newCommand("read", "Consume all partitions of a topic as fast as possible, and measure throughput",
 			"--topic bench --clients 4", false, runRead),
-		newCommand("mixed", "Produce records while consuming every partition, and measure both",
+		newCommand("mixed", "Produce and consume records at the same time, and measure the throughput of both",
 			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runMixed),
 		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", release, runtime.Version())

@@ -55,28 +55,28 @@ type options struct {
 }
 
 func (o *options) bind(f *pflag.FlagSet) {
-	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "client addresses of one or more nodes, separated by commas (environment "+addrEnv+")")
+	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
 	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnv+"CA)")
 	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
 	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
-	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to verify in node certificates, if it differs from the address; without --tls-ca, enables TLS with the system's CAs (environment "+tlsEnv+"SERVER_NAME)")
+	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to expect in the nodes' certificates, instead of the host in --addr; enables TLS, using the system CAs unless --tls-ca is set (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
-	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed only)")
-	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions to create or expect; 0 accepts any existing topic")
+	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed commands only)")
+	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions for --create; an existing topic must have this many partitions, unless the value is 0")
 	f.Uint32Var(&o.replicas, "replicas", 3, "replication factor for --create")
 	f.Uint64Var(&o.records, "records", 0, "stop after this many records, across all clients")
-	typed.DurationVar(f, &o.duration, "duration", 0, "stop after this time (default 10s for append and mixed, unless --records or --until-eof is set)")
-	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed only)")
+	typed.DurationVar(f, &o.duration, "duration", 0, "stop after this time (default 10s for the append and mixed commands, unless --records or --until-eof is set)")
+	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed commands only)")
 	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
-	f.IntVar(&o.clients, "clients", 16, "number of producers; for read, the number of partitions read concurrently")
-	f.IntVar(&o.window, "window", 16384, "maximum records in flight, across all clients")
-	f.StringVar(&o.send, "mode", "stream", "how batches are sent: stream, or unary (one RPC per batch)")
+	f.IntVar(&o.clients, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
+	f.IntVar(&o.window, "window", 16384, "maximum number of unacknowledged records, across all clients")
+	f.StringVar(&o.send, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
 	f.Float64Var(&o.rate, "rate", 0, "target records per second, across all clients; 0 means unlimited")
 	f.BoolVar(&o.verify, "verify", false, "read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
 	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
-	f.BoolVar(&o.text, "text", false, "use distinct log-like lines as values instead of incompressible random bytes")
-	f.StringVar(&o.compress, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; compression implies --text")
+	f.BoolVar(&o.text, "text", false, "fill record values with text that resembles application logs, instead of incompressible random bytes")
+	f.StringVar(&o.compress, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
 	typed.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
 	typed.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
 	f.StringVarP(&o.output, "output", "o", "text", "output format: text or json")
@@ -101,16 +101,16 @@ func (o *options) validate(appends bool) error {
 	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.compress)
 	o.text = o.text || o.compression != client.NoCompression
 	if appends {
-		refuse(o.create && (o.partitions == 0 || o.replicas == 0), "--create needs --partitions and --replicas")
-		refuse(o.size < 0 || o.size > sizeMax, "--size must be between 0 and %d, not %d", sizeMax, o.size)
+		refuse(o.create && (o.partitions == 0 || o.replicas == 0), "--create needs --partitions and --replicas to be at least 1")
+		refuse(o.size < 0 || o.size > sizeMax, "--size must be between 0 and %d bytes, not %d", sizeMax, o.size)
 		refuse(o.window < o.clients || o.window > windowMax, "--window must be between the number of clients (%d) and %d, not %d", o.clients, windowMax, o.window)
 		refuse(o.batchBytes < 1, "--batch-bytes must be positive")
-		refuse(o.verify && o.size < load.StampBytes, "--verify needs a --size of at least %d", load.StampBytes)
+		refuse(o.verify && o.size < load.StampBytes, "--verify needs a --size of at least %d bytes", load.StampBytes)
 		if o.records == 0 && o.duration == 0 && !o.untilEOF {
 			o.duration = durationDefault
 		}
 	} else {
-		refuse(o.create, "--create cannot be used with read: a new topic has no records")
+		refuse(o.create, "--create cannot be used with the read command: a new topic has no records")
 	}
 	return usage(errors.Join(errs...))
 }

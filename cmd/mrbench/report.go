@@ -131,7 +131,7 @@ func (r *report) text(w io.Writer) {
 	if rd := r.Read; rd != nil {
 		fmt.Fprintf(w, "read\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", rd.Records, rd.Seconds, rd.RecordsPerS, rd.MBPerS)
 		if r.Command == "mixed" {
-			fmt.Fprintf(w, "caught up\t%.1f ms after the load ended\n", rd.CaughtUpMillis)
+			fmt.Fprintf(w, "caught up\tconsumers read the last record %.1f ms after the producers finished\n", rd.CaughtUpMillis)
 		}
 	}
 	if v := r.Verify; v != nil {
@@ -141,11 +141,11 @@ func (r *report) text(w io.Writer) {
 
 func figuresText(w io.Writer, a *load.Figures) {
 	fmt.Fprintf(w, "appended\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", a.Records, a.Seconds, a.RecordsPerS, a.MBPerS)
-	fmt.Fprintf(w, "batches\t%d, %.1f records each\n", a.Batches, a.RecordsPerBatch)
+	fmt.Fprintf(w, "batches\t%d, averaging %.1f records each\n", a.Batches, a.RecordsPerBatch)
 	l := a.LatencyMillis
 	fmt.Fprintf(w, "latency ms\tp50 %.3f  p99 %.3f  p99.9 %.3f  max %.3f\n", l.P50, l.P99, l.P999, l.Max)
 	if a.BehindMillis != nil {
-		fmt.Fprintf(w, "behind\tat most %.1f ms behind the schedule set by --rate\n", *a.BehindMillis)
+		fmt.Fprintf(w, "behind\tproducers fell up to %.1f ms behind the schedule set by --rate\n", *a.BehindMillis)
 	}
 	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.Errors)
 }
@@ -160,10 +160,10 @@ func (v *verdict) text(w io.Writer) {
 }
 
 func stopsText(w io.Writer, s *load.Stops) {
-	fmt.Fprintf(w, "longest stop ms\tall %.1f", s.All.Millis)
+	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.All.Millis)
 	if len(s.Partitions) > 0 {
 		p := s.Partitions[0]
-		fmt.Fprintf(w, "  one partition %.1f (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
+		fmt.Fprintf(w, "; longest stall of a single partition: %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

@@ -69,7 +69,7 @@ func (c *checker) check(partition int, r *client.Record) {
 	}
 	if last := &c.last[partition][id]; seq+1 < *last {
 		c.v.Reordered++
-		c.v.example("record %d of client %d, at offset %d of partition %d, is out of order: it follows record %d of the same client", seq, id, r.Offset, partition, *last-1)
+		c.v.example("record %d of client %d is out of order: it is stored at offset %d of partition %d, after the client's later record %d", seq, id, r.Offset, partition, *last-1)
 	} else {
 		*last = seq + 1
 	}
@@ -117,7 +117,7 @@ func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
 		default:
 			c.v.Acknowledged++
 			c.v.Missing++
-			c.v.example("record %d of client %d is missing", seq, o.Client)
+			c.v.example("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.Client)
 		}
 	}
 	for seq := o.Appended; seq < 64*uint64(len(c.seen[o.Client])); seq++ {

@@ -185,7 +185,7 @@ func TestAuthorizationSaysWhatWasChecked(t *testing.T) {
 	if said := g.asRoot("cluster", "authorization", "off"); !strings.Contains(said, "still enforce ACLs") {
 		t.Errorf("off, on a node that insists: %s", said)
 	}
-	if said := g.asRoot("cluster", "authorization", "on"); !strings.Contains(said, "Authorization is enabled. Verified") {
+	if said := g.asRoot("cluster", "authorization", "on"); !strings.Contains(said, "Authorization is enabled. The cluster verified") {
 		t.Errorf("on: %s", said)
 	}
 	if r := g.as("root", g.root, "", "cluster", "authorization", "maybe"); r.code != exitUsage {

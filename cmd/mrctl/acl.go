@@ -17,8 +17,8 @@ import (
 const aboutRules = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
 
 OPERATION is read, write, create, delete, alter, describe, describe-configs,
-alter-configs, cluster-action, idempotent-write or all, as in Kafka. Allowing read,
-write, alter or delete also allows describe.
+alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
+read, write, alter or delete also allows describe.
 
 RESOURCE is topic:NAME, group:NAME (a consumer group) or cluster. A trailing * matches
 every name with that prefix, as in 'topic:orders.*'.`
@@ -27,8 +27,8 @@ func newACL(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
 		Short: "Manage access control lists (ACLs)",
-		Long: `Manage access control lists (ACLs). An ACL allows or denies a principal an operation on
-a resource.
+		Long: `Manage access control lists (ACLs). An ACL allows or denies one operation on a resource
+for a principal (a user).
 
 ` + aboutRules,
 		Example: examples(
@@ -123,7 +123,7 @@ func lineOf(r *multiraftv1.AccessRule) *ruleLine {
 func newACLList(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PRINCIPAL]",
-		Short: "List ACLs, each as the command that creates it",
+		Short: "List ACLs, printed as mrctl commands that would recreate them",
 		Example: examples(
 			"mrctl acl list",
 			"mrctl acl list User:billing",
@@ -193,8 +193,8 @@ func newACLRemove(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
 		Short: "Remove an ACL",
-		Long: `Remove the allow and deny ACLs that match the arguments. To remove only one of the two,
-put "allow" or "deny" before PRINCIPAL, as "mrctl acl list" prints it.
+		Long: `Remove the allow and deny ACLs that match the arguments. To remove only the allow ACL or
+only the deny ACL, put "allow" or "deny" before PRINCIPAL.
 
 ` + aboutRules,
 		Example: examples(
@@ -218,7 +218,7 @@ put "allow" or "deny" before PRINCIPAL, as "mrctl acl list" prints it.
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, nil, rules)
 				if err == nil && resp.GetRemoved() == 0 {
-					err = errors.New("no matching ACL to remove; see mrctl acl list")
+					err = errors.New("no matching ACL to remove; to see the existing ACLs, run mrctl acl list")
 				}
 				if err != nil {
 					return err
@@ -227,7 +227,7 @@ put "allow" or "deny" before PRINCIPAL, as "mrctl acl list" prints it.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "`IP` address that the ACL was created with")
+	cmd.Flags().StringVar(&from, "from", "", "remove the ACL that applies only to clients at this `IP` address")
 	return cmd
 }
 
@@ -250,10 +250,10 @@ func newACLExplain(o *options) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
 		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP]",
-		Short: "Check whether an operation is allowed and by which ACL; exit with 10 if denied",
-		Long: `Check whether a principal is allowed an operation, and show the ACL that decides. The
-command exits with 10 if the operation is denied. The ACLs are evaluated as if
-authorization were enabled.
+		Short: "Show which ACL allows or denies an operation; exit with code 10 if denied",
+		Long: `Check whether a principal may perform an operation, and show the ACL that allows or
+denies it. The command exits with code 10 if the operation is denied. The check
+evaluates the ACLs even when authorization is disabled.
 
 ` + aboutRules,
 		Example:           examples("mrctl acl explain User:billing read topic:orders.eu"),
@@ -284,7 +284,7 @@ authorization were enabled.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "evaluate the request as coming from this `IP` address (default: an address that no ACL names)")
+	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address (default: ignore ACLs that are limited to one address)")
 	return cmd
 }
 

@@ -47,12 +47,12 @@ within each partition. The command succeeds when every record is fsynced on a ma
 of its partition's replicas.
 
 A newline ends a record and is not stored. An empty line is an empty record, and a last
-line without a newline is also a record. All other bytes are stored unchanged, with a
-warning on stderr for bytes that are probably unintended, such as Windows line endings.
+line without a newline is also a record. All other bytes are stored unchanged. mrctl
+warns on stderr about bytes that are probably unintended, such as Windows line endings.
 
-With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. Records are
-then stored as UTF-8, without the byte-order mark and without a trailing carriage
-return.
+With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. mrctl stores
+the text as UTF-8, and strips the byte-order mark and any carriage return at the end of
+a line.
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
 key (murmur2, as in Kafka). Records without a key go to each partition in turn, one
@@ -84,10 +84,10 @@ func newAppend(o *options) *cobra.Command {
 	f.StringVar(&a.key, "key", "", "use this key for every record")
 	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator` (\\t is a tab, \\x1f is byte 31); a line without the separator has no key")
 	f.StringVar(&a.input, "input", "", "`format` of stdin: bytes (store unchanged, without warnings) or text (convert to UTF-8, strip the byte-order mark and trailing CR)")
-	f.Float64Var(&a.rate, "rate", 0, "maximum records per second; 0 means no limit")
+	f.Float64Var(&a.rate, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
-	f.BoolVar(&a.receipt, "receipt", false, "print a line for each acknowledged batch: partition, first offset, record count, Raft term, Raft index, fsynced replicas")
+	f.BoolVar(&a.receipt, "receipt", false, "for each acknowledged batch, print its partition, first offset, record count, Raft term, Raft index and the number of replicas that fsynced it")
 	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", tracesMax))
 	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
 	typed.Besides(cmd, "records are read from stdin, as in mrctl append TOPIC < FILE")
@@ -221,7 +221,7 @@ func (r *wholeReader) Read(p []byte) (int, error) {
 func interrupted(ctx context.Context) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, context.Canceled):
-		return errors.New("interrupted")
+		return errors.New("interrupted before all of stdin was appended")
 	case errors.Is(cause, errUnread):
 		return cause
 	}

@@ -16,12 +16,12 @@ func newClusterAuthorization(o *options) *cobra.Command {
 		Short: "Enable or disable authorization for the cluster",
 		Long: `Enable or disable authorization for the cluster.
 
-With authorization enabled, a request is denied unless an ACL allows it. The change
-applies immediately, also to open connections. Create users and ACLs first, and check
-them with "mrctl acl explain".
+With authorization enabled, a request is denied unless an ACL allows it. Enabling or
+disabling authorization takes effect immediately, even on open connections. Before you
+enable authorization, create users and ACLs, and check them with "mrctl acl explain".
 
-The cluster refuses to enable authorization unless every node can authenticate to the
-other nodes and you have permission to disable authorization again.`,
+To prevent a lockout, the cluster enables authorization only if every node can
+authenticate to the other nodes and you have permission to disable authorization again.`,
 		Example:   examples("mrctl --user admin --password-file admin.password cluster authorization on"),
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"on", "off"},
@@ -34,7 +34,7 @@ other nodes and you have permission to disable authorization again.`,
 				v := struct {
 					Authorization bool `json:"authorization"`
 				}{on}
-				said := "Authorization is enabled. Verified: every node can authenticate to the other nodes, and you have permission to disable authorization again."
+				said := "Authorization is enabled. The cluster verified that every node can authenticate to the other nodes, and that you have permission to disable authorization again."
 				if !on {
 					said = howOff(ctx, c)
 				}

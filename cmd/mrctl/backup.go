@@ -30,13 +30,13 @@ object store. The cluster stays online during the backup.
 restore points. --every 1h runs a backup every hour until you stop the command, and
 retries a backup that fails.
 
-Without --keep or --every, the destination must be empty or not exist yet. With
---incremental, the destination can hold an earlier backup of the same cluster, and only
-new records are added.
+Without --keep or --every, the destination must be empty or not exist yet. The exception
+is --incremental, which adds only the new records to an earlier backup of the same
+cluster.
 
-Each partition is copied up to the end offset that it has when its copy starts. If a
-backup fails or is interrupted, mrctl removes the partial files and leaves any earlier
-backup unchanged.`
+Records that arrive in a partition after mrctl starts copying that partition are not
+included. If a backup fails or is interrupted, mrctl removes the partial files and
+leaves any earlier backup unchanged.`
 
 func newBackup(o *options) *cobra.Command {
 	b := &backupOptions{options: o}
@@ -54,7 +54,7 @@ func newBackup(o *options) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&b.every, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
-	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as restore points, or \"all\"")
+	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
 	f.StringArrayVar(&b.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
 	f.BoolVar(&b.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
 	f.BoolVar(&b.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
@@ -67,7 +67,7 @@ func newBackup(o *options) *cobra.Command {
 func (b *backupOptions) run(cmd *cobra.Command, where string) error {
 	var err error
 	if b.Keep, err = parseKeep(b.keep); err != nil {
-		return usage(fmt.Errorf("--keep %q: %w", b.keep, err))
+		return usage(fmt.Errorf("invalid --keep %q: %w", b.keep, err))
 	}
 	place, err := b.at.open(where)
 	if err != nil {
@@ -82,7 +82,7 @@ func (b *backupOptions) run(cmd *cobra.Command, where string) error {
 	}
 	every, err := parseInterval(b.every)
 	if err != nil {
-		return usage(fmt.Errorf("--every %q: %w", b.every, err))
+		return usage(fmt.Errorf("invalid --every %q: %w", b.every, err))
 	}
 	if b.Keep == 0 {
 		b.Keep = backup.KeepAll
@@ -105,7 +105,7 @@ func parseKeep(s string) (int, error) {
 			return int(n), nil
 		}
 	}
-	return 0, errors.New("want the number of backups to keep, such as 48, or all")
+	return 0, errors.New("the number of backups to keep must be a positive integer, such as 48, or \"all\"")
 }
 
 // backupView is a backup for those who asked; the lists are of what is in DIR now.
@@ -179,7 +179,7 @@ func printBackup(o *options, cmd *cobra.Command, dir string, res *backup.Result)
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d, oldest %s\n", v.Points, stamp(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d, oldest from %s\n", v.Points, stamp(res.Manifest.Points[0].Ended))
 	}
 	return o.print(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
@@ -192,8 +192,8 @@ func printBackup(o *options, cmd *cobra.Command, dir string, res *backup.Result)
 func newBackupVerify(o *options, at *placeFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify " + whereBackupsAre,
-		Short: "Check every file of a backup for corruption; exit with 1 if there are problems",
-		Long: `Check every file of a backup for corruption, and exit with 1 if there are problems. This
+		Short: "Check every file of a backup for corruption; exit with code 1 on any problem",
+		Long: `Check every file of a backup for corruption, and exit with code 1 on any problem. This
 command does not contact a cluster.`,
 		Example: examples("mrctl backup verify /var/backups/multiraftd"),
 		Args:    cobra.ExactArgs(1),
@@ -232,7 +232,7 @@ command does not contact a cluster.`,
 				}
 			})
 			if err == nil && !v.OK {
-				err = fmt.Errorf("verify %s: %w (problems: %d)", args[0], backup.ErrDamaged, len(problems))
+				err = fmt.Errorf("verification of %s failed: %w (problems: %d)", args[0], backup.ErrDamaged, len(problems))
 			}
 			return err
 		},
@@ -254,7 +254,7 @@ func newBackupShow(o *options, at *placeFlags) *cobra.Command {
 			var err error
 			if cmd.Flags().Changed("max-age") {
 				if age, err = parseInterval(maxAge); err != nil {
-					return usage(fmt.Errorf("--max-age %q: %w", maxAge, err))
+					return usage(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
 				}
 			}
 			place, err := at.open(args[0])
@@ -299,7 +299,7 @@ func newBackupShow(o *options, at *placeFlags) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with 10 if the latest backup is older than this `duration`, such as 2h")
+	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup is older than this `duration`, such as 2h")
 	return cmd
 }
 

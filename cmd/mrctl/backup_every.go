@@ -94,7 +94,7 @@ func (k *keeper) once(ctx context.Context) error {
 	for _, t := range v.Topics {
 		records, bytes = records+t.NewRecords, bytes+t.NewBytes
 	}
-	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  new: %d records, %.1f MB  took %.1fs  restore points: %d, oldest %s\n", stamp(v.Ended), records, float64(bytes)/1e6,
+	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d, oldest from %s\n", stamp(v.Ended), records, float64(bytes)/1e6,
 		v.Seconds, v.Points, stamp(res.Manifest.Points[0].Ended))
 	return err
 }

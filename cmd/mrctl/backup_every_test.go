@@ -57,7 +57,7 @@ func TestABackupIsMadeEachHourAndTheLastFewAreKept(t *testing.T) {
 	if err := n.keeper.run(n.cmd.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if fmt.Sprint(n.waits) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "new: 10 records") {
+	if fmt.Sprint(n.waits) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
 		t.Errorf("waits: %v\n%s%s", n.waits, n.out.String(), n.said.String())
 	}
 	m, err := backup.Load(dir)
@@ -114,8 +114,8 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 		says string
 		args []string
 	}{
-		{`--every "soon": want a duration of at least 1s`, []string{"backup", dir, "--every", "soon"}},
-		{`--keep "0": want the number of backups`, []string{"backup", dir, "--keep", "0"}},
+		{`invalid --every "soon": the value must be a duration of at least 1s`, []string{"backup", dir, "--every", "soon"}},
+		{`invalid --keep "0": the number of backups to keep must be`, []string{"backup", dir, "--keep", "0"}},
 		{`"s3:" has no valid bucket name; use s3://BUCKET/PATH`, []string{"backup", "s3:"}},
 		{`"s3://" has no valid bucket name`, []string{"restore", "s3://"}},
 		{"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", []string{"backup", "verify", "s3://b/p/"}},

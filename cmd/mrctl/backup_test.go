@@ -126,7 +126,7 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		args []string
 	}{
 		"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
-		"restore": {to, false, "Rerun the command to resume, or use mrctl topic delete to undo it. Topics created: a b", []string{"restore", dir}},
+		"restore": {to, false, "Rerun the command to resume, or undo the restore by deleting its topics with mrctl topic delete. Topics created: a b", []string{"restore", dir}},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		writes := 0
@@ -165,7 +165,7 @@ func TestAnInterruptedRestoreNamesTheTopicThatItWasCreating(t *testing.T) {
 	})
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"}, nil, &out, &stderr)
-	if code != exitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly)\n") {
+	if code != exitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
 		t.Errorf("exit %d: %s%s", code, out.String(), stderr.String())
 	}
 }

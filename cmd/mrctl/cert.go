@@ -32,9 +32,9 @@ func newCert(o *options) *cobra.Command {
 		Short: "Create a CA and TLS certificates for nodes and clients",
 		Long: `Create a certificate authority (CA) and TLS certificates for nodes and clients.
 
-These commands do not contact a cluster. They write PEM files with ECDSA P-256 keys and
-never overwrite a file. The CA key, ca.key, can sign a certificate for any identity, so
-do not copy it to the nodes.`,
+The cert commands do not contact a cluster. They write PEM files with ECDSA P-256 keys
+and never overwrite a file. The CA key, ca.key, can sign a certificate for any identity,
+so do not copy it to the nodes.`,
 		Example: examples(
 			"mrctl cert ca certs",
 			"mrctl cert node certs 1 node1.example 10.0.0.1",
@@ -76,12 +76,12 @@ func newCertNode(o *options) *cobra.Command {
 		Use:   "node DIR ID|any HOST...",
 		Short: "Create a node certificate signed by the CA in DIR",
 		Long: `Create a node certificate signed by the CA in DIR, and write it to DIR/node-ID.crt and
-DIR/node-ID.key. The node uses the certificate on both its client address and its peer
-address.
+DIR/node-ID.key. The node uses the certificate for both client connections and
+connections to other nodes.
 
 Each HOST is a DNS name or IP address that clients or other nodes use to reach the node.
-ID binds the certificate to one node. A certificate for "any" is valid for every node
-ID; use it for a node that is assigned its ID when it joins the cluster.`,
+The certificate is valid only for the node with the given ID. If the node gets its ID
+only when it joins the cluster, pass "any" to make the certificate valid for every ID.`,
 		Example: examples(
 			"mrctl cert node certs 1 node1.example 10.0.0.1",
 			"mrctl cert node certs any node4.example",
@@ -92,7 +92,7 @@ ID; use it for a node that is assigned its ID when it joins the cluster.`,
 			if args[1] != anyNode {
 				var err error
 				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
-					return usage(fmt.Errorf("invalid node ID %q: want a positive integer or %s", args[1], anyNode))
+					return usage(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNode))
 				}
 			}
 			return o.issued(cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })

@@ -139,7 +139,7 @@ func (h *clusterHealth) text(w io.Writer) {
 func newClusterHealth(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "health",
-		Short:   "Check cluster health and suggest fixes; exit with 10 if unhealthy",
+		Short:   "Check cluster health and suggest fixes; exit with code 10 if unhealthy",
 		Example: examples("mrctl cluster health"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

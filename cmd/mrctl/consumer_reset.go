@@ -30,9 +30,9 @@ func newConsumerReset(o *options) *cobra.Command {
 		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
 partition. The consumer group must have no members, so stop its consumers first.
 
-The change applies immediately. mrctl prints the previous and the new offsets; to undo a
-reset, pass the previous offset to --to. If --to is a time or a duration, the new offset
-is that of the first record stored at or after that time.`,
+The reset applies immediately, and mrctl prints the previous and the new offsets. To
+undo a reset, pass the previous offset to --to. If --to is a time, or a duration such as
+15m (15 minutes ago), the consumer group resumes at the first record since that time.`,
 		Example: examples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
@@ -54,7 +54,7 @@ is that of the first record stored at or after that time.`,
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
-	f.StringVar(&r.to, "to", "", "new `position`: start (or earliest), end (or latest), an offset, @TIME, or a duration ago such as 15m (required)")
+	f.StringVar(&r.to, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	typed.Require(cmd, "topic", "to")
 	return cmd

@@ -60,7 +60,7 @@ func TestAResetNeedsATopicAndAPosition(t *testing.T) {
 	for args, want := range map[string]string{
 		"g --to end":                          "--topic",
 		"g --topic t":                         "--to",
-		"g --topic t --to soon":               `invalid position "soon"`,
+		"g --topic t --to soon":               `invalid --to value "soon"`,
 		"g --topic t --to @noon":              `invalid time "@noon"`,
 		"g --topic t --to end --partition -1": "--partition -1 is not a valid",
 	} {

@@ -18,7 +18,7 @@ func TestAMoveLeavesFewerCopiesOnlyWhereThatIsSaid(t *testing.T) {
 		}
 	}
 	r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
-	if r.code != exitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas, on nodes [1 2 3], and the move would leave 1") || !strings.Contains(r.stderr, "--fewer-copies") {
+	if r.code != exitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
 		t.Fatalf("%+v", r)
 	}
 	c.must("", "partition", "move", "t", "0", "--to", "3,2,1")

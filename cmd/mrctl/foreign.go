@@ -19,8 +19,8 @@ var foreignFlags = map[string]struct{ flag, say string }{
 	"offset":             {"from", "--from"},
 	"max-messages":       {"max", "--max"},
 	"num":                {"max", "--max"},
-	"config":             {"retention", "--retention or --retention-bytes, or Kafka's own tools for other topic settings"},
-	"topic-config":       {"retention", "--retention or --retention-bytes, or Kafka's own tools for other topic settings"},
+	"config":             {"retention", "--retention or --retention-bytes; to change other topic settings, use Kafka's admin tools"},
+	"topic-config":       {"retention", "--retention or --retention-bytes; to change other topic settings, use Kafka's admin tools"},
 }
 
 // foreign adds to the complaint about an unknown flag what it is called here, if it is one of another system's.

@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 		fmt.Fprintf(stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
-		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find the cause")
+		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
 	if code == exitUnreachable {
 		fmt.Fprintf(stderr, "mrctl: %s\n", o.askedWhom(cmd))

@@ -43,7 +43,7 @@ func parseMoment(s string, here *time.Location) (time.Time, error) {
 func parseInterval(s string) (time.Duration, error) {
 	d, err := typed.Duration(s)
 	if err != nil || d < time.Second {
-		return 0, errors.New("want a duration of at least 1s, such as 30m, 1h or 1d")
+		return 0, errors.New("the value must be a duration of at least 1s, such as 30m, 1h or 1d")
 	}
 	return d, nil
 }

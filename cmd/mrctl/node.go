@@ -87,7 +87,7 @@ func (o *options) followWith(cmd *cobra.Command, c *client.Client, what string, 
 			return nil
 		}
 		if time.Since(changed) > o.timeout {
-			return fmt.Errorf("%s: no progress for %v (%s); the operation continues in the cluster, and you can rerun the command to keep watching it", what, o.timeout, last)
+			return fmt.Errorf("%s: stopped waiting after no progress for %v (last status: %s); the operation continues in the cluster, so rerun the command to keep watching", what, o.timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():
@@ -110,8 +110,9 @@ func newNodeDrain(o *options) *cobra.Command {
 	var cancel bool
 	cmd := &cobra.Command{
 		Use:   "drain ID [--cancel]",
-		Short: "Move all leaders and replicas off a node",
-		Long: `Move all leaders and then all replicas off a node, and wait until the node is empty.
+		Short: "Move all partition leaders and replicas off a node",
+		Long: `Move all partition leaders and then all replicas off a node, and wait until the node is
+empty.
 
 If you interrupt the command, the drain continues in the cluster; rerun the command to
 watch the progress. --cancel stops the drain, but does not move back the replicas that
@@ -156,9 +157,9 @@ func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	case cancel:
 		return "drain canceled; the node accepts replicas again"
 	case r.GetDone():
-		return "drained; no replicas or leaders remain"
+		return "drained; no replicas or leaders remain on the node"
 	}
-	s := fmt.Sprintf("%d replicas and %d leaders left", r.GetReplicasLeft(), r.GetLeadersLeft())
+	s := fmt.Sprintf("%d replicas and %d leaders left to move off the node", r.GetReplicasLeft(), r.GetLeadersLeft())
 	if r.GetVotes() {
 		s += ", still a voter in the metadata Raft group"
 	}
@@ -213,9 +214,9 @@ type canStop struct {
 func newNodeCanStop(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "can-stop ID",
-		Short: "Check whether a node can be stopped safely; exit with 10 if not",
-		Long: `Check whether every Raft group would stay available if the node stopped now. If not,
-print the reasons and exit with 10.`,
+		Short: "Check whether a node can be stopped safely; exit with code 10 if not",
+		Long: `Check whether every Raft group would stay available if the node stopped now. If a Raft
+group would become unavailable, print the reasons and exit with code 10.`,
 		Example: examples("mrctl node can-stop 2"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

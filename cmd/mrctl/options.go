@@ -50,9 +50,9 @@ func (o *options) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
 	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
 	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to verify in the nodes' certificates instead of the host in the address; without --tls-ca, enables TLS with the system CAs (environment "+tlsEnv+"SERVER_NAME)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to expect in the nodes' certificates, instead of the host in --addr; enables TLS, using the system CAs unless --tls-ca is set (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(flags)
-	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; for append, read, backup and restore, the longest time without progress")
+	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; append, read, backup and restore time out only after this long without progress")
 	flags.StringVarP(&o.output, "output", "o", "text", "output `format`: text or json")
 }
 
@@ -126,9 +126,9 @@ func (o *options) tellLogin(ctx context.Context, c *client.Client) {
 func (o *options) askedWhom(cmd *cobra.Command) string {
 	switch {
 	case cmd.Flags().Changed("addr"):
-		return "the node addresses came from --addr"
+		return "the unreachable node addresses came from --addr"
 	case os.Getenv(addrEnv) != "":
-		return "the node addresses came from the environment variable " + addrEnv + "; use --addr to override them"
+		return "the unreachable node addresses came from the environment variable " + addrEnv + "; use --addr to override them"
 	}
 	return "the default node addresses were used; to connect to other nodes, use --addr or set " + addrEnv
 }

@@ -69,11 +69,11 @@ func newPartitionMove(o *options) *cobra.Command {
 		Long: `Reassign a partition's replicas to the given nodes, wait for the move to finish, and
 transfer leadership to the first node in the list.
 
---to lists every node that should have a replica. A move that would reduce the number of
-replicas to below the topic's replication factor requires --fewer-copies.
+--to lists every node that should have a replica. To reduce the number of replicas below
+the topic's replication factor, you must also pass --fewer-copies.
 
---cancel cancels a move in progress, even a blocked one, and waits until the partition
-is back on its original nodes.`,
+--cancel cancels a move in progress, even if the move is stuck, and waits until the
+partition is back on its original nodes.`,
 		Example: examples(
 			"mrctl partition move orders 0 --to 2,3,4",
 			"mrctl partition move orders 0 --cancel",
@@ -105,8 +105,8 @@ is back on its original nodes.`,
 	}
 	cmd.Flags().StringVar(&to, "to", "", "comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the move to finish; rerun the command without this flag to watch the progress")
-	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "allow the move to reduce the number of replicas to below the topic's replication factor")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress")
+	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "allow the move to reduce the number of replicas below the topic's replication factor")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress and return the partition to its original nodes")
 	return cmd
 }
 
@@ -161,7 +161,7 @@ func (o *options) keepCopies(cmd *cobra.Command, topic string, p uint32, nodes [
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
-		return usage(fmt.Errorf("%s/%d has %d replicas, on nodes %v, and the move would leave %d: list every node that should have a replica in --to, or add --fewer-copies to confirm",
+		return usage(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d: list all nodes that should have a replica in --to, or add --fewer-copies to confirm",
 			topic, p, len(now), now, len(nodes)))
 	})
 }
@@ -184,7 +184,7 @@ func (o *options) move(cmd *cobra.Command, topic string, p uint32, nodes []uint6
 		return err
 	}
 	if resp.GetDone() && !sameNodes(resp.GetVoters(), nodes) {
-		return fmt.Errorf("the move of %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
+		return fmt.Errorf("the move of partition %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
 	}
 	if resp.GetDone() {
 		o.prefer(cmd, topic, p, nodes[0])
@@ -216,7 +216,7 @@ func moveText(r *multiraftv1.MovePartitionResponse) string {
 		return s
 	}
 	if len(r.GetLearners()) > 0 {
-		s += fmt.Sprintf(", copying to nodes %v", r.GetLearners())
+		s += fmt.Sprintf(", copying data to new replicas on nodes %v", r.GetLearners())
 	}
 	if r.GetWaits() != "" {
 		s += ", waiting for " + r.GetWaits()

@@ -42,20 +42,20 @@ type readOptions struct {
 const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
 value of every record, one partition after another, and exits at the end of the topic.
 
---from accepts these positions:
+--from sets where to start reading in each partition:
 
   start, earliest   the oldest retained record
   end, latest       the end of the partition, so only new records are printed
   1200              an offset
   @TIME             the first record at or after a time, such as @2026-01-31T12:00:00Z
-  15m               the first record at or after this long ago
+  15m               the first record of the last 15 minutes (any duration works)
 
-When --from is an offset, partitions that end before the offset are skipped. With
---follow, mrctl waits for those partitions to reach the offset.
+When --from is an offset, mrctl skips partitions that end before that offset. With
+--follow, mrctl instead waits for each partition to reach the --from offset.
 
 With --group, mrctl joins a consumer group, resumes from the committed offsets, and
-commits the offsets of the records that it prints. --from then applies only to
-partitions without a committed offset.`
+commits the offsets of the records that it prints. In a consumer group, --from applies
+only to partitions without a committed offset.`
 
 func newRead(o *options) *cobra.Command {
 	r := &readOptions{options: o}
@@ -81,12 +81,12 @@ func newRead(o *options) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
-	f.StringVar(&r.from, "from", "start", "`position` to start at: start (or earliest), end (or latest), an offset, @TIME, or a duration ago such as 15m")
-	f.StringVar(&r.to, "to", "end", "`position` to stop before: an offset, or end (or latest) for the end offset when the command starts")
+	f.StringVar(&r.from, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
+	f.StringVar(&r.to, "to", "end", "stop reading before this `offset`; end (or latest) means each partition's end offset when the command starts")
 	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
-	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the printed records")
-	f.StringVar(&r.format, "print", "value", "`fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
+	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
+	f.StringVar(&r.format, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
 
@@ -143,7 +143,7 @@ func parsePosition(flag, s string) (client.Position, error) {
 	case "end":
 		return client.End(), nil
 	}
-	at, err := parseOffset(flag, s, "start (or earliest), end (or latest), an offset, a time such as @2026-01-31T12:00:00Z, or a duration ago such as 15m")
+	at, err := parseOffset(flag, s, "start (or earliest), end (or latest), an offset, a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
 	if err == nil {
 		return at, nil
 	}
@@ -170,7 +170,7 @@ func parseTo(s string) (client.Position, error) {
 func parseOffset(flag, s, want string) (client.Position, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 {
-		return client.Position{}, fmt.Errorf("%s: invalid position %q: want %s", flag, s, want)
+		return client.Position{}, fmt.Errorf("invalid %s value %q: want %s", flag, s, want)
 	}
 	return client.Offset(n), nil
 }

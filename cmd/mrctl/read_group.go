@@ -24,7 +24,7 @@ func (r *readOptions) validateGroup(cmd *cobra.Command) error {
 	case f.Changed("to"):
 		return usage(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.config.From == client.Offset(r.fromOffset()):
-		return usage(errors.New("--from cannot be an offset with --group: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
+		return usage(errors.New("with --group, --from cannot be an offset: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
 	}
 	return nil
 }

@@ -73,9 +73,9 @@ func newBackupRehearse(o *options, at *placeFlags) *cobra.Command {
 compares all restored records and committed offsets with the backup, reports how long
 the restore took, and then removes the temporary cluster. No other cluster is contacted.
 
-The test restore needs the multiraftd binary, next to mrctl or on the PATH. It also
-needs as much free space as the backup takes, in the temporary directory or in
---work-dir.`,
+The test restore needs the multiraftd binary, next to mrctl or on the PATH. The system's
+temporary directory, or --work-dir if set, must have free space equal to the size of the
+backup.`,
 		Example: examples(
 			"mrctl backup rehearse /var/backups/multiraftd",
 			"mrctl backup rehearse s3://backups/prod --topic orders --work-dir /mnt/scratch",
@@ -177,7 +177,7 @@ func (r *rehearsed) compare(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
-			return fmt.Errorf("test restore of topic %s: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
+			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
 		r.Topics = append(r.Topics, rehearsedTopic{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {

@@ -18,18 +18,18 @@ const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics
 settings, and appends each record exactly once, with its original key, value, headers,
 timestamp and offset.
 
-The committed offsets of consumer groups are restored too, except for a consumer group
-that has members or has committed different offsets in this cluster. Users and ACLs are
-restored only if the cluster has none; see --users.
+mrctl also restores the committed offsets of consumer groups. mrctl skips a consumer
+group that has members, or that has already committed different offsets in this cluster.
+Users and ACLs are restored only if the cluster has no users or ACLs yet; see --users.
 
---until TIME restores only what the cluster had stored before TIME, including topics
+--until TIME restores only the data that was stored before TIME, including topics
 that were deleted later. Write TIME as 2026-12-24T10:00:00Z, or in local time as
 "2026-12-24 10:00".
 
 mrctl verifies the whole backup before it changes anything. The restore fails if a topic
-already exists, unless an earlier restore of the same backup created the topic. In that
-case, mrctl compares the existing records and appends the rest, so rerunning the command
-resumes an interrupted restore.`
+already exists, unless an earlier restore of the same backup created the topic. To
+resume an interrupted restore, rerun the command: mrctl compares the restored records
+with the backup and appends the missing ones.`
 
 func newRestore(o *options) *cobra.Command {
 	r := backup.RestoreOptions{}
@@ -87,7 +87,7 @@ func newRestore(o *options) *cobra.Command {
 	f := cmd.Flags()
 	at.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
-	f.StringVar(&users, "users", "", "`policy` for users and ACLs: add (restore the missing ones) or none (default: restore them only if the cluster has none and --topic is not used)")
+	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores the missing ones and \"none\" skips them all; by default they are restored only without --topic, and only into a cluster that has no users or ACLs")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	bindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
@@ -139,10 +139,10 @@ func sayUnfinished(out io.Writer, restored []backup.Restored) {
 		}
 		names += " " + r.As
 		if r.ID == 0 {
-			names += " (possibly)"
+			names += " (possibly created)"
 		}
 	}
-	fmt.Fprintf(out, "the restore is incomplete. Rerun the command to resume, or use mrctl topic delete to undo it. Topics created:%s\n", names)
+	fmt.Fprintf(out, "the restore is incomplete. Rerun the command to resume, or undo the restore by deleting its topics with mrctl topic delete. Topics created:%s\n", names)
 }
 
 func printRestored(o *options, cmd *cobra.Command, restored []backup.Restored) error {

@@ -28,10 +28,10 @@ func (f *retentionFlags) values() (age time.Duration, bytes int64, err error) {
 	age, errAge := parseAge(f.age)
 	bytes, errBytes := parseSize(f.bytes)
 	if errAge != nil {
-		errAge = fmt.Errorf("--retention %q: %w", f.age, errAge)
+		errAge = fmt.Errorf("invalid --retention %q: %w", f.age, errAge)
 	}
 	if errBytes != nil {
-		errBytes = fmt.Errorf("--retention-bytes %q: %w", f.bytes, errBytes)
+		errBytes = fmt.Errorf("invalid --retention-bytes %q: %w", f.bytes, errBytes)
 	}
 	if err := errors.Join(errAge, errBytes); err != nil {
 		return 0, 0, usage(err)
@@ -50,7 +50,7 @@ func parseAge(s string) (time.Duration, error) {
 	case err != nil:
 		return 0, fmt.Errorf("%w, or %s", err, unlimited)
 	case d < time.Millisecond || d%time.Millisecond != 0:
-		return 0, errors.New("want whole milliseconds, at least 1ms, or " + unlimited)
+		return 0, errors.New("the retention time must be a positive whole number of milliseconds, or " + unlimited)
 	}
 	return d, nil
 }

@@ -107,8 +107,9 @@ func newTopicDescribe(o *options) *cobra.Command {
 		Short: "Show a topic's settings and the leader, replicas and offsets of each partition",
 		Long: `Show a topic's settings and the leader, replicas and offsets of each partition.
 
-EPOCH is the partition's Raft term. LEARNERS are nodes with a replica that does not vote
-yet. GROUP is the ID of the partition's Raft group, for "mrctl group describe".`,
+The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
+replica does not vote yet. The GROUP column is the ID of the partition's Raft group,
+which you can pass to "mrctl group describe".`,
 		Example: examples("mrctl topic describe orders"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -44,16 +44,17 @@ const topicAlterHelp = `Change a topic's retention, partition count or replicati
 omit are unchanged.
 
 Lowering a retention limit immediately and permanently deletes the records beyond the
-new limit from all replicas, without a confirmation prompt. Once the command returns,
-the old limits no longer delete any records.
+new limit from all replicas, without a confirmation prompt. If you raise a retention
+limit, no more records are deleted under the old limit after the command returns.
 
 The partition count can only increase. Adding partitions changes which partition a key
-maps to, so records with the same key are not ordered across the change. Producers start
-using the new partitions within a minute.
+maps to, so new records with a key are not ordered relative to older records with that
+key. Producers start using the new partitions within a minute.
 
 With --replicas, the cluster adds or removes replicas a few partitions at a time, and
-mrctl waits until every partition has the requested number. Passing the topic's current
-replication factor corrects partitions that were moved to more or fewer nodes.`
+mrctl waits until every partition has the requested number of replicas. If a move left
+a partition with too many or too few replicas, pass the topic's current replication
+factor to --replicas to correct the partition.`
 
 func newTopicAlter(o *options) *cobra.Command {
 	var keep retentionFlags
@@ -93,8 +94,8 @@ func newTopicAlter(o *options) *cobra.Command {
 	}
 	keep.bind(cmd)
 	bindReplicas(cmd, &a.replicas, "new number of replicas of each partition")
-	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new number of partitions; can only increase")
-	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for --replicas to finish; rerun the command without this flag to watch the progress")
+	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
+	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
 	return cmd
 }
 

@@ -32,9 +32,9 @@ func newTopicCreate(o *options) *cobra.Command {
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
-The default partition count and replication factor are the same as for a topic that a
-Kafka client auto-creates. The default retention differs: mrctl creates topics with
-unlimited retention.`,
+mrctl uses the same default partition count and replication factor as topic
+auto-creation by Kafka clients. Unlike auto-created topics, topics that mrctl creates
+have unlimited retention by default.`,
 		Example: examples(
 			"mrctl topic create orders",
 			"mrctl topic create events --partitions 12 --replication-factor 3 --retention 7d",
@@ -68,7 +68,7 @@ unlimited retention.`,
 		},
 	}
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.Partitions, "number of partitions")
-	bindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes if lower)", topicdefaults.Replicas))
+	bindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.Replicas))
 	keep.bind(cmd)
 	return cmd
 }
@@ -84,7 +84,7 @@ func createWithDefaultReplicas(ctx context.Context, c *client.Client, create fun
 	}
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("cannot count the nodes to choose a replication factor below %d, so set one with --replicas: %w", topicdefaults.Replicas, err)
+		return 0, fmt.Errorf("too few nodes for the default replication factor of %d; set a lower one with --replicas, because mrctl cannot count the nodes: %w", topicdefaults.Replicas, err)
 	}
 	nodes := uint32(len(status.GetNodes()))
 	if nodes >= topicdefaults.Replicas {

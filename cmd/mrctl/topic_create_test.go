@@ -85,7 +85,7 @@ func TestTopicCreateCannotCountNodes(t *testing.T) {
 	g := startGuarded(t)
 	password := g.file("app", g.asRoot("user", "create", "app", "--generate"))
 	g.asRoot("acl", "allow", "User:app", "create", "topic:t")
-	if r := g.as("app", password, "", "topic", "create", "t"); r.code != exitNotAllowed || !strings.Contains(r.stderr, "set one with --replicas") {
+	if r := g.as("app", password, "", "topic", "create", "t"); r.code != exitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
 		t.Errorf("without --replicas: %+v", r)
 	}
 	if r := g.as("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != exitDone {

@@ -22,12 +22,12 @@ func newTopicDelete(o *options) *cobra.Command {
 		Short: "Delete a topic and its records",
 		Long: `Delete a topic and its records, without a confirmation prompt.
 
-The name can be reused immediately. Clients that still use the deleted topic get
-UNKNOWN_TOPIC, even if a new topic has the same name.
+The topic name can be reused immediately. Clients that still use the deleted topic get
+an UNKNOWN_TOPIC error, even if a new topic has the same name.
 
 "mrctl topic undelete" can restore the topic for 24 hours, or for the period set with
-"mrctl cluster keep-deleted". The data stays on disk for that period, unless a disk is
-nearly full.
+"mrctl cluster keep-deleted". A deleted topic's data stays on disk until the undelete
+period ends, but is purged earlier if a disk is nearly full.
 
 With --now, the deletion is permanent and the disk space is freed within a minute. Use
 --now on an already deleted topic to purge its data.`,
@@ -40,7 +40,7 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 1) == (id != 0):
-				return usage(errors.New("topic delete needs either a topic name, or --now with the --id of a deleted topic"))
+				return usage(errors.New("topic delete needs either a topic name or, to purge an already deleted topic, --id with --now"))
 			case id != 0 && !now:
 				return usage(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
 			}
@@ -48,7 +48,7 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 		},
 	}
 	cmd.Flags().BoolVar(&now, "now", false, "delete the topic permanently and free its disk space; the topic cannot be undeleted")
-	cmd.Flags().Uint64Var(&id, "id", 0, "with --now, purge the deleted topic with this `ID` instead of NAME (see mrctl topic list --deleted)")
+	cmd.Flags().Uint64Var(&id, "id", 0, "`ID` of an already deleted topic to purge, given instead of NAME; requires --now (see mrctl topic list --deleted)")
 	return cmd
 }
 
@@ -98,11 +98,11 @@ consumer groups. The topic keeps its ID, so clients that still hold the ID resum
 they stopped.
 
 If several deleted topics had the same name, the most recently deleted one is restored.
-To choose another, pass an --id from "mrctl topic list --deleted".
+To restore an older one, find its ID with "mrctl topic list --deleted" and pass --id.
 
-Use --as to restore the topic under a different name, which is required if a new topic
-has taken the old name. If you have permission to create ACLs, the ACLs for the old name
-then also apply to the new name.`,
+Use --as to restore the topic under a different name. --as is required if a new topic
+has taken the old name. If you have permission to create ACLs, --as also copies the ACLs
+for the old name to the new name.`,
 		Example: examples(
 			"mrctl topic undelete orders",
 			"mrctl topic undelete orders --as orders.old",
@@ -117,7 +117,7 @@ then also apply to the new name.`,
 		},
 	}
 	cmd.Flags().StringVar(&u.As, "as", "", "restore the topic under this `name` (default: its original name)")
-	cmd.Flags().Uint64Var(&u.ID, "id", 0, "restore the deleted topic with this `ID` instead of NAME")
+	cmd.Flags().Uint64Var(&u.ID, "id", 0, "`ID` of the deleted topic to restore, given instead of NAME (see mrctl topic list --deleted)")
 	return cmd
 }
 
@@ -193,12 +193,12 @@ func dateText(millis int64) string {
 func newClusterKeepDeleted(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keep-deleted DURATION",
-		Short: "Set how long deleted topics can be undeleted",
-		Long: `Set how long deleted topics can be undeleted. The setting applies to the whole cluster,
-and the default is 24h. With 0, every topic deletion is permanent.
+		Short: "Set how long a deleted topic is kept so that it can be undeleted",
+		Long: `Set how long a deleted topic is kept so that it can be undeleted. The setting applies to
+the whole cluster, and the default is 24h. With 0, every topic deletion is permanent.
 
-The new period also applies to topics that are already deleted: topics deleted longer
-ago than the new period are purged immediately.`,
+DURATION also applies to topics that are already deleted: any topic deleted more than
+DURATION ago is purged immediately.`,
 		Example: examples(
 			"mrctl cluster keep-deleted 72h",
 			"mrctl cluster keep-deleted 0",
@@ -207,7 +207,7 @@ ago than the new period are purged immediately.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keep, err := time.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
-				return usage(fmt.Errorf("invalid duration %q: want whole milliseconds, such as 24h or 90m, or 0", args[0]))
+				return usage(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0, with no fraction of a millisecond", args[0]))
 			}
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {

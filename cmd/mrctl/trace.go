@@ -24,7 +24,7 @@ To get a trace ID, run "mrctl append --trace".
 
 By default, mrctl fetches the spans from the nodes, which keep their most recent sampled
 traces. With --jaeger, mrctl fetches the trace from Jaeger instead, including client
-spans. The command exits with 1 if the trace is not found.`,
+spans. The command exits with code 1 if the trace is not found.`,
 		Example: examples(
 			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736",
 			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736 --jaeger http://127.0.0.1:16686",
@@ -64,7 +64,7 @@ func (o *options) findTrace(cmd *cobra.Command, id, jaeger string) (*traceTree, 
 		found, silent := c.Trace(ctx, id)
 		switch {
 		case len(found) > 0 && silent != nil:
-			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing: %v\n", silent)
+			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n", silent)
 		case errors.Is(silent, client.ErrUnreachable) && found == nil:
 			return silent
 		case len(found) == 0 && silent != nil:

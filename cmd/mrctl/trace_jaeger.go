@@ -48,15 +48,15 @@ type jaegerTag struct {
 func askJaeger(ctx context.Context, base, id string) (*traceTree, error) {
 	address, err := url.JoinPath(base, "api", "traces", id)
 	if err != nil {
-		return nil, usage(fmt.Errorf("--jaeger %q: %w", base, err))
+		return nil, usage(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return nil, usage(fmt.Errorf("--jaeger %q: %w", base, err))
+		return nil, usage(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("query Jaeger: %w", err)
+		return nil, fmt.Errorf("cannot query Jaeger: %w", err)
 	}
 	defer resp.Body.Close() // read only
 	switch resp.StatusCode {
@@ -64,11 +64,11 @@ func askJaeger(ctx context.Context, base, id string) (*traceTree, error) {
 	case http.StatusNotFound:
 		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	default:
-		return nil, fmt.Errorf("query Jaeger at %s: HTTP status %s", base, resp.Status)
+		return nil, fmt.Errorf("Jaeger at %s returned HTTP status %s", base, resp.Status)
 	}
 	var answer jaegerAnswer
 	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerBytesMax)).Decode(&answer); err != nil {
-		return nil, fmt.Errorf("decode the response from Jaeger: %w", err)
+		return nil, fmt.Errorf("cannot decode the response from Jaeger: %w", err)
 	}
 	if len(answer.Data) == 0 || len(answer.Data[0].Spans) == 0 {
 		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)

@@ -19,7 +19,7 @@ func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
 		"topic consume t":         "did you mean mrctl read?",
 		"topic create --topic x":  "unknown flag: --topic; use the topic name as an argument",
 		"read x --from-beginning": "unknown flag: --from-beginning; use --from earliest",
-		"read x --from yesterday": `invalid position "yesterday": want start (or earliest), end (or latest), an offset, a time`,
+		"read x --from yesterday": `invalid --from value "yesterday": want start (or earliest), end (or latest), an offset, a time`,
 		"group describe billing":  "for a consumer group, run: mrctl consumer describe billing",
 		"partition move t 0":      "needs --to",
 		"append t file.txt":       `unexpected argument "file.txt": mrctl append takes only TOPIC; records are read from stdin, as in mrctl append TOPIC < FILE`,

@@ -39,7 +39,7 @@ type newPassword struct {
 const passwordFlag = "password-file"
 
 func (p *newPassword) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; to authenticate yourself, put another --password-file before the word \"user\"")
+	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; your own password file goes before the subcommand, as in mrctl --password-file FILE user ...")
 	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
 	cmd.MarkFlagsMutuallyExclusive(passwordFlag, "generate")
 }
@@ -102,15 +102,16 @@ func newUserCreate(o *options) *cobra.Command {
 		Long: `Create a user, and optionally grant access to topics and consumer groups.
 
 A PATTERN is a name, or a prefix followed by *, such as 'orders.*'. --read, --write and
---group can be repeated. To consume in a consumer group, a user needs both --read and
---group. Use "mrctl acl" to grant other permissions or to revoke them.
+--group can be repeated. To consume as a member of a consumer group, a user needs both
+--read and --group. Use "mrctl acl" to grant other permissions or to revoke permissions.
 
 mrctl prompts for the new password unless you pass --password-file, --generate or
 --certificate. Only salted SCRAM credentials are sent to the cluster, not the new
 password.
 
-After "user create", --password-file is the new user's password. To authenticate
-yourself, put --user and your own --password-file before "user create".`,
+A --password-file flag placed after the words "user create" sets the new user's
+password. To authenticate yourself, put --user and your own --password-file before the
+words "user create".`,
 		Example: examples(
 			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
 			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
@@ -125,7 +126,7 @@ yourself, put --user and your own --password-file before "user create".`,
 	cmd.Flags().StringArrayVar(may["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(may["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(may["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
-	cmd.Flags().BoolVar(&certificate, "certificate", false, "create the user without a password, to authenticate with a client certificate for NAME (see mrctl cert client)")
+	cmd.Flags().BoolVar(&certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", passwordFlag)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
@@ -173,9 +174,9 @@ func newUserPassword(o *options) *cobra.Command {
 		Short: "Change a user's password",
 		Long: `Change a user's password. Changing your own password requires no ACL.
 
-Clients that authenticated with the old password must authenticate again within seconds.
-To avoid an outage, give the new password to your applications first, or use a second
-user during the change.`,
+Within seconds of a password change, clients that used the old password must
+authenticate again. To avoid an outage, give the new password to your applications
+first, or switch them to a second user while you change the password.`,
 		Example: examples(
 			"mrctl user password billing",
 			"mrctl user password billing --generate > billing.password",

@@ -90,7 +90,7 @@ func typedPace(flag, typed string, bytes *uint64, as *bool) (err error) {
 		return nil
 	}
 	if *bytes, err = parsePace(typed); err != nil {
-		return fmt.Errorf("%s %q: %w", flag, typed, err)
+		return fmt.Errorf("invalid %s %q: %w", flag, typed, err)
 	}
 	return nil
 }
@@ -99,19 +99,20 @@ func newUserQuota(o *options) *cobra.Command {
 	var typed typedQuota
 	var ofAll bool
 	cmd := &cobra.Command{
-		Use:   "quota NAME|--all [--append 10MB] [--read 10MB]",
+		Use:   "quota NAME|--all [--append 10MB/s] [--read 10MB/s]",
 		Short: "Show or change a user's produce and consume quotas",
 		Long: `Show or change a user's produce and consume quotas, in bytes per second.
 
-A quota applies on each node separately, to all of the user's clients combined. Clients
-that exceed the quota are throttled. A quota that you omit is unchanged.
+Each node enforces a quota separately, on the combined traffic of all the user's
+clients. Clients that exceed the quota are throttled. If you omit --append or --read,
+that quota is unchanged.
 
---all selects the default quota. The default applies to each user without a quota of
-their own, and to all unauthenticated clients combined.`,
+--all selects the default quota. The default quota applies to each user that has no
+individual quota. All unauthenticated clients share one default quota.`,
 		Example: examples(
 			"mrctl user quota billing",
-			"mrctl user quota billing --append 10MB --read unlimited",
-			"mrctl user quota --all --append 1MB",
+			"mrctl user quota billing --append 10MB/s --read unlimited",
+			"mrctl user quota --all --append 1MB/s",
 		),
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -119,7 +120,7 @@ their own, and to all unauthenticated clients combined.`,
 			case ofAll == (len(args) == 1):
 				return usage(errors.New("user quota needs either a user name or --all"))
 			case ofAll && (typed.appends == asAll || typed.reads == asAll):
-				return usage(errors.New("--all sets the default quota, so the value cannot be " + asAll + ": want bytes per second, or " + unlimited))
+				return usage(errors.New("--all sets the default quota, so --append and --read cannot be \"" + asAll + "\": use a rate such as 10MB/s, or " + unlimited))
 			}
 			if err := typed.change(new(multiraftv1.UserQuota)); err != nil {
 				return err
@@ -127,8 +128,8 @@ their own, and to all unauthenticated clients combined.`,
 			return o.quota(cmd, strings.Join(args, ""), typed)
 		},
 	}
-	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: `bytes` per second, "+unlimited+", or "+asAll+" to use the default quota")
-	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: `bytes` per second, "+unlimited+", or "+asAll+" to use the default quota")
+	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: a `rate` in bytes per second such as 10MB/s, \""+unlimited+"\", or \""+asAll+"\" to use the default quota")
+	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: a `rate` in bytes per second such as 10MB/s, \""+unlimited+"\", or \""+asAll+"\" to use the default quota")
 	cmd.Flags().BoolVar(&ofAll, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }

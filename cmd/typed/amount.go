@@ -33,7 +33,7 @@ func Size(s string) (int64, error) {
 	if n, whole := product(number, factor); known && whole && n > 0 {
 		return n, nil
 	}
-	return 0, errors.New("want a size of at least 1 byte, such as 10GiB, 500MB or 1000")
+	return 0, errors.New("the value must be a size of at least 1 byte, such as 10GiB, 500MB or 1000")
 }
 
 var longUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour}
@@ -43,7 +43,7 @@ func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
-	want := errors.New("want a duration such as 7d, 12h, 1h30m or 500ms")
+	want := errors.New("the value must be a duration such as 7d, 12h, 1h30m or 500ms")
 	if len(s) > amountBytesMax || strings.TrimSpace(s) == "" {
 		return 0, want
 	}

@@ -166,7 +166,7 @@ func (g *Generator) settle(partition, records int, err error, take func(see func
 	}
 	switch {
 	case taken != records:
-		g.failed(fmt.Errorf("%d records of partition %d were acknowledged, but %d were in flight", records, partition, taken))
+		g.failed(fmt.Errorf("the producer reported results for %d records of partition %d, but only %d records were in flight", records, partition, taken))
 	case err != nil:
 		g.failure = cmp.Or(g.failure, err)
 		g.failed(err)

@@ -13,7 +13,7 @@ import (
 const progressInterval = 5 * time.Second
 
 // errOver ends a load whose time or input is over.
-var errOver = errors.New("over")
+var errOver = errors.New("the benchmark's duration or input has ended")
 
 // Config says what load. Partitions, Clients and Window are required.
 type Config struct {
