@@ -64,7 +64,7 @@ func TestWhoIsNoAdminGetsNoKeys(t *testing.T) {
 		g.asRoot("acl", "allow", "User:keeper", "describe", on)
 	}
 	r := g.as("keeper", keeper, "", "backup", dir)
-	if r.code != exitDone || !strings.Contains(r.stderr, "without password keys") {
+	if r.code != exitDone || !strings.Contains(r.stderr, "without their SCRAM credentials") {
 		t.Fatalf("%+v", r)
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
