@@ -25,7 +25,7 @@ const informedMax = 30 * time.Second
 func (c *Config) validateAccess(bad func(string, ...any)) {
 	for _, a := range c.Admins {
 		if user, ok := clustermeta.UserOf(a); !ok || clustermeta.ValidateUserName(user) != nil {
-			bad("--admins %q: want User:NAME", a)
+			bad("--admins %q: want a principal of the form User:NAME", a)
 		}
 	}
 	if (c.User == "") != (c.Password == "") {

@@ -113,7 +113,7 @@ func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), bootstrapHash(f.self.Bootstrap)) {
-		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap: all nodes must use the same list, and this node has %s", id, f.peers[id], f.self.Bootstrap)}
+		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): all nodes must use the same list", id, f.peers[id], f.self.Bootstrap)}
 	}
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
 		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s", id, f.peers[id], a.GetClusterId(), f.self.Cluster)}
@@ -127,7 +127,7 @@ func (f *founder) found(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (wait
 	for _, id := range sortedIDs(f.peers) {
 		if uuid := answers[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
-				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap are bootstrapping two different clusters, %s and %s: empty the data directories of one of the clusters", next.Cluster, uuid)}
+				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap are bootstrapping two different clusters, %s and %s: choose one cluster to keep, and empty the data directories of the nodes in the other", next.Cluster, uuid)}
 			}
 			next.Cluster = uuid
 		}

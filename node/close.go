@@ -10,7 +10,7 @@ import (
 
 // ErrStoreInUse is returned by [Node.Close] when a read or write is still blocked on a failed
 // store.
-var ErrStoreInUse = errors.New("the store is still in use")
+var ErrStoreInUse = errors.New("cannot close the node's storage: it is still in use")
 
 // Close stops the node's services, connections, actors and store, in that order. Requests in
 // progress end, and the node no longer uses Config.KV afterward. Close does not transfer

@@ -263,11 +263,11 @@ func (c *Config) validateAddrs(bad func(string, ...any)) {
 		{"client", c.ClientAddr, c.AdvertiseClient}, {"peer", c.PeerAddr, c.AdvertisePeer},
 	} {
 		if told := cmp.Or(a.advertise, a.addr); isEveryAddr(told) {
-			bad("--advertise-%s must name this host, as host:port: other hosts cannot connect to the wildcard address %s", a.flag, told)
+			bad("--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s", a.flag, told)
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.PeerAddr); err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
-		bad("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: add --insecure until you remove --tls-optional", c.PeerAddr)
+		bad("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: add --insecure to accept this risk while you migrate to TLS", c.PeerAddr)
 	} else if err == nil && !c.Insecure && !c.PeerTLS.Set() && !isLoopback(host) {
 		bad("--peer-addr %s is not a loopback address, and peers are not authenticated: "+
 			"set --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or --insecure on a trusted network", c.PeerAddr)
@@ -299,7 +299,7 @@ func (c *Config) validateBootstrap(bad func(string, ...any)) {
 	case !ok:
 		bad("--node-id %d is not in --bootstrap, which lists %v", c.ID, sortedIDs(c.Bootstrap))
 	case own != c.advertisedPeer():
-		bad("--bootstrap lists node %d at %s, but its peer address is %s: the two must be the same (see --advertise-peer). "+
+		bad("--bootstrap lists node %d at %s, but its peer address is %s: make the --bootstrap entry match --advertise-peer (or --peer-addr, if that is not set). "+
 			"To change the address of an existing node, start it without --bootstrap", c.ID, own, c.advertisedPeer())
 	}
 }
@@ -325,7 +325,7 @@ func (c *Config) advertisedPeer() string {
 func checkAddr(addr string) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return errors.New("want host:port")
+		return errors.New("the address must have the form host:port")
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
 		return fmt.Errorf("port %q is not a number from 0 to 65535", port)
@@ -392,10 +392,10 @@ func ParseBootstrap(s string) (map[raftcore.NodeID]string, error) {
 		id, addr, ok := strings.Cut(strings.TrimSpace(part), "=")
 		n, err := strconv.ParseUint(id, 10, 32)
 		if !ok || err != nil || n == 0 {
-			return nil, fmt.Errorf("%q: want ID=host:port with an ID of at least 1", part)
+			return nil, fmt.Errorf("invalid entry %q: want ID=host:port with a node ID of at least 1", part)
 		}
 		if _, twice := set[raftcore.NodeID(n)]; twice {
-			return nil, fmt.Errorf("node %d is listed twice", n)
+			return nil, fmt.Errorf("node %d is listed twice in the bootstrap list", n)
 		}
 		set[raftcore.NodeID(n)] = addr
 	}

@@ -41,5 +41,5 @@ func checkMarks(kv store.KV, id raftcore.NodeID) error {
 		return nil
 	}
 	damage := &store.DamageError{Group: raftcore.MetadataGroup, File: marks[i].File, Err: errors.New(cmp.Or(marks[i].Reason, "unknown"))}
-	return &StorageError{withRemedy(fmt.Errorf("the metadata Raft group: %w", damage), id)}
+	return &StorageError{withRemedy(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage), id)}
 }

@@ -38,7 +38,7 @@ func (p *pages) debugGroups(mux *http.ServeMux) {
 func (p *pages) started503(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.started.Load() {
-			http.Error(w, "the node has no replicas yet: it is still starting or has not joined a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "cannot show Raft groups: the node is still starting or has not joined a cluster", http.StatusServiceUnavailable)
 			return
 		}
 		page(w, r)

@@ -15,11 +15,11 @@ const excludedFile = "EXCLUDED-BY-RECOVERY"
 
 // diskIsOld stops a node after a peer has reported that the cluster was recovered without its disk.
 func (r *registration) diskIsOld(peer uint64) {
-	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s): the node is no longer part of the cluster and "+
+	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s): this node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
 		if err := writeSynced(r.cfg.DataDir, excludedFile, reason+"\n"); err != nil {
-			reason += fmt.Sprintf(". Recording the exclusion in the data directory failed: %v", err)
+			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v", err)
 		}
 	}
 	r.fail(&DataError{reason})
@@ -30,9 +30,9 @@ func checkExcluded(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, excludedFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return &DataError{fmt.Sprintf("data directory: %v", err)}
+		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
-	return &DataError{fmt.Sprintf("the cluster was recovered without this data directory (%s has the file %s): its data is no longer part of the cluster. "+
+	return &DataError{fmt.Sprintf("the cluster was recovered without this data directory (%s contains the marker file %s), so this node cannot rejoin. "+
 		"Start a replacement with --join on an empty data directory", dir, excludedFile)}
 }
 

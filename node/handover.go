@@ -24,7 +24,7 @@ type HandoverError struct {
 
 // Error returns the number of remaining Raft groups and the last transfer error.
 func (e *HandoverError) Error() string {
-	return fmt.Sprintf("this node still leads %d Raft groups: %v", len(e.Groups), e.Err)
+	return fmt.Sprintf("leadership transfer is incomplete: this node still leads %d Raft groups: %v", len(e.Groups), e.Err)
 }
 
 // Unwrap returns the last transfer error.

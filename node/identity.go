@@ -40,12 +40,12 @@ func openStore(cfg Config, b budget, onFatal func(error), counters *store.Counte
 		return cfg.KV, nil
 	}
 	if err := makeDurableDir(cfg.DataDir); err != nil {
-		return nil, &DataError{fmt.Sprintf("data directory: %v", err)}
+		return nil, &DataError{fmt.Sprintf("cannot create the data directory: %v", err)}
 	}
 	kv, err := store.Open(store.PebbleOptions{
 		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtable, CacheBytes: int64(b.blocks),
 		Logf: func(format string, args ...any) {
-			cfg.Logger.Warn("storage engine message", "says", fmt.Sprintf(format, args...))
+			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 		},
 	})
 	if err != nil {
@@ -60,7 +60,7 @@ func refusedStore(err error, dir string, id raftcore.NodeID) error {
 	case errors.Is(err, store.ErrLocked):
 		return &DataError{fmt.Sprintf("data directory %s is in use by another process", dir)}
 	case errors.Is(err, store.ErrForeign), errors.Is(err, store.ErrNewerFormat):
-		return &DataError{fmt.Sprintf("data directory %s: %v", dir, err)}
+		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, err)}
 	}
 	return &StorageError{withRemedy(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
 }
@@ -96,11 +96,11 @@ func checkDataDir(dir string) error {
 		return nil
 	}
 	if err != nil {
-		return &DataError{fmt.Sprintf("data directory: %v", err)}
+		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	for _, n := range names {
 		if !slices.Contains([]string{storeDir, journalDir, reserveFile, laterFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), copiesPrefix) && !ofFileSystem(n.Name()) {
-			return &DataError{fmt.Sprintf("%s is not a data directory: it contains %q; use an empty or new directory", dir, n.Name())}
+			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
 	return checkMark(dir)

@@ -34,7 +34,7 @@ func (c *Config) validateKafka(bad func(string, ...any)) {
 		} else if err := checkAddr(told); err != nil {
 			bad("--advertise-kafka %q: %v", told, err)
 		} else if isEveryAddr(told) {
-			bad("--advertise-kafka must name this host, as host:port: Kafka clients cannot connect to the wildcard address %s", told)
+			bad("--advertise-kafka must be a host:port that Kafka clients can connect to, not the wildcard address %s", told)
 		}
 	}
 }

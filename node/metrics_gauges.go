@@ -148,57 +148,57 @@ var groupLabels = []string{"group", "topic", "partition"}
 // gauges is the table of all gauges.
 var gauges = []gaugeMetric{
 	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.", []string{"version", "go"}, func(s *sight, f shows) { f(1, s.n.cfg.Version, runtime.Version()) }},
-	{"tls_certificate_expires_timestamp_seconds", "Expiry time of the TLS certificate on the client or peer address, in Unix seconds; 0 without TLS.", []string{"address"}, func(s *sight, f shows) {
+	{"tls_certificate_expires_timestamp_seconds", "Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.", []string{"address"}, func(s *sight, f shows) {
 		f(float64(s.n.certs.client.Expires()), "client")
 		f(float64(s.n.certs.peer.Expires()), "peer")
 	}},
-	{"node_ready", "1 if /readyz reports ready (the node knows the metadata leader and has started its replicas), otherwise 0.", nil, func(s *sight, f shows) { f(oneIf(s.n.registration.unready() == nil)) }},
+	{"node_ready", "1 if /readyz reports ready for this node, otherwise 0. A ready node has started its replicas and knows the leader of the metadata Raft group.", nil, func(s *sight, f shows) { f(oneIf(s.n.registration.unready() == nil)) }},
 	{"node_start_number", "Number of times this node has started with its current data directory.", nil, always(func(s *sight) float64 { return float64(s.n.self.Start) })},
 	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.", nil, always(func(s *sight) float64 { return float64(len(s.table.Meta.Nodes())) })},
 	{"topics", "Topics in the cluster, according to this node's copy of the metadata.", nil, always(func(s *sight) float64 { return float64(len(s.table.Meta.Topics())) })},
 
-	{"replicas", "Replicas on this node.", nil, always(func(s *sight) float64 { return float64(len(s.groups)) })},
+	{"replicas", "Number of replicas on this node.", nil, always(func(s *sight) float64 { return float64(len(s.groups)) })},
 	{"replicas_leading", "Raft groups that this node leads.", nil, always(func(s *sight) float64 { return float64(s.leading) })},
 	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, always(func(s *sight) float64 { return float64(s.leaderless) })},
 	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, always(func(s *sight) float64 { return float64(s.failed) })},
 	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, always(func(s *sight) float64 { return float64(s.damaged) })},
 	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, always(func(s *sight) float64 { return float64(s.quiet) })},
 	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries.", nil, always(func(s *sight) float64 { return float64(s.underReplicated) })},
-	{"groups_without_series", "Replicas on this node that are left out of the multiraft_group_* metrics, which cover at most 256 Raft groups per node.", nil, always(func(s *sight) float64 { return float64(max(0, len(s.groups)-s.n.groupSeries())) })},
+	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* series, because a node exports those series for at most 256 Raft groups.", nil, always(func(s *sight) float64 { return float64(max(0, len(s.groups)-s.n.groupSeries())) })},
 	{"replication_lag_entries", "Highest follower lag, in log entries, across all Raft groups that this node leads.", nil, always(func(s *sight) float64 { return float64(s.replicationLag) })},
-	{"apply_lag_entries", "Highest number of committed but unapplied log entries of any replica on this node.", nil, always(func(s *sight) float64 { return float64(s.applyLag) })},
+	{"apply_lag_entries", "Highest apply lag of any replica on this node, in log entries that are committed but not yet applied.", nil, always(func(s *sight) float64 { return float64(s.applyLag) })},
 
-	{"admitted_appends", "Appends and commands in flight on this node (admitted but not completed).", nil, always(func(s *sight) float64 { return float64(admittedItems(s.n)) })},
-	{"admitted_bytes", "Size of the appends and commands in flight on this node (admitted but not completed).", nil, always(func(s *sight) float64 { return float64(admittedBytes(s.n)) })},
+	{"admitted_appends", "Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, always(func(s *sight) float64 { return float64(admittedItems(s.n)) })},
+	{"admitted_bytes", "Size of the write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, always(func(s *sight) float64 { return float64(admittedBytes(s.n)) })},
 	{"held_for_clients_bytes", "Size of the records and responses that are buffered until clients receive them.", nil, always(func(s *sight) float64 { return float64(s.n.services.HeldBytes()) })},
-	{"mailbox_messages", "Messages queued in the actor mailboxes of all replicas on this node.", nil, always(func(s *sight) float64 { return float64(s.mailbox) })},
-	{"log_queue_writes", "Writes submitted to the log writer and not yet completed.", nil, always(func(s *sight) float64 { return float64(s.n.counters.actors.QueueWrites.Load()) })},
-	{"log_queue_bytes", "Size of the writes submitted to the log writer and not yet completed.", nil, always(func(s *sight) float64 { return float64(s.n.counters.actors.QueueBytes.Load()) })},
+	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, always(func(s *sight) float64 { return float64(s.mailbox) })},
+	{"log_queue_writes", "Raft log writes on this node that are queued or being written to disk.", nil, always(func(s *sight) float64 { return float64(s.n.counters.actors.QueueWrites.Load()) })},
+	{"log_queue_bytes", "Size of the Raft log writes on this node that are queued or being written to disk.", nil, always(func(s *sight) float64 { return float64(s.n.counters.actors.QueueBytes.Load()) })},
 	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.", nil, always(func(s *sight) float64 { return float64(s.n.recent.Bytes()) })},
 	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.", []string{"peer"}, showPeersConnected},
-	{"transport_queue_bytes", "Size of the messages queued for sending to the peer.", []string{"peer"}, showPeersQueued},
+	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.", []string{"peer"}, showPeersQueued},
 
 	{"kafka_connections", "Open Kafka client connections.", nil, always(func(s *sight) float64 { return float64(s.n.counters.kafka.Connections.Load()) })},
 	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, always(func(s *sight) float64 { return float64(s.consumerGroups) })},
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, always(func(s *sight) float64 { return float64(s.consumers) })},
 
 	{"quota_owed_seconds", "Time until a throttled user is back within quota, assuming no further traffic. Reported for the 100 most throttled users.", slowedLabels, slowed},
-	{"consumer_lag_records", "Consumer group lag in records, for the topic's partition with the highest lag. Reported by the consumer group's coordinator.", lagLabels, perLag(func(l *api.TopicLag) float64 { return float64(l.Records) })},
+	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records. Reported by the consumer group's coordinator.", lagLabels, perLag(func(l *api.TopicLag) float64 { return float64(l.Records) })},
 	{"consumer_lag_seconds", "Age of the oldest record in the topic that the consumer group has not committed; 0 if there is no lag. Updated every 10 s.", lagLabels, perLag(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
-	{"consumer_groups_without_lag", "Consumer groups coordinated by this node that are partly or fully missing from the multiraft_consumer_lag_* metrics. A node checks at most 50,000 committed offsets (active consumer groups first) and exports the first 1,000 pairs of consumer group and topic by name.", nil, always(func(s *sight) float64 { return float64(withoutLag(s.n.services.ConsumerLag())) })},
+	{"consumer_groups_without_lag", "Consumer groups coordinated by this node that are partly or fully missing from the multiraft_consumer_lag_* metrics. A node computes lag for at most 50,000 committed offsets, starting with active consumer groups. It exports lag for at most 1,000 (consumer group, topic) pairs, chosen in name order.", nil, always(func(s *sight) float64 { return float64(withoutLag(s.n.services.ConsumerLag())) })},
 
 	{"disk_bytes", "Total size of the disk that holds the data directory.", nil, ofDisk(func(_, total uint64, _ actors.SpaceLevel) float64 { return float64(total) })},
 	{"disk_free_bytes", "Free space available to the node on the disk that holds the data directory.", nil, ofDisk(func(free, _ uint64, _ actors.SpaceLevel) float64 { return float64(free) })},
-	{"disk_space_level", "Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), 2 = critical (replication to this node is also limited to small entries).", nil, ofDisk(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) })},
-	{"store_disk_bytes", "Disk space used by this node's store.", nil, showStoreBytes},
+	{"disk_space_level", "Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), 2 = critical (the node also stops storing large Raft entries from other nodes).", nil, ofDisk(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) })},
+	{"store_disk_bytes", "Disk space used by this node's storage engine.", nil, showStoreBytes},
 
 	{"group_leading", "1 if this node leads the Raft group, otherwise 0.", groupLabels, perGroup(func(g *groupSight) float64 { return oneIf(g.status.Role == raftcore.Leader && g.status.Failure == "") })},
-	{"group_term", "Current Raft term of this node's replica.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Term) })},
+	{"group_term", "Current term of the Raft group, according to this node's replica.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Term) })},
 	{"group_high_watermark", "High watermark of this node's replica: the offset after the last applied record.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.HighWatermark) })},
 	{"group_replication_lag_entries", "Highest follower lag in the Raft group, in log entries. Reported by the leader; 0 on other nodes.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Lag()) })},
 	{"group_apply_lag_entries", "Log entries that are committed but not yet applied by this node's replica.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Commit - g.status.Applied) })},
-	{"group_records_bytes", "Size of the records stored by this node's replica.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Bytes) })},
-	{"group_mailbox_messages", "Messages queued in the actor mailbox of this node's replica.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.waiting) })},
+	{"group_records_bytes", "Size of the records stored in this node's replica of the partition.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.status.Bytes) })},
+	{"group_mailbox_messages", "Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.", groupLabels, perGroup(func(g *groupSight) float64 { return float64(g.waiting) })},
 }
 
 func admittedItems(n *figures) int64 {

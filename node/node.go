@@ -295,7 +295,7 @@ func (o *origin) founder() (func(context.Context) error, error) {
 	// is still FOUNDING must wait for the same nodes as before.
 	peers, err := parseContacts(o.id.Bootstrap)
 	if err != nil {
-		return nil, &DataError{fmt.Sprintf("parse the bootstrap set stored in the data directory: %v", err)}
+		return nil, &DataError{fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v", err)}
 	}
 	delete(peers, o.id.NodeID)
 	f := founder{
@@ -352,7 +352,7 @@ func (n *Node) serve(context.Context) error {
 	n.loops.Go(func() {
 		<-n.server.Done() // after Close without an error
 		if err := n.server.Err(); err != nil {
-			n.fail(fmt.Errorf("serving clients: %w", err))
+			n.fail(fmt.Errorf("cannot serve gRPC clients: %w", err))
 		}
 	})
 	return nil
@@ -369,7 +369,7 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 	}
 	n.loops.Go(func() {
 		if err := n.http.Serve(eitherListener{n.httpLis, n.certs.client}); !errors.Is(err, http.ErrServerClosed) {
-			n.fail(fmt.Errorf("http: %w", err))
+			n.fail(fmt.Errorf("cannot serve HTTP: %w", err))
 		}
 	})
 	return nil

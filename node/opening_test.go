@@ -43,8 +43,8 @@ func TestANodeAnswersProbesWhileItsStoreOpens(t *testing.T) {
 		status int
 		text   string
 	}{
-		"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "is opening its store"},
-		"/metrics": {http.StatusServiceUnavailable, "is opening its store"}, "/debug/groups": {http.StatusServiceUnavailable, "no replicas yet"},
+		"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "is still opening its store"},
+		"/metrics": {http.StatusServiceUnavailable, "is still opening its store"}, "/debug/groups": {http.StatusServiceUnavailable, "cannot show Raft groups: the node is still starting"},
 	} {
 		resp, err := http.Get("http://" + cfg.HTTPAddr + path)
 		must(t, err)

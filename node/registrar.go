@@ -76,13 +76,13 @@ func (r *registration) unready() error {
 	t := r.core.Table()
 	h, ok := t.Hosted(raftcore.MetadataGroup)
 	if !ok {
-		return errors.New("the metadata replica has not started")
+		return errors.New("this node's replica of the metadata Raft group has not started")
 	}
 	if !hearsLeader(h.Board.Load(), r.core.Liveness()) {
 		return errors.New("this node knows no leader of the metadata Raft group")
 	}
 	if !r.registered(t.Meta) {
-		return errors.New("this node is not registered in the metadata yet")
+		return errors.New("this node is not registered in the cluster metadata yet")
 	}
 	for _, g := range t.Groups() {
 		if h, _ := t.Hosted(g); h.Board.Load() == nil {
@@ -94,10 +94,10 @@ func (r *registration) unready() error {
 	}
 	// Until it has caught up, a node enforces ACLs as soon as a user exists, even if authorization is off.
 	if !r.core.CaughtUp() {
-		return errors.New("this node has not confirmed its metadata with the leader yet")
+		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
 	if r.gate.On() && !r.core.Informed() {
-		return errors.New("this node has not confirmed that its ACLs are current")
+		return errors.New("this node has not confirmed with the metadata leader that its ACLs are up to date")
 	}
 	if r.foundsAccess() {
 		return errors.New("the cluster's first user has not been created yet")
@@ -263,12 +263,12 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 		return err
 	}
 	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
-		return status.Errorf(codes.Unavailable, "node %d at %s cannot register other nodes", answer.GetNodeId(), addr)
+		return status.Errorf(codes.Unavailable, "cannot register through node %d at %s: that node is not in this cluster or has no client address", answer.GetNodeId(), addr)
 	}
 	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "the client address of node %d, %s, belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+			return status.Errorf(codes.Unavailable, "cannot register through node %d: its client address %s belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
 		}
 		return err
 	})

@@ -79,7 +79,7 @@ type spaceWatch struct {
 func (w *spaceWatch) look() {
 	if err := w.act(); err != nil && err.Error() != w.fault {
 		w.fault = err.Error()
-		w.log.Warn("cannot check free disk space or maintain the reserve file", "err", err)
+		w.log.Warn("cannot check free disk space, or cannot create or delete the file that reserves emergency space", "err", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *spaceWatch) act() error {
 	w.space.SetBytes(free, total)
 	w.space.Set(level)
 	if level != was {
-		w.log.Warn("disk space", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", marks.low, "short_mark", marks.short)
+		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", marks.low, "short_mark", marks.short)
 	}
 	switch {
 	case level == actors.SpaceShort:
@@ -101,7 +101,7 @@ func (w *spaceWatch) act() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: deleting the reserve file to free space", "bytes", marks.reserve)
+		w.log.Warn("disk is nearly full: deleting the reserve file to release emergency space", "bytes", marks.reserve)
 	case w.rest > 0:
 		w.rest--
 	case level == actors.SpaceEnough && free >= marks.enough()+marks.reserve:
@@ -110,7 +110,7 @@ func (w *spaceWatch) act() error {
 			if left := os.Remove(w.reserve()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
-			return fmt.Errorf("reserve file: %w", err)
+			return fmt.Errorf("cannot create the file that reserves emergency disk space: %w", err)
 		}
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 
 // Free space is watched on Linux only; elsewhere a node takes appends until its store fails.
 func freeSpace(string) (free, total uint64, err error) {
-	return 0, 0, fmt.Errorf("free disk space: %w on this system", errors.ErrUnsupported)
+	return 0, 0, fmt.Errorf("cannot measure free disk space on this operating system: %w", errors.ErrUnsupported)
 }
 
 func allocate(*os.File, int64) error { return errors.ErrUnsupported }

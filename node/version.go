@@ -82,7 +82,7 @@ func markedVersion(dir string) (v raftcore.Version, err error) {
 		return 0, nil
 	}
 	if err != nil {
-		return 0, &DataError{fmt.Sprintf("data directory: %v", err)}
+		return 0, &DataError{fmt.Sprintf("cannot read the version file in the data directory: %v", err)}
 	}
 	if _, err := fmt.Sscanf(string(text), "%d\n", &v); err != nil {
 		return 0, nil
@@ -94,7 +94,7 @@ func markedVersion(dir string) (v raftcore.Version, err error) {
 func checkMark(dir string) error {
 	v, err := markedVersion(dir)
 	if v > raftcore.VersionKnown {
-		return &DataError{fmt.Sprintf("data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
+		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
 	}
 	return err
 }

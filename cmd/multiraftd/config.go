@@ -76,7 +76,7 @@ func (e effective) overlayEnv() (faults []string) {
 		}
 		key := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
 		if !isSetting(key) {
-			faults = append(faults, fmt.Sprintf("environment: unknown setting %s%s", name, nearVariables(name)))
+			faults = append(faults, fmt.Sprintf("unknown environment variable %s%s", name, nearVariables(name)))
 			continue
 		}
 		e[key] = value{text, "environment " + name}
@@ -179,7 +179,7 @@ const sizeMax = 1 << 40
 func parseBytes(s string) (int, error) {
 	n, err := typed.Size(s)
 	if err == nil && (n > sizeMax || int64(int(n)) != n) {
-		err = errors.New("out of range: the maximum is 1TiB")
+		err = errors.New("the size is out of range: the maximum is 1TiB")
 	}
 	return int(n), err
 }

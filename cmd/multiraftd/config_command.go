@@ -14,7 +14,7 @@ import (
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "config", Short: "Validate a configuration or show the effective settings", Args: cobra.NoArgs,
-		RunE: needCommand("config needs a command: check or show"),
+		RunE: needCommand("multiraftd config needs a command: check or show"),
 		Example: `  multiraftd config check --config /etc/multiraftd/multiraftd.yaml
   multiraftd config show --config /etc/multiraftd/multiraftd.yaml`,
 	}

@@ -55,9 +55,9 @@ log-level: loud
 		t.Errorf("exit %d, stdout %q", code, stdout)
 	}
 	for _, want := range []string{
-		`%s:6: unknown key "bootsrap"`, `%s:9: rack must have one value`, `%s:10: rack is already set on line 9`, `%s:11: rack is already set on line 9`,
-		`environment: unknown setting MULTIRAFT_RAKC`,
-		`--node-id (%s:3) "one": want a number`, `--client-addr (%s:4) "127.0.0.1": want host:port`, `--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
+		`%s:6: unknown key "bootsrap"`, `%s:9: rack: want one value`, `%s:10: rack is already set on line 9`, `%s:11: rack is already set on line 9`,
+		`unknown environment variable MULTIRAFT_RAKC`,
+		`--node-id (%s:3) "one": want a number`, `--client-addr (%s:4) "127.0.0.1": the address must have the form host:port`, `--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
 		`--election-timeout (%s:7) "1": want a duration`, `--record-bytes-max (%s:8) 9663676416 is out of range`,
 		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": want a size`, `--log-level (%s:12) "loud": want debug`, `--log-format "xml": want text or json`,
 	} {
@@ -72,7 +72,7 @@ log-level: loud
 }
 
 func TestConfigCheckRefusesWhatIsNoListOfSettings(t *testing.T) {
-	for text, want := range map[string]string{"- a\n": ":1: want one setting per line", "a: [\n": "line ", "just text": ":1: want one setting per line"} {
+	for text, want := range map[string]string{"- a\n": ":1: the configuration file must have one setting per line", "a: [\n": "line ", "just text": ":1: the configuration file must have one setting per line"} {
 		if code, _, stderr := command(t, "config", "check", "--config", written(t, text)); code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%q: exit %d, %s", text, code, stderr)
 		}

@@ -28,7 +28,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 	case root == nil:
 		return faults, ""
 	case root.Kind != yaml.MappingNode:
-		bad(root.Line, "want one setting per line, such as rack: r1")
+		bad(root.Line, "the configuration file must have one setting per line, such as rack: r1")
 		return faults, ""
 	}
 	lines := map[string]int{}
@@ -45,7 +45,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 		lines[key.Value] = key.Line
 		text, fault := textOf(n, settingNamed(key.Value).list)
 		if fault != "" {
-			bad(key.Line, "%s %s", key.Value, fault)
+			bad(key.Line, "%s: %s", key.Value, fault)
 			continue
 		}
 		e[key.Value] = value{text, fmt.Sprintf("%s:%d", name, key.Line)}
@@ -81,9 +81,9 @@ var invisible = []struct {
 	at   *regexp.Regexp
 	what string
 }{
-	{regexp.MustCompile(`(?m)^ *\t`), "begins with a tab: indent YAML with spaces"},
-	{regexp.MustCompile("\u00a0"), "contains a no-break space, often copied from a web page: replace it with a normal space"},
-	{regexp.MustCompile("(?m)^```"), "is a Markdown code fence, not YAML: remove the line"},
+	{regexp.MustCompile(`(?m)^ *\t`), "the line begins with a tab: indent YAML with spaces"},
+	{regexp.MustCompile("\u00a0"), "the line contains a no-break space, often copied from a web page: replace it with a normal space"},
+	{regexp.MustCompile("(?m)^```"), "the line is a Markdown code fence, not YAML: remove it"},
 }
 
 // notYAML ends the complaint about a file with what is behind it, where that cannot be seen or guessed.
@@ -93,7 +93,7 @@ func notYAML(data []byte) string {
 	}
 	for _, c := range invisible {
 		if found := c.at.FindIndex(data); found != nil {
-			return fmt.Sprintf(": line %d %s", 1+bytes.Count(data[:found[0]], []byte("\n")), c.what)
+			return fmt.Sprintf(": line %d: %s", 1+bytes.Count(data[:found[0]], []byte("\n")), c.what)
 		}
 	}
 	return ""

@@ -12,11 +12,11 @@ import (
 // configIntro is the fixed text of docs/configuration.md, with ' in place of backticks.
 const configIntro = `# Configuration
 
-This page lists every setting of 'multiraftd start'. It is generated from the code by 'make gen'.
+This page lists every setting of 'multiraftd start'. 'make gen' generates the page from the code.
 
 ## Sources and precedence
 
-Each setting can be given in three ways. A source higher in the table overrides the sources below it.
+Each setting can be given as a flag, as an environment variable or in a YAML file. Flags override environment variables, and environment variables override the file.
 
 | Source | Example |
 |---|---|
@@ -24,7 +24,7 @@ Each setting can be given in three ways. A source higher in the table overrides 
 | Environment variable | 'MULTIRAFT_DATA_DIR=/data' |
 | YAML file given by '--config' | 'data-dir: /data' |
 
-A node reads its settings at startup. An unknown key in the file is an error, and so is a 'MULTIRAFT_' variable that neither the node nor 'mrctl' uses.
+A node reads its settings at startup. The node refuses to start if the configuration file contains an unknown key. The node also refuses to start if an environment variable begins with 'MULTIRAFT_' but is not a setting of 'multiraftd' or 'mrctl'.
 
 ## Value formats
 
@@ -35,7 +35,7 @@ A node reads its settings at startup. An unknown key in the file is an error, an
 
 ## Validation
 
-'config check' reports every problem in a configuration, with the file and line of each. 'config show' prints the effective value and the source of every setting.
+'config check' reports every problem in a configuration, with the file and line where the problem occurs. 'config show' prints the effective value and the source of every setting.
 
 '''sh
 multiraftd config check --config /etc/multiraftd/multiraftd.yaml

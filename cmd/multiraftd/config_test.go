@@ -19,7 +19,7 @@ func TestAValueInTheFileIsWhatIsWrittenThere(t *testing.T) {
 func TestAValueInTheFileIsOneValue(t *testing.T) {
 	for _, written := range []string{"", "null", "~", "[a, b]", "{a: b}", "\n  - a", "\n  a: b"} {
 		_, err := settings{file: []byte(complete + "rack: " + written + "\n")}.load(t)
-		if err == nil || !strings.Contains(err.Error(), "rack must have one value") {
+		if err == nil || !strings.Contains(err.Error(), "rack: want one value") {
 			t.Errorf("rack: %s: got %v", written, err)
 		}
 	}

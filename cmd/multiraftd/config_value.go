@@ -17,7 +17,7 @@ func nearKeys(key string) string {
 	if meant := typed.Meant(strings.ReplaceAll(key, "_", "-"), names); meant != "" {
 		return meant
 	}
-	return "; the keys are the flags of multiraftd start"
+	return "; valid configuration keys are the flags of multiraftd start"
 }
 
 // nearVariables is nearKeys for the environment.
@@ -37,9 +37,9 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
 		return n.Value, ""
 	case n.Kind == yaml.ScalarNode:
-		return "", "must have one value; write \"\" for an empty value"
+		return "", "want one value for the setting, but found none; write \"\" for an empty value"
 	case !list:
-		return "", "must have one value, not several"
+		return "", "want one value, not a YAML list or mapping"
 	case n.Kind == yaml.MappingNode:
 		return pairs(n)
 	}
@@ -51,7 +51,7 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 			text, fault = textOf(part, false)
 		}
 		if fault != "" {
-			return "", "is a list, and each element " + fault
+			return "", "invalid list element: " + fault
 		}
 		parts = append(parts, text)
 	}

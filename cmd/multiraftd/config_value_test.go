@@ -25,7 +25,7 @@ func TestAListInTheFileMayBeAYAMLList(t *testing.T) {
 		}
 	}
 	for written, want := range map[string]string{
-		"\n  - a:1\n  - b:2": "", "[a:1, [b:2]]": "join is a list, and each element must have one value", "\n  - a:1\n  -": "each element must have one value",
+		"\n  - a:1\n  - b:2": "", "[a:1, [b:2]]": "join: invalid list element: want one value, not a YAML list", "\n  - a:1\n  -": "invalid list element: want one value for the setting, but found none",
 		"&x [*x]": "join",
 	} {
 		cfg, err := settings{file: []byte("data-dir: d\nclient-addr: 127.0.0.1:0\npeer-addr: 127.0.0.1:0\njoin: " + written + "\n")}.load(t)
@@ -72,8 +72,8 @@ func TestAFileThatIsNoYAMLIsTheOnlyFaultAndSaysWhatCannotBeSeen(t *testing.T) {
 	for name, tt := range map[string]struct{ file, want string }{
 		"Windows-1252":   {"rack: Gr\xfcnau\n" + complete, "the file is not UTF-8; save it with UTF-8 encoding"},
 		"a tab":          {complete + "join:\n\t- a:1\n", "begins with a tab: indent YAML with spaces"},
-		"a web page's":   {"rack: r1\nnode-id:\u00a01\n", "line 2 contains a no-break space"},
-		"out of a chat":  {"```\n" + complete + "```\n", "line 1 is a Markdown code fence, not YAML"},
+		"a web page's":   {"rack: r1\nnode-id:\u00a01\n", "line 2: the line contains a no-break space"},
+		"out of a chat":  {"```\n" + complete + "```\n", "line 1: the line is a Markdown code fence, not YAML"},
 		"simply no YAML": {"rack: [r1\n", "yaml: "},
 	} {
 		_, err := settings{file: []byte(tt.file)}.load(t)

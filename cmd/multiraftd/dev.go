@@ -55,7 +55,7 @@ func devCommand() *cobra.Command {
 		Short: "Run a local cluster in one process, for development",
 		Long: "Run a local cluster in one process, for development. The nodes listen on 127.0.0.1. By default,\n" +
 			"node 1 serves Kafka clients on port 9092, mrctl and Go clients on port 7071, and the web console\n" +
-			"on port 7091. Each further node uses the next higher ports.\n\n" +
+			"on port 7091. Each additional node adds 1 to these port numbers.\n\n" +
 			"Records are fsynced as in production. Without --data-dir, the data goes to a temporary directory\n" +
 			"that is deleted when the cluster stops.",
 		Args: cobra.NoArgs,
@@ -74,7 +74,7 @@ func devCommand() *cobra.Command {
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory that keeps the data between runs (default: a temporary directory)")
 	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base port: node i listens on BASE+i (clients), BASE+10+i (peers) and BASE+20+i (HTTP)")
-	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; further nodes use the next ports, and 0 disables Kafka (default 9092, or BASE+30 with --base-port)")
+	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on; 0 disables Kafka (default 9092, or BASE+30 if --base-port is set)")
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	return cmd
 }

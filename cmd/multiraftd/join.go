@@ -59,7 +59,7 @@ func readInvitation(r io.Reader) (to invitation, err error) {
 
 func (m *machine) join(ctx context.Context, to invitation) error {
 	if m.isOpen() {
-		return usageFault("cannot join: this machine's node is already open to other machines as %s, and only a local-only node can join a cluster", m.settings.String("advertise-peer"))
+		return usageFault("cannot join a cluster: this machine's node is already open to other machines at %s, and multiraftd join works only on a node that accepts just local connections", m.settings.String("advertise-peer"))
 	}
 	if err := reach(ctx, to.Join); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (m *machine) setAside() error {
 	}
 	aside := data + "-before-join"
 	if exists(aside) {
-		return fmt.Errorf("cannot move the old data aside: %s already exists; delete or rename it", aside)
+		return fmt.Errorf("cannot rename the old data directory: %s already exists; delete or rename it", aside)
 	}
 	if err := os.Rename(data, aside); err != nil {
 		return err

@@ -141,7 +141,7 @@ func (m *machine) stop(ctx context.Context) error {
 	}
 	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
 	if err != nil {
-		return fmt.Errorf("the node has to be stopped first: cannot bind its client address: %w", err)
+		return fmt.Errorf("the node has to be stopped first: it appears to be running, because its client address cannot be bound: %w", err)
 	}
 	return listener.Close()
 }

@@ -37,7 +37,7 @@ func (e effective) memory() (int64, error) {
 	}
 	n, err := parseBytes(text)
 	if err != nil || n < memoryMin {
-		return 0, fmt.Errorf("%s %q: want auto, or at least 256MiB (use a unit such as MiB, GiB or GB)", e.at("memory"), text)
+		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.at("memory"), text)
 	}
 	return int64(n), nil
 }
@@ -58,7 +58,7 @@ func limitMemory(set int64, cgroup func() (uint64, error), logger *slog.Logger) 
 		heap = limit / 100 * goPercent
 		debug.SetMemoryLimit(heap)
 	}
-	logger.Info("memory", "bytes", limit, "go_heap_bytes_max", heap)
+	logger.Info("memory limit applied", "bytes", limit, "go_heap_bytes_max", heap)
 	return limit
 }
 

@@ -61,7 +61,7 @@ func TestANodeSeesTheLimitOfItsContainer(t *testing.T) {
 			if !errors.As(err, &exit) || exit.ExitCode() != exitData {
 				t.Errorf("%v, want exit %d", err, exitData)
 			}
-			if want := fmt.Sprintf("msg=memory bytes=%d ", 512<<20); !strings.Contains(string(out), want) {
+			if want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20); !strings.Contains(string(out), want) {
 				t.Errorf("it does not say %q:\n%s", want, out)
 			}
 		})

@@ -27,7 +27,7 @@ func (s *supervisor) notify(state string) {
 }
 
 func (s *supervisor) starting() {
-	s.notify("STATUS=starting: a new node waits for the nodes in --bootstrap or --join")
+	s.notify("STATUS=starting: on its first start, the node waits until it can reach the nodes in --bootstrap or --join")
 }
 
 func (s *supervisor) ready() { s.notify(daemon.SdNotifyReady + "\nSTATUS=ready") }
@@ -54,7 +54,7 @@ const watchdogShare = 3
 func (s *supervisor) watch(ctx context.Context, n *node.Node) {
 	patience, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		s.log.Warn("cannot read the systemd watchdog settings: the watchdog is not notified", "err", err)
+		s.log.Warn("cannot read the systemd watchdog settings, so the node will send no watchdog notifications", "err", err)
 	}
 	if err != nil || patience == 0 {
 		return

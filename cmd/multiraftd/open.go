@@ -21,8 +21,8 @@ func openCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "open HOST [OTHER...]",
 		Short: "Make this machine's node reachable over TLS, and prepare other machines to join it",
-		Long: "Make the node that the .deb or .rpm package installed on this machine reachable from other\n" +
-			"machines. After installation, that node accepts only local connections.\n\n" +
+		Long: "Make this machine's node reachable from other machines. A node installed from the .deb or .rpm\n" +
+			"package accepts only local connections until you run this command.\n\n" +
 			"HOST is the name or IP address that other machines use to reach this machine. Each OTHER is a\n" +
 			"machine that has the package installed and will join the cluster. For each OTHER, the command\n" +
 			"writes a join file and prints the command that joins the machine.\n\n" +
@@ -58,7 +58,7 @@ func (m *machine) open(ctx context.Context, host string, others []string) error 
 		return err
 	}
 	if m.isOpen() && m.settings.String("advertise-peer") != address {
-		return usageFault("this machine is already open as %s and cannot be reopened as %s", m.settings.String("advertise-peer"), address)
+		return usageFault("this machine's node is already open to other machines at %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
 	}
 	ca, err := m.authority()
 	if err != nil {
@@ -110,7 +110,7 @@ func (m *machine) certify(ca *issue.Authority, host string) error {
 	}
 	id, err := strconv.ParseUint(m.settings.String("node-id"), 10, 32)
 	if err != nil {
-		return usageFault("%s: node-id: want a number", m.file)
+		return usageFault("cannot create the node certificate: node-id in %s must be a number", m.file)
 	}
 	pair, err := ca.Node(id, names(host), days(certificateDays))
 	if err != nil {
@@ -157,10 +157,10 @@ func (m *machine) invite(ca *issue.Authority, other, address string) error {
 // explain says what to type next.
 func (m *machine) explain(host string, others []string) error {
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(m.out, "%s is open to other machines. To add a machine, run: multiraftd open %s NAME\n", host, host)
+		_, err := fmt.Fprintf(m.out, "The node on %s is open to other machines. To add a machine, run: multiraftd open %s NAME\n", host, host)
 		return err
 	}
-	fmt.Fprintf(m.out, "%s is open to other machines. Install the package on each of them, then run on this machine:\n\n", host)
+	fmt.Fprintf(m.out, "The node on %s is open to other machines. Install the multiraftd package on each machine that will join, then run on this machine:\n\n", host)
 	for _, other := range others {
 		fmt.Fprintf(m.out, "    %s\n", m.joinLine(other))
 	}

@@ -65,7 +65,7 @@ func TestOpenRefusesWhatItCouldNotPrintOrHasNotMade(t *testing.T) {
 	_, err := entered(t, "", "open", "--config", file, "machine-1.example")
 	must(t, err)
 	_, err = entered(t, "", "open", "--config", file, "machine-2.example")
-	refused(t, err, "already open as machine-1.example:7081")
+	refused(t, err, "already open to other machines at machine-1.example:7081")
 }
 
 func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {

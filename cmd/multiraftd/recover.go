@@ -36,7 +36,7 @@ func recoverCommand() *cobra.Command {
 	var o recoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Recover a cluster whose partitions have permanently lost a majority of replicas",
+		Short: "Recover a cluster whose partitions have permanently lost a majority of their replicas",
 		Long: "Recover a cluster whose partitions have permanently lost a majority of their replicas. Stop all\n" +
 			"nodes first, then run the command on each surviving data directory.\n\n" +
 			"Without --apply, the command changes nothing. It lists the affected partitions and prints the\n" +
@@ -100,7 +100,7 @@ func (r *recoverer) look(ctx context.Context, lost []raftcore.NodeID) (err error
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 	if r.own, err = recovery.Survey(kv, partition.Limits{}); err != nil {
-		return &node.DataError{Reason: fmt.Sprintf("data directory %s: %v", r.dataDir, err)}
+		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
 	}
 	all, err := r.gather()
 	if err != nil {
@@ -159,7 +159,7 @@ func (r *recoverer) gather() (all []*recovery.Report, err error) {
 			return nil, err
 		}
 		if string(again) != string(said) {
-			return nil, &node.DataError{Reason: fmt.Sprintf("%s is an outdated report of this node (node %d): write a new report with --report, and use it on the other machines too", file, r.own.Node)}
+			return nil, &node.DataError{Reason: fmt.Sprintf("%s is an outdated report of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.own.Node)}
 		}
 	}
 	return all, nil

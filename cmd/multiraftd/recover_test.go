@@ -195,7 +195,7 @@ func TestARecoveryIsRefusedWhileThereIsAnotherWay(t *testing.T) {
 	must(t, err)
 	before := filesIn(t, one)
 	refused(exitData, "node 2 is still running at "+c.PeerAddr(2), all...)
-	refused(exitUsage, "needs the status of nodes 2 and 3", "--data-dir", one, "--apply")
+	refused(exitUsage, "without a report from nodes 2 and 3", "--data-dir", one, "--apply")
 	refused(exitUsage, `not "two"`, "--data-dir", one, "--lost", "two")
 	refused(exitData, "is listed as lost but is not a member of the cluster", "--data-dir", one, "--lost", "9")
 	refused(exitData, "is not a node's data directory", "--data-dir", t.TempDir())

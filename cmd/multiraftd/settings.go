@@ -26,212 +26,229 @@ type setting struct {
 var allSettings = []setting{
 	{name: "data-dir", path: true,
 		usage: "directory for all of the node's data",
-		about: "Required. A data directory belongs permanently to one node: a node rejects the directory " +
-			"of another node or another cluster. The disk must honor fsync."},
+		about: "This setting is required. A data directory belongs permanently to one node. A node " +
+			"refuses to start on the data directory of another node or another cluster. The disk must " +
+			"honor fsync."},
 	{name: "node-id", value: "0",
-		usage: "this node's ID `number` in --bootstrap",
-		about: "Required with `bootstrap`. With the default of 0, the node uses the ID stored in its " +
-			"data directory, or the ID that the cluster assigns when the node joins."},
+		usage: "ID `number` of this node, as listed in --bootstrap",
+		about: "This setting is required when `bootstrap` is set. If `node-id` is 0, the node uses the " +
+			"ID stored in its data directory, or the ID that the cluster assigns when the node joins."},
 	{name: "client-addr",
 		usage: "listen address (host:port) for mrctl, the Go client and other gRPC clients",
-		about: "Required. Port 0 selects a free port."},
+		about: "This setting is required. If the port is 0, the operating system selects a free port."},
 	{name: "peer-addr",
 		usage: "listen address (host:port) for traffic between nodes",
-		about: "Required. A non-loopback address needs either peer TLS (`peer-tls-cert`, `peer-tls-key` " +
-			"and `peer-tls-ca`) or `insecure`."},
+		about: "This setting is required. To listen on a non-loopback address, either enable peer TLS " +
+			"(`peer-tls-cert`, `peer-tls-key` and `peer-tls-ca`) or set `insecure`."},
 	{name: "http-addr",
 		usage: "listen address (host:port) for the web console, HTTP API, health probes and metrics",
 		about: "If the address is empty, HTTP is disabled. The address serves the [web " +
 			"console](console.md) at `/`, the [HTTP API](http.md), `/livez`, `/readyz`, `/metrics` " +
-			"and `/debug`. With `client-tls-cert` it accepts both TLS and plaintext.\n\nWhen " +
-			"[authorization](acls.md) is enabled, ACLs apply to every path except `/livez` and " +
-			"`/readyz`. When authorization is disabled, any host that can reach the address can read " +
-			"metrics, profiles and topic names."},
+			"and `/debug`. If `client-tls-cert` is set, the HTTP address accepts both TLS and " +
+			"plaintext.\n\nWhen [authorization](acls.md) is enabled, ACLs apply to every path except " +
+			"`/livez` and `/readyz`. When authorization is disabled, any host that can reach the " +
+			"address can read metrics, profiles and topic names."},
 	{name: "advertise-client",
 		usage: "address that gRPC clients use to reach this node, if it differs from --client-addr",
-		about: "Set it when the node is behind NAT or is reached by a DNS name. The default is " +
-			"`client-addr` with the port that was actually bound. The setting is required when " +
-			"`client-addr` is a wildcard address such as `:7070` or `0.0.0.0:7070`."},
+		about: "Set `advertise-client` when the node is behind NAT or is reached by a DNS name. By " +
+			"default, the node advertises the host of `client-addr` and the port that it listens on. " +
+			"The setting is required when `client-addr` is a wildcard address such as `:7070` or " +
+			"`0.0.0.0:7070`."},
 	{name: "advertise-peer",
 		usage: "address that other nodes use to reach this node, if it differs from --peer-addr",
 		about: "The setting is required when `peer-addr` is a wildcard address. The advertised peer " +
 			"address must match this node's entry in `bootstrap`."},
 	{name: "kafka-addr", list: true,
 		usage: "listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol",
-		about: "A node can have up to 16 Kafka listeners. They use the same TLS settings as " +
-			"`client-addr`: `client-tls-cert` enables TLS, and `client-tls-ca` requires client " +
-			"certificates. See [Kafka compatibility](kafka.md)."},
+		about: "A node can have up to 16 Kafka listeners. Kafka listeners use the same TLS settings as " +
+			"`client-addr`. Set `client-tls-cert` to enable TLS, and `client-tls-ca` to require " +
+			"client certificates. See [Kafka compatibility](kafka.md)."},
 	{name: "advertise-kafka", list: true,
 		usage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
 		about: "This setting corresponds to Kafka's `advertised.listeners` and defaults to `kafka-addr`. " +
-			"Clients must be able to reach the advertised addresses. A client that connects to the " +
-			"n-th listener receives the n-th advertised address of every node."},
+			"Clients must be able to reach the advertised addresses. Addresses are matched by their " +
+			"order in the list. For example, a client that connects to the second Kafka listener " +
+			"receives the second advertised address of every node."},
 	{name: "kafka-auto-create", value: "true", isSet: true,
-		usage: "create a topic automatically when a Kafka client requests it",
+		usage: "create a topic automatically when a Kafka client requests a topic that does not exist",
 		about: "An automatically created topic has 4 partitions, a replication factor of 3 (or the " +
 			"number of nodes, if that is lower), and 7 days of retention. A client can opt out of " +
 			"automatic creation in its metadata request."},
 	{name: "bootstrap", list: true,
 		usage: "initial nodes of a new cluster, with their peer addresses: 1=host:port,2=host:port,...",
-		about: "List at most 5 nodes, and use the same list on all of them. A node with an empty data " +
-			"directory needs either `bootstrap` or `join`. After the first start you can keep or " +
-			"remove the setting."},
+		about: "List at most 5 nodes, and use the same list on every listed node. A node with an empty " +
+			"data directory needs either `bootstrap` or `join`. After the first start of the node, " +
+			"you can keep or remove `bootstrap`."},
 	{name: "join", list: true,
-		usage: "peer or client addresses (host:port,...) of members of an existing cluster to join",
-		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`, or with `node-id` " +
-			"on an empty data directory.\n\nA node that already has data uses `join` to find its " +
-			"peers after most nodes have changed address at the same time. In that case, list peer " +
-			"addresses only."},
+		usage: "join an existing cluster through these nodes: peer or client addresses (host:port,...)",
+		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. If the data " +
+			"directory is empty, `join` also cannot be combined with `node-id`, because the cluster " +
+			"assigns the ID.\n\nIf most nodes of a cluster change address at the same time, list " +
+			"their new peer addresses in `join` so that the nodes can find each other. Client " +
+			"addresses do not work for this purpose."},
 	{name: "replace-after", value: "5m0s",
 		usage: "how long a node can be down before its replicas move to other nodes; 0 means never",
-		about: "A shorter time restores the replication factor sooner, but copies more data " +
-			"unnecessarily during short outages."},
+		about: "A shorter time restores the replication factor sooner, but makes it more likely that a " +
+			"brief outage causes unnecessary copying of replicas."},
 	{name: "rack",
 		usage: "rack or availability zone of this node; replicas are spread across racks",
-		about: "The value is any UTF-8 text of up to 512 bytes. All nodes without a rack count as one " +
-			"rack."},
+		about: "The value is any UTF-8 text of up to 512 bytes. For replica placement, all nodes that " +
+			"have no `rack` are treated as being in the same rack."},
 	{name: "config", path: true,
 		usage: "YAML configuration file, whose keys are the names of these flags",
-		about: "An unknown key is an error. `config` itself cannot be set in the file."},
+		about: "An unknown key in the configuration file is an error. The file cannot contain the key " +
+			"`config`."},
 	{name: "election-timeout", value: "1s",
 		usage: "how long a follower waits without contact from its leader before it starts an election",
-		about: "The range is 50ms to 1m, and the actual wait is randomized up to twice the value. A " +
-			"shorter timeout speeds up failover but can mistake a slow leader for a failed one. The " +
-			"heartbeat interval is a tenth of the election timeout. Use the same value on all nodes."},
+		about: "The timeout must be between `50ms` and `1m`. Each follower waits a random time between " +
+			"one and two election timeouts. A shorter timeout speeds up failover but can mistake a " +
+			"slow leader for a failed one. The heartbeat interval is a tenth of the election timeout. " +
+			"Use the same value on all nodes."},
 	{name: "record-bytes-max", value: "4MiB",
 		usage: "maximum size of a record, counting key, value and headers",
-		about: "The upper limit is 7 MiB. Use the same value on all nodes, because partitions move " +
-			"between nodes."},
+		about: "You can raise `record-bytes-max` to at most 7 MiB. Use the same value on all nodes, " +
+			"because partitions move between nodes."},
 	{name: "snapshot-rate", value: "64MiB",
-		usage: "maximum bytes per second for sending snapshots to other nodes, and for receiving them",
-		about: "A higher rate fills new replicas sooner and leaves less disk and network bandwidth for " +
-			"clients."},
+		usage: "rate limit, in bytes per second, for sending and for receiving Raft snapshots",
+		about: "With a higher rate, new replicas catch up sooner, but snapshots leave less disk and " +
+			"network bandwidth for clients."},
 	{name: "client-connections-max", value: "0",
 		usage: "maximum connections to --client-addr; 0 derives the limit from memory and the open file limit",
-		about: "With 0, the limit is the number of connections that fit in an eighth of the memory at " +
-			"128 KiB each, up to half of the open file limit. A node refuses to start with a value " +
-			"above half of the open file limit. One remote address, such as a gateway or load " +
-			"balancer, can use at most three quarters of the connections.\n\nAbove the limit, the " +
-			"node accepts 64 more connections for `AdminService`, so that `mrctl` keeps working, and " +
-			"64 for other nodes. Each Kafka listener has a separate limit of the same size."},
+		about: "If the value is 0, the node allows one connection per MiB of memory, but no more than " +
+			"half of the open file limit. This default reserves an eighth of the memory for " +
+			"connections, at 128 KiB each. A node refuses to start if `client-connections-max` " +
+			"exceeds half of the open file limit. One remote address, such as a gateway or load " +
+			"balancer, can use at most three quarters of the connection limit.\n\nWhen the connection " +
+			"limit is reached, the node still accepts 64 extra connections for `AdminService` " +
+			"requests, so that `mrctl` keeps working. Another 64 extra connections are reserved for " +
+			"other nodes. The connection limit also applies to each Kafka listener separately."},
 	{name: "memory", value: "auto",
 		usage: "memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit",
-		about: "The limit covers the whole process and must be at least 256MiB. Below 4 GiB the node " +
-			"uses smaller buffers and caches, so it applies backpressure to clients and peers sooner. " +
-			"Without any limit, the node uses the buffer sizes for 4 GiB and does not limit the Go " +
-			"heap. The `GOMEMLIMIT` environment variable overrides the heap limit that the node " +
-			"derives from this setting. See [Deployment](deploy.md)."},
+		about: "The limit covers the whole process and must be at least 256MiB. With a limit below 4 " +
+			"GiB, the node uses smaller buffers and caches, so it applies backpressure to clients and " +
+			"peers sooner. If `auto` finds no memory limit, the node sizes its buffers as it would " +
+			"for 4 GiB and does not limit the Go heap. The `GOMEMLIMIT` environment variable " +
+			"overrides the heap limit that the node derives from this setting. See " +
+			"[Deployment](deploy.md)."},
 	{name: "on-storage-failure", value: "exit",
-		usage: "what the process does after a storage failure: exit or stay",
-		about: "With `exit`, the process exits with code 4. Do not restart the node until you have " +
-			"checked its disk.\n\nUse `stay` under a supervisor that restarts every process, such as " +
-			"Kubernetes. The node stops but the process keeps running: `/livez` returns `ok` and " +
+		usage: "action after a storage failure: exit, or stay (stop the node but keep the process running)",
+		about: "With `exit`, a storage failure ends the process with exit code 4. After a storage " +
+			"failure, check the node's disk before you restart the node.\n\nUse `stay` under a " +
+			"supervisor that always restarts an exited process, such as Kubernetes. With `stay`, the " +
+			"node stops serving but its process keeps running. `/livez` then returns `ok` and " +
 			"`/readyz` returns the storage error."},
 	{name: "log-level", value: "info",
 		usage: "log level: debug, info, warn or error",
 		about: "The node writes its log to standard error."},
 	{name: "log-format", value: "text",
 		usage: "log format: text or json",
-		about: "Both formats have one line per event."},
+		about: "Both the text and the JSON format write one line per event."},
 	{name: "otlp-endpoint",
 		usage: "OTLP endpoint to export traces to, as http://host:port",
-		about: "The node uses OTLP over HTTP for port 4318 and OTLP over gRPC for any other port, unless " +
-			"`OTEL_EXPORTER_OTLP_PROTOCOL` selects the protocol. If the setting is empty, the " +
-			"standard `OTEL_*` environment variables apply. If neither configures an endpoint, " +
+		about: "The node exports over HTTP if the port is 4318, and over gRPC otherwise. To choose the " +
+			"protocol yourself, set `OTEL_EXPORTER_OTLP_PROTOCOL`. If `otlp-endpoint` is empty, the " +
+			"standard `OTEL_*` environment variables apply. If no OTLP endpoint is configured, " +
 			"sampled spans stay in the node's memory, where `mrctl trace` can read them. See " +
 			"[Traces](traces.md)."},
 	{name: "trace-ratio",
 		usage: "fraction (0 to 1) of appends to trace when the client sends no trace context",
-		about: "If the setting is empty, `OTEL_TRACES_SAMPLER` applies. Without either, the ratio is " +
-			"0.01 when traces are exported and 0 otherwise. An append that carries a trace context " +
-			"follows the client's sampling decision."},
+		about: "If `trace-ratio` is empty, the `OTEL_TRACES_SAMPLER` environment variable controls " +
+			"sampling. If both are unset, the node traces 1% of appends when it exports traces, and " +
+			"none otherwise. An append that carries a trace context follows the client's sampling " +
+			"decision."},
 	{name: "client-tls-cert", path: true,
 		usage: "PEM certificate file for --client-addr; empty means plaintext",
-		about: "Requires `client-tls-key`. The file contains the node's certificate followed by any " +
-			"intermediate certificates. The node presents the certificate to clients, and to other " +
-			"nodes when it connects to their client addresses, using TLS 1.3. Enable client TLS on " +
-			"all nodes or on none.\n\nThe node checks all six TLS files for changes at each " +
-			"handshake, so replacing a certificate needs no restart. See [TLS](tls.md)."},
+		about: "This setting requires `client-tls-key`. The file contains the node's certificate " +
+			"followed by any intermediate certificates. The node presents this certificate to " +
+			"clients. The node also uses it as a client certificate when connecting to the client " +
+			"address of another node. Connections use TLS 1.3. Enable client TLS on all nodes or on " +
+			"none.\n\nYou can replace a certificate without a restart, because the node checks its " +
+			"certificate, key and CA files for changes at each TLS handshake. See [TLS](tls.md)."},
 	{name: "client-tls-key", path: true,
 		usage: "PEM private key file for --client-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
 	{name: "client-tls-ca", path: true,
 		usage: "PEM file with the CAs that sign client certificates; enables mutual TLS for clients",
-		about: "If the setting is empty, clients need no certificate. The node also uses these CAs to " +
-			"verify the client addresses of other nodes; without the setting it uses the system's " +
-			"CAs."},
+		about: "If `client-tls-ca` is empty, clients need no certificate. When a node connects to the " +
+			"client address of another node, it verifies the server certificate against these CAs. If " +
+			"`client-tls-ca` is empty, the node uses the system's CAs for that check."},
 	{name: "peer-tls-cert", path: true,
 		usage: "PEM certificate file for --peer-addr; empty means plaintext",
-		about: "Requires `peer-tls-key` and `peer-tls-ca`. Peers use mutual TLS 1.3 and verify host " +
-			"names, so the certificate must be valid for both server and client authentication. A URI " +
-			"subject alternative name such as `multiraftd://node/3` binds the certificate to node 3. " +
-			"A certificate without such a URI is valid for any node."},
+		about: "This setting requires `peer-tls-key` and `peer-tls-ca`. Nodes connect to each other with " +
+			"mutual TLS 1.3 and verify host names. The certificate must be valid for both server and " +
+			"client authentication. A URI subject alternative name such as `multiraftd://node/3` " +
+			"binds the certificate to node 3. Any node can use a certificate that has no " +
+			"`multiraftd://node/` URI."},
 	{name: "peer-tls-key", path: true,
 		usage: "PEM private key file for --peer-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
 	{name: "peer-tls-ca", path: true,
 		usage: "PEM file with the CAs that sign node certificates",
-		about: "Any holder of a certificate from these CAs that is valid for both server and client " +
-			"authentication can act as a node."},
+		about: "Control which certificates these CAs issue. If a certificate is valid for both server " +
+			"and client authentication, its holder can act as a node."},
 	{name: "authorization", value: "off",
 		usage: "whether a new cluster enforces ACLs: on or off",
 		about: "With `on`, a new cluster starts with authorization enabled and denies requests that no " +
-			"ACL allows. `on` requires `admins`. If `bootstrap` lists more than one node, it also " +
-			"requires the three `client-tls-*` settings.\n\nOn an existing node, `on` enforces ACLs " +
-			"on that node even if authorization is disabled cluster-wide. To enable authorization on " +
-			"all nodes, run `mrctl cluster authorization on`. See [ACLs](acls.md)."},
+			"ACL allows. If you set `authorization` to `on`, you must also set `admins`. If " +
+			"`bootstrap` lists more than one node, `on` also requires `client-tls-cert`, " +
+			"`client-tls-key` and `client-tls-ca`.\n\nIn an existing cluster, a node started with " +
+			"`--authorization on` enforces ACLs even if authorization is disabled cluster-wide. To " +
+			"enable authorization on all nodes, run `mrctl cluster authorization on`. See " +
+			"[ACLs](acls.md)."},
 	{name: "admins", list: true,
 		usage: "super users, which bypass ACLs: User:NAME,...",
 		about: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
 			"name of a client certificate. Use the same list on all nodes."},
 	{name: "user",
-		usage: "user name for joining a cluster that has authorization enabled; with --authorization on, also the first user of a new cluster",
-		about: "A joining node needs these credentials until it has a certificate that is bound to its " +
-			"node ID. `mrctl` reads the same environment variable, `MULTIRAFT_USER`."},
+		usage: "user name for joining a cluster that has authorization enabled; a new cluster started with --authorization on creates this user",
+		about: "A joining node authenticates with this user name and its password until the node has a " +
+			"TLS certificate that contains its node ID. Both `multiraftd` and `mrctl` read the user " +
+			"name from the `MULTIRAFT_USER` environment variable."},
 	{name: "password-file", path: true,
 		usage: "`file` that contains the password for --user",
-		about: "The file contains one line. Without a password file, the node reads the password from " +
-			"the `MULTIRAFT_PASSWORD` environment variable."},
+		about: "The file contains the password on a single line. Without a password file, the node reads " +
+			"the password from the `MULTIRAFT_PASSWORD` environment variable."},
 	{name: "audit-log", path: true,
 		usage: "`file` that records denied requests and cluster changes; empty disables the audit log",
-		about: "While authorization is enabled, the node writes one JSON line per event. The audit log " +
-			"contains no passwords or records. To rotate the file, move it away at any time; the node " +
-			"creates a new one. See [Audit log](audit-log.md)."},
+		about: "While authorization is enabled, the node writes each audit event as one line of JSON. " +
+			"The audit log contains no passwords or record data. To rotate the audit log, rename the " +
+			"file at any time. The node then creates a new file. See [Audit log](audit-log.md)."},
 	{name: "http-open", value: "false", isSet: true,
 		usage: "let remote hosts read records and make changes over HTTP while authorization is disabled",
-		about: "By default, a node without authorization allows these requests only from its own host. " +
-			"The setting has no effect when authorization is enabled, because ACLs then decide. See " +
-			"[Web console](console.md)."},
+		about: "By default, while authorization is disabled, only clients on the node's own host can " +
+			"read records or make changes over HTTP. The setting has no effect when authorization is " +
+			"enabled, because ACLs then control HTTP access. See [Web console](console.md)."},
 	{name: "metrics-open", value: "false", isSet: true,
 		usage: "serve /metrics without authentication",
 		about: "The setting matters only when authorization is enabled. Metrics contain the names of " +
 			"topics and consumer groups."},
 	{name: "oauth-keys", path: true,
-		usage: "file or https URL of the JWKS that verifies OAuth tokens; empty disables OAuth",
-		about: "With a key set, Kafka clients can authenticate with SASL/OAUTHBEARER. The setting " +
-			"requires `oauth-issuer` and `oauth-audience`. The node reloads the keys every 10 " +
+		usage: "file or https URL of the JSON Web Key Set (JWKS) used to verify OAuth tokens; empty disables OAuth",
+		about: "When `oauth-keys` is set, Kafka clients can authenticate with SASL/OAUTHBEARER. The " +
+			"setting requires `oauth-issuer` and `oauth-audience`. The node reloads the keys every 10 " +
 			"minutes, and sooner when a token refers to an unknown key. See " +
 			"[Authentication](authentication.md)."},
 	{name: "oauth-issuer",
 		usage: "required issuer (iss claim) of OAuth tokens",
-		about: "The value must match the claim exactly."},
+		about: "The node accepts a token only if its `iss` claim matches this value exactly."},
 	{name: "oauth-audience",
 		usage: "required audience (aud claim) of OAuth tokens",
-		about: "The value must be one of the token's audiences, so that tokens issued for other services " +
-			"are rejected."},
+		about: "The node accepts a token only if its `aud` claim includes this value. This check rejects " +
+			"tokens that were issued for other services."},
 	{name: "oauth-user-claim", value: "sub",
 		usage: "OAuth token claim that contains the user name",
 		about: "If the claim has the value `alice`, ACLs refer to the client as `User:alice`."},
 	{name: "tls-optional", value: "false", isSet: true,
 		usage: "accept plaintext as well as TLS, while migrating a cluster to TLS",
-		about: "The setting applies to every address that has a certificate. The node also uses " +
-			"plaintext to connect to nodes that have no TLS yet. Without this setting, each kind of " +
-			"address must use TLS on all nodes or on none. See [TLS](tls.md) for the migration steps."},
+		about: "With `tls-optional`, every TLS listener of the node also accepts plaintext connections. " +
+			"The node also uses plaintext to connect to nodes that have no TLS yet. Without " +
+			"`tls-optional`, client TLS must be enabled on all nodes or on none, and so must peer " +
+			"TLS. See [TLS](tls.md) for the migration steps."},
 	{name: "insecure", value: "false", isSet: true,
 		usage: "allow a non-loopback --peer-addr without authentication or encryption",
-		about: "Any host that can reach the peer address can then impersonate a node, so use this " +
-			"setting only on a trusted network. With `peer-tls-cert` the setting is not needed, " +
-			"unless `tls-optional` is set."},
+		about: "Use `insecure` only on a trusted network, because any host that can reach the peer " +
+			"address can impersonate a node. A node that uses peer TLS needs `insecure` only while " +
+			"`tls-optional` is set."},
 }
 
 func defineStartFlags(f *pflag.FlagSet) {

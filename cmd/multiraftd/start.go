@@ -91,7 +91,7 @@ func handOver(n *node.Node, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
 	if err := n.Handover(ctx); err != nil {
-		logger.Warn("leadership not handed over before shutdown: the remaining Raft groups will elect new leaders", "node", n.ID(), "err", err)
+		logger.Warn("leadership not handed over before shutdown: the Raft groups that this node still leads will elect new leaders", "node", n.ID(), "err", err)
 	}
 }
 

@@ -207,7 +207,7 @@ func TestASearchGoesOnWhereItStopped(t *testing.T) {
 	}
 	r.topic("hay", values...)
 	_, page := r.ask("/topic?name=hay&find=needle", nil)
-	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 of 40 in partition 0.") {
+	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
 		t.Fatal(page)
 	}
 	if _, page = r.ask("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {

@@ -68,12 +68,12 @@ func (s *standings) inTopic(v *visitor, topic string) *lag {
 
 // causes say whose fault it is that a group stays behind.
 var causes = map[multiraftv1.LagCause]string{
-	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "the cause is not determined yet",
-	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "no active consumer is assigned",
+	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "the cause of the lag is not known yet",
+	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "no active consumer is assigned to the partition",
 	multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:   "the consumer sends heartbeats but does not fetch records",
 	multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING: "the consumer fetches records but does not commit offsets",
 	multiraftv1.LagCause_LAG_CAUSE_SLOW:           "the consumer is too slow",
-	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving",
+	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving the consumer group",
 }
 
 // groupStates are what the members of a group are about.

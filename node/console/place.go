@@ -24,7 +24,7 @@ const (
 	atShift // so many records from where somebody is
 )
 
-const placesSay = "enter start, end, an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
+const placesSay = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
 
 // parsePlace reads what people type. Empty is what is newest.
 func parsePlace(s string, now time.Time) (place, error) {
@@ -51,7 +51,7 @@ func parsePlace(s string, now time.Time) (place, error) {
 			return place{atTime, t.UnixMilli()}, nil
 		}
 	}
-	return place{}, usageError(fmt.Sprintf("invalid position %.40q: %s", s, placesSay))
+	return place{}, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, placesSay))
 }
 
 // String says where, behind "the first records".

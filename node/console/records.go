@@ -60,7 +60,7 @@ func (c *Console) find(r *http.Request, v *visitor, t *metav1.Topic, split []par
 	case place.kind == atEnd:
 		place.kind = atNewest
 	case place.kind == atShift:
-		err = usageError("relative offsets are not supported when browsing records: " + placesSay)
+		err = usageError("relative offsets such as +100 are not supported when browsing records: " + placesSay)
 	}
 	if err == nil {
 		split, err = chosen(split, f.Partition)
@@ -232,7 +232,7 @@ func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at plac
 	var from, offset int64 = 0, -1
 	if on != "" {
 		if _, err := fmt.Sscanf(on, "%d.%d", &from, &offset); err != nil {
-			f.Problems = append(f.Problems, "cannot continue the search from this link; start a new search")
+			f.Problems = append(f.Problems, "cannot continue the record search: the link is invalid; start a new search")
 			return
 		}
 	}
@@ -248,7 +248,7 @@ func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at plac
 		}
 		if next, whole := s.partition(p, here); !whole {
 			f.GoOn = fmt.Sprintf("%d.%d", p.Number, next)
-			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s of %s in partition %d", count(int(s.seen), "record"), len(f.Records), number(max(next, p.Start)), number(p.End), p.Number)
+			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", count(int(s.seen), "record"), len(f.Records), number(max(next, p.Start)), p.Number, number(p.End))
 			return
 		}
 	}

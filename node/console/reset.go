@@ -47,7 +47,7 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		return nil, err
 	}
 	if to.kind == atNewest {
-		return nil, usageError("the new position is missing: " + placesSay +
+		return nil, usageError("the offset or time to reset to is missing: " + placesSay +
 			", or shift the offsets by a number of records (+100, -100)")
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, resetTimeout)

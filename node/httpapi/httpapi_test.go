@@ -110,7 +110,7 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 	s.want("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
 	s.want("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
 	s.want("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
-	s.want("GET", "/v1/topics/t/records?from=yesterday", "", 400, "use start, end, an offset")
+	s.want("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
 	s.want("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
 	s.want("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
 	s.want("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")

@@ -11,7 +11,7 @@ import (
 // place is where to begin in a partition: it says so in a request.
 type place func(*multiraftv1.ReadRequest, *multiraftv1.PartitionInfo)
 
-var errPlace = errors.New("use start, end, an offset, -N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z")
+var errPlace = errors.New("the starting point must be \"start\", \"end\", an offset, -N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z")
 
 func parsePlace(text string) (place, error) {
 	switch text {

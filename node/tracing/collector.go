@@ -57,7 +57,7 @@ func parseEndpoint(s string) (string, error) {
 		return s, nil
 	}
 	if u, err := url.Parse(s); err != nil || u.Hostname() == "" {
-		return "", errors.New("want a URL such as http://host:4317")
+		return "", errors.New("the OTLP endpoint must be a URL such as http://host:4317")
 	}
 	return s, nil
 }
@@ -128,7 +128,7 @@ func CheckEndpoint(endpoint string) error {
 	}
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" {
-		return errors.New("want http://host:port, https://host:port or host:port")
+		return errors.New("the endpoint must have the form http://host:port, https://host:port or host:port")
 	}
 	return nil
 }

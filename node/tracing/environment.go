@@ -46,7 +46,7 @@ func (e *environment) truth(names ...string) bool {
 		if strings.EqualFold(s, "false") {
 			return false, nil
 		}
-		return false, errors.New("want true or false")
+		return false, errors.New("the value must be true or false")
 	}, names...)
 	return v
 }
@@ -55,7 +55,7 @@ func (e *environment) truth(names ...string) bool {
 func (e *environment) choice(words []string, names ...string) string {
 	v, _ := read(e, func(s string) (string, error) {
 		if s = strings.ToLower(s); !slices.Contains(words, s) {
-			return "", fmt.Errorf("want one of %s", strings.Join(words, ", "))
+			return "", fmt.Errorf("the value must be one of %s", strings.Join(words, ", "))
 		}
 		return s, nil
 	}, names...)
@@ -67,7 +67,7 @@ func (e *environment) number(least, most, otherwise int, names ...string) int {
 	v, ok := read(e, func(s string) (int, error) {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < least || n > most {
-			return 0, fmt.Errorf("want an integer from %d to %d", least, most)
+			return 0, fmt.Errorf("the value must be an integer from %d to %d", least, most)
 		}
 		return n, nil
 	}, names...)
@@ -85,7 +85,7 @@ func (e *environment) millis(otherwise time.Duration, names ...string) time.Dura
 func parseFraction(s string) (float64, error) {
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil || !(v >= 0 && v <= 1) {
-		return 0, errors.New("want a number from 0 to 1")
+		return 0, errors.New("the sampling ratio must be a number from 0 to 1")
 	}
 	return v, nil
 }

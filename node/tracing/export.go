@@ -47,7 +47,7 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 		}
 		var err error
 		if to, err = e.exporter(ctx, at); err != nil {
-			return nil, fmt.Errorf("create OTLP trace exporter: %w", err)
+			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
 	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(identity(c)...), resource.WithFromEnv())

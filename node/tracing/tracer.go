@@ -139,7 +139,7 @@ func (t *Tracer) Trace(id [16]byte) []*trace.Span {
 }
 
 // ErrNotExported says that spans were lost at the end.
-var ErrNotExported = errors.New("not all spans were exported")
+var ErrNotExported = errors.New("some trace spans were not exported")
 
 // Close exports what is left, until ctx ends.
 func (t *Tracer) Close(ctx context.Context) error {
