@@ -56,7 +56,7 @@ type OverQuota struct {
 }
 
 func (e *OverQuota) Error() string {
-	return fmt.Sprintf("%s exceeded its quota of %d bytes per second per node for %ss", metadata.PrincipalOf(e.User), e.Pace, e.Use)
+	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.Use, e.Pace)
 }
 
 // Quotas keep users within their quotas, each on this node, whatever number of clients and protocols they use.

@@ -34,7 +34,7 @@ func (c *QuotaCounters) Each(f func(name, label, value, help string, v uint64)) 
 // EachHistogram calls f for every histogram.
 func (c *QuotaCounters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
 	for use := range uses {
-		f("quota_wait_duration_seconds", "use", use.String(), "Throttle time imposed by user quotas, per batch or response.", c.waits[use].Read())
+		f("quota_wait_duration_seconds", "use", use.String(), "Time for which a user quota delayed a record batch or a response.", c.waits[use].Read())
 	}
 }
 

@@ -151,7 +151,7 @@ func (s *accessService) ExplainAccess(_ context.Context, req *multiraftv1.Explai
 	r := metadata.RuleOf(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
-		return nil, badField("principal", "%s is a wildcard; specify a single user", r.Principal)
+		return nil, badField("principal", "cannot check permissions for the wildcard %s; specify a single user", r.Principal)
 	}
 	d, admin := s.cfg.Gate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.Gate.On()}
@@ -211,7 +211,7 @@ func (s *accessService) mayAuthorize(ctx context.Context) error {
 		return nil
 	}
 	if d, _ := s.cfg.Gate.Explain(who, rights.Alter, rights.TheCluster); !d.Allowed {
-		return fail(refusal.NotAllowed, "cannot enable authorization: %s would not be allowed to disable it again; authenticate (mrctl --user or --tls-cert) as a user listed in --admins on every node, or as a user with the alter permission on the cluster", who.Principal())
+		return fail(refusal.NotAllowed, "cannot enable authorization: %s would not be allowed to disable it again; log in as a user who is listed in --admins on every node or has the alter permission on the cluster (use mrctl --user or --tls-cert)", who.Principal())
 	}
 	return nil
 }

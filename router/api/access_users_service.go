@@ -41,7 +41,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 func (s *accessService) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
 	return manage(ctx, s, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
-			return nil, badField("keys", "nothing to change; set keys or quota")
+			return nil, badField("keys", "the request changes nothing; set new SCRAM credentials (keys) or a quota")
 		}
 		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
 		return &multiraftv1.AlterUserResponse{}, err
@@ -94,7 +94,7 @@ func (s *accessService) DeleteUser(ctx context.Context, req *multiraftv1.DeleteU
 // ListUsers lists users: as the metadata leader knows them, or, when it can't be asked, as this node does.
 func (s *accessService) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
 	if req.GetWithKeys() && !s.mayHaveKeys(ctx) {
-		return nil, fail(refusal.NotAllowed, "reading SCRAM credentials requires authorization to be enabled and a user listed in --admins; log in with mrctl --user")
+		return nil, fail(refusal.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
 	return look(ctx, s, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}

@@ -39,7 +39,7 @@ func (s *topicService) CreateTopic(ctx context.Context, req *multiraftv1.CreateT
 		return nil, s.refused(err)
 	}
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
-		return nil, badField("request_id", "got %d bytes, must be %d bytes", n, metadata.RequestIDBytes)
+		return nil, badField("request_id", "the request ID has %d bytes, but must have exactly %d bytes", n, metadata.RequestIDBytes)
 	}
 	if err := cmp.Or(s.maySet(req.GetSettings()), s.mayBegin(req)); err != nil {
 		return nil, err
@@ -229,7 +229,7 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 // checkKafkaAddrs is not part of the machine: replicas of earlier builds take whatever comes.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
-		return badField("kafka_addrs", "%d entries exceed the limit of %d", len(addrs), KafkaAddrsMax)
+		return badField("kafka_addrs", "%d addresses exceed the limit of %d", len(addrs), KafkaAddrsMax)
 	}
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
@@ -246,9 +246,9 @@ func (s *statusService) NodeStatus(ctx context.Context, req *multiraftv1.NodeSta
 	}
 	defer s.exit()
 	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
-		return nil, badField("group_ids", "%d entries exceed the limit of %d", n, metadata.GroupsMax)
+		return nil, badField("group_ids", "%d Raft group IDs exceed the limit of %d", n, metadata.GroupsMax)
 	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
-		return nil, badField("detail", "requires 1 to %d group_ids, got %d", detailedGroupsMax, n)
+		return nil, badField("detail", "a detailed status request must list 1 to %d Raft groups in group_ids, but lists %d", detailedGroupsMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

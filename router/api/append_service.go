@@ -162,7 +162,7 @@ func (st *appendStream) readOne() error {
 		return err
 	}
 	if n := len(req.GetItems()); n > streamItemsMax {
-		return badField("items", "%d items in one message exceed the limit of %d", n, streamItemsMax)
+		return badField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
 	}
 	if err := st.share.mustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
 		return err

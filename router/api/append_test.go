@@ -190,7 +190,7 @@ func TestAStreamGivesItsTurnBackWhateverHasCome(t *testing.T) {
 	for _, row := range []struct {
 		items int
 		want  string
-	}{{1, ""}, {streamItemsMax + 1, "exceed the limit"}, {0, "canceled"}} {
+	}{{1, ""}, {streamItemsMax + 1, "exceeds the limit"}, {0, "canceled"}} {
 		client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, row.items)
 		if row.items == 0 {
 			cancel()

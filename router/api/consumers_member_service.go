@@ -46,13 +46,13 @@ func checkHeartbeat(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	leaves := req.GetMemberEpoch() == coordinator.EpochLeaves
 	switch {
 	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupBytesMax:
-		return badField("member_id", "must be 1 to %d bytes long", coordinator.GroupBytesMax)
+		return badField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupBytesMax)
 	case len(req.GetClientId()) > coordinator.GroupBytesMax:
-		return badField("client_id", "must be at most %d bytes long", coordinator.GroupBytesMax)
+		return badField("client_id", "the client ID must be at most %d bytes long", coordinator.GroupBytesMax)
 	case req.GetMemberEpoch() < 0 && !leaves:
 		return badField("member_epoch", "%d is not a valid member epoch", req.GetMemberEpoch())
 	case len(req.GetTopics()) == 0 && !leaves:
-		return badField("topics", "at least one entry is required")
+		return badField("topics", "the consumer must subscribe to at least one topic")
 	case req.GetReleaseTimeoutMs() == 0 && !leaves:
 		return badField("release_timeout_ms", "this field is required")
 	}
@@ -87,7 +87,7 @@ func memberFailure(err error) error {
 		errors.Is(err, coordinator.ErrOldGeneration): // of a group that has forgotten its members
 		return fail(refusal.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrOtherProtocol):
-		return fail(refusal.ConsumerGroupInUse, "cannot join: %v; use a different consumer group", err)
+		return fail(refusal.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func (s *consumerService) ListConsumerGroups(ctx context.Context, req *multiraft
 	case len(all) == 0:
 		return nil, errNoCoordinators()
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
-		return nil, badField("coordinator", "must be less than %d, the number of coordinators", len(all))
+		return nil, badField("coordinator", "the index must be less than %d, the number of consumer group coordinators", len(all))
 	case req.Coordinator != nil:
 		return s.listed(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
@@ -104,7 +104,7 @@ func (s *consumerService) CommitOffsets(ctx context.Context, req *multiraftv1.Co
 
 func (s *consumerService) committedOf(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
-		return nil, badField("offsets", "at least one entry is required")
+		return nil, badField("offsets", "the commit request must contain at least one offset")
 	}
 	table := s.core.Table()
 	for _, o := range req.GetOffsets() {

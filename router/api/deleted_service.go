@@ -147,7 +147,7 @@ func (s *topicService) undeleteHere(ctx context.Context, h *dispatch.Hosted, req
 	old := was.GetTopic().GetName()
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
-		return nil, fail(refusal.TopicExists, "topic %s already exists; undelete the deleted topic under a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
+		return nil, fail(refusal.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
 	case errors.Is(err, metadata.ErrNotDeleted):
 		return nil, fail(refusal.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
 	case err != nil:
@@ -170,7 +170,7 @@ func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (
 		return id, nil
 	}
 	if req.GetName() == "" {
-		return 0, badField("topic", "name or topic_id is required")
+		return 0, badField("topic", "the request must set name or topic_id")
 	}
 	had := table.Meta.DeletedNamed(req.GetName())
 	if len(had) == 0 {

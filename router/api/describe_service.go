@@ -80,7 +80,7 @@ func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav
 		}
 		return nil, unknownID(table, by.TopicId)
 	default:
-		return nil, badField("topic", "name or topic_id is required")
+		return nil, badField("topic", "the request must set name or topic_id")
 	}
 }
 

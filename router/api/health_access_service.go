@@ -16,7 +16,7 @@ func (c *census) unproven() []*multiraftv1.HealthReason {
 			continue
 		}
 		nodes.add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
-			"authorization is enabled, but the TLS certificate on the node's client address is not bound to a node ID, so the other nodes reject the requests that it forwards",
+			"authorization is enabled, but the node's --client-tls-cert certificate does not contain its node ID, so the other nodes reject requests that the node forwards",
 			fmt.Sprintf("issue a node certificate: mrctl cert node DIR %d HOST. Copy the new files over the node's --client-tls-cert and --client-tls-key files; no restart is needed", id))
 	}
 	return nodes.all()

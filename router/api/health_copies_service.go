@@ -31,7 +31,7 @@ func (s *seam) notYet(what string, v raftcore.Version) error {
 	if known, behind := meta.KnownByAll(); known < v {
 		return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
 	}
-	return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize; after that, nodes cannot be rolled back to an earlier build", what, v, meta.Version())
+	return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the upgrade (the nodes then cannot be rolled back to an earlier build)", what, v, meta.Version())
 }
 
 // mayResize keeps a wish for replicas away from a leader that might be of a build that passes over it. One that is not judges
@@ -102,7 +102,7 @@ func (c *census) fewTry(g *groupState, most int) string {
 	}
 	try := fmt.Sprintf("restore the missing replicas: mrctl topic alter %s --replicas %d", g.topic, want)
 	if most < want {
-		try += fmt.Sprintf(". If fewer replicas are intended, lower the replication factor instead: mrctl topic alter %s --replicas %d", g.topic, most)
+		try += fmt.Sprintf(". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter %s --replicas %d", g.topic, most)
 	}
 	return try
 }
@@ -127,7 +127,7 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 		return nil, nil
 	}
 	few.add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", votes),
-		"with fewer than three voters, one voter going down blocks all changes to topics, nodes and partitions", c.votesTry())
+		"the metadata Raft group has fewer than three voters, so if one voter goes down, topics, nodes and partitions cannot be changed", c.votesTry())
 	if len(votes) == 1 && len(c.nodes) > 2 {
 		return few.all(), nil
 	}
@@ -137,7 +137,7 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 func (c *census) votesTry() string {
 	for _, n := range c.nodes {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. If you intend to remove that node, add another node instead", n.GetNodeId())
+			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. If you still want to remove the draining node, add a new node instead", n.GetNodeId())
 		}
 	}
 	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", c.someAddr(0))

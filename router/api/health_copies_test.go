@@ -56,7 +56,7 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	})
-	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If fewer replicas are intended, lower the replication factor instead: mrctl topic alter t --replicas 1")
+	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
 	for _, replicas := range []uint32{1, 3} {
 		retry(t, func() error { return n.alterReplicas(ctx, "t", replicas) })
 		testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
@@ -94,7 +94,7 @@ func TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions(t *testing.T) {
 		want   string
 	}{
 		{"another partition has all", [][]raftcore.NodeID{{1}, {1, 2, 3}}, 3, more},
-		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If fewer replicas are intended, lower the replication factor instead: mrctl topic alter t --replicas 2"},
+		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 2"},
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
 		s := census{raised: raftcore.Version3, meta: metadata.Empty(), answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}

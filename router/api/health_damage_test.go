@@ -23,7 +23,7 @@ func TestHealthSaysWhatBecomesOfADamagedReplica(t *testing.T) {
 	}{
 		{groupState{placed: filling}, raftcore.Version4, "the replica is being rebuilt"},
 		{groupState{placed: filling, damaged: damaged}, raftcore.Version4, "the replica is being rebuilt"},
-		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version4, "the replica is rebuilt automatically"},
+		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version4, "the corrupt replica is rebuilt automatically"},
 		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version3, "mrctl cluster finalize"},
 		{groupState{damaged: damaged, members: members}, raftcore.Version4, "start the nodes that are not alive"},
 		{groupState{damaged: damaged, leader: 3, members: members[2:]}, raftcore.Version4, "no other replica"},

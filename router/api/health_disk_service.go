@@ -14,9 +14,9 @@ func (c *census) diskReasons() []*multiraftv1.HealthReason {
 	for _, n := range c.nodes {
 		answer := c.answers[raftcore.NodeID(n.GetNodeId())]
 		if level := answer.GetDiskSpace(); level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
-			why := fmt.Sprintf("only %d MiB of %d MiB are free. Leadership moves to other nodes, and appends fail with DISK_FULL unless a majority of a partition's replicas has free space", answer.GetDiskFreeBytes()>>20, answer.GetDiskBytes()>>20)
+			why := fmt.Sprintf("only %d MiB of %d MiB are free. Partition leadership moves to other nodes. Appends to a partition fail with DISK_FULL unless a majority of its replicas has free space", answer.GetDiskFreeBytes()>>20, answer.GetDiskBytes()>>20)
 			if level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
-				why += ". The node has also released its reserved disk space, and its replicas are falling behind"
+				why += ". Free space is so low that the node has deleted its reserve file, and the node's replicas are falling behind their leaders"
 			}
 			full.add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why,
 				"enlarge the disk or delete files outside the data directory. To store less data: mrctl topic alter NAME --retention-bytes SIZE, or mrctl topic delete NAME")

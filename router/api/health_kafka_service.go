@@ -23,12 +23,12 @@ func (c *census) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
 		if like == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
-		list, why := &idle, "the node leads no partitions now, but Kafka clients could not reach a partition that it leads after a leader election"
+		list, why := &idle, "the node leads no partitions now, but if it becomes the leader of a partition, Kafka clients cannot reach that partition"
 		if led := c.ledBy(n); led > 0 {
 			list, why = &leading, fmt.Sprintf("Kafka clients connect directly to leaders, so they cannot reach %d partitions or consumer group coordinators that this node leads", led)
 		}
 		list.add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
-			fmt.Sprintf("restart the node with --kafka-addr, like the node at %s. If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
+			fmt.Sprintf("restart the node with --kafka-addr (another node uses %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
 	}
 	return leading.all(), idle.all()
 }
@@ -39,7 +39,7 @@ func (c *census) kafkaClosed() []*multiraftv1.HealthReason {
 	for _, n := range c.nodes {
 		if c.answers[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
 			closed.add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
-				"the node has just started or the cluster version was just raised, and the other nodes must learn its Kafka address first",
+				"the other nodes have not learned this node's Kafka address yet, because the node has just started or an upgrade was just finalized",
 				"wait a moment. If the problem persists, check the node's log")
 		}
 	}

@@ -54,7 +54,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.add(fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
-				"start the node, or wait a moment if it is already starting or has just been removed")
+				"start the node. If the node is already starting or was just removed from the cluster, wait a moment")
 		}
 	}
 	for _, g := range c.groups {
@@ -63,12 +63,12 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 		}
 		if g.lost { // all else follows from it
 			lost.add(g.what+" has permanently lost its quorum",
-				fmt.Sprintf("the Raft group has no majority without nodes %v, which were removed and cannot rejoin", g.removed),
+				fmt.Sprintf("nodes %v were removed and cannot rejoin, and the Raft group's remaining voters are not a majority", g.removed),
 				g.lostTry())
 			continue
 		}
 		if g.leader == 0 {
-			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader; a leader election requires a majority of nodes %v, and %s", g.members, c.deadOf(g.members)),
+			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader, and a leader election requires a majority of nodes %v (%s)", g.members, c.deadOf(g.members)),
 				"start the nodes that are not alive. If all nodes are running, wait for the leader election")
 		}
 		for _, n := range g.differ {
@@ -86,7 +86,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 // lostTry names the end of what is left: without a leader nobody knows another one, and reads up to "end" or past what is
 // there get nothing at all.
 func (g *groupState) lostTry() string {
-	const goOn = "stop all nodes and recover the partition from its most recent replica (it restarts empty if none is left): multiraftd recover --data-dir DIR"
+	const goOn = "stop all nodes and recover the partition from its most up-to-date replica (if no replica is left, the partition restarts empty): multiraftd recover --data-dir DIR"
 	if g.placed.Coordinates() {
 		return goOn
 	}
@@ -160,7 +160,7 @@ func (c *census) missingTry(g *groupState) string {
 		}
 	}
 	if len(g.removed) > 0 {
-		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold them, add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
+		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
 			g.removed, c.someAddr(0))
 	}
 	return "wait while the missing replicas are built. If a replica has failed, restart its node"

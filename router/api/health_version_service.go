@@ -21,7 +21,7 @@ func (c *census) versionNotes() []*multiraftv1.HealthReason {
 	case known > max(c.meta.Version(), c.raised):
 		return []*multiraftv1.HealthReason{{
 			What: "an upgrade is ready to be finalized",
-			Why:  fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d, so the upgrade can be rolled back. The upgrade is finalized automatically once all nodes have been up for a day", known, c.meta.Version()),
+			Why:  fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d. The upgrade can be rolled back until it is finalized. The upgrade is finalized automatically once all nodes have been up for a day", known, c.meta.Version()),
 			Try:  "mrctl cluster finalize",
 		}}
 	}

@@ -23,7 +23,7 @@ func (s *consumerService) MeasureLag(_ context.Context, req *multiraftv1.Measure
 	}
 	defer s.exit()
 	if n := len(req.GetQuestions()); n > lagQuestionsMax {
-		return nil, badField("questions", "%d entries exceed the limit of %d", n, lagQuestionsMax)
+		return nil, badField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lagQuestionsMax)
 	}
 	resp, err := s.measureHere(req)
 	return resp, s.refused(err)

@@ -100,21 +100,21 @@ func (b *behind) note(to *reasonList) {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		why, try := "the consumer group has no members", fmt.Sprintf("restart the consumers, or delete the consumer group if it is no longer needed: mrctl consumer delete %s", group)
 		if n := len(g.GetMembers()); n > 0 {
-			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned to read them", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
+			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), lacks+", and "+why, try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching", group, age, topic, member),
 			lacks+", and the member sends heartbeats but no fetch requests",
-			fmt.Sprintf("check whether %s is stuck on a record or has paused the partition, then restart it", program))
+			fmt.Sprintf("check whether %s is stuck on a record or has paused the partition, then restart that consumer", program))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets", group, age, topic, member),
-			lacks+", and the member fetches but does not commit offsets; if it stops, the next consumer will read these records again",
-			fmt.Sprintf("make %s commit offsets after processing (enable.auto.commit or an explicit commit); if it already does, check its log for repeated failures on one record", program))
+			lacks+", and the member fetches but does not commit offsets; if the member stops, the next consumer will read the same records again",
+			fmt.Sprintf("make %s commit offsets after processing (enable.auto.commit or an explicit commit). If the consumer is already set up to commit, check its log for a record that fails repeatedly", program))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
-			fmt.Sprintf("%s, and %d members joined within a few minutes, each staying less than a minute", lacks, arrivalsMax),
-			fmt.Sprintf("check the application and system logs of %s for crashes or out-of-memory kills; a consumer is also removed when processing a record exceeds its timeouts", program))
+			fmt.Sprintf("%s, and %d members joined the consumer group within a few minutes, each staying less than a minute", lacks, arrivalsMax),
+			fmt.Sprintf("check the application and system logs of %s for crashes or out-of-memory kills. A consumer is also removed from its consumer group if it takes too long to process a record", program))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := ", and records arrive faster than the member consumes them, so it will not catch up"
 		if b.catchesUp > 0 {
@@ -127,9 +127,9 @@ func (b *behind) note(to *reasonList) {
 // hurry is what makes a group faster: another member, as long as there is something for it to take over.
 func (b *behind) hurry(program string) string {
 	if len(b.member.GetPartitions()) > 1 {
-		return fmt.Sprintf("start another consumer in the consumer group to share the %d partitions that %s reads, or speed up its processing", len(b.member.GetPartitions()), program)
+		return fmt.Sprintf("start another consumer in the consumer group to share the %d partitions that %s reads, or make that consumer process records faster", len(b.member.GetPartitions()), program)
 	}
-	return fmt.Sprintf("speed up the processing in %s; it reads only one partition, so adding a consumer would not help", program)
+	return fmt.Sprintf("speed up record processing in %s. That consumer reads only one partition, so adding a consumer would not help", program)
 }
 
 // where names the partitions, as far as they fit on a line.

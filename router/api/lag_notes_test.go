@@ -50,7 +50,7 @@ func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
 		t.Errorf("%q", notes)
 	}
-	for cause, want := range map[multiraftv1.LagCause]string{notFetching: "restart it", notCommitting: "enable.auto.commit"} {
+	for cause, want := range map[multiraftv1.LagCause]string{notFetching: "restart that consumer", notCommitting: "enable.auto.commit"} {
 		if notes := of(lagging(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
 			t.Errorf("%v: %q", cause, notes)
 		}

@@ -172,7 +172,7 @@ func (s *recordService) batchOf(it *multiraftv1.AppendItem) ([]byte, error) {
 		_, err = recordbatch.Validate(batch, lim)
 		return batch, s.sized(err, lim)
 	default:
-		return nil, badField("content", "batch or records is required")
+		return nil, badField("content", "the append request must set batch or records")
 	}
 }
 
@@ -221,7 +221,7 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 		f.message += "; this node accepts records of at most " + bytesOf(lim.RecordBytesMax)
 	case refusal.BatchTooLarge:
 		if f.message += "; this node accepts batches of at most " + bytesOf(lim.BatchBytesMax); lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.message += " for this topic because of its setting " + settings.MaxMessageBytes
+			f.message += " for this topic, as set by the topic's " + settings.MaxMessageBytes
 		}
 	}
 	return f

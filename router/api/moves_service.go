@@ -29,11 +29,11 @@ func (s *placementService) MovePartition(ctx context.Context, req *multiraftv1.M
 	defer cancel()
 	switch n := len(req.GetNodes()); {
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0): // an earlier build that leads would move it
-		return nil, badField("cancel", "cannot be combined with nodes or target_id")
+		return nil, badField("cancel", "a request that cancels a move must not set nodes or target_id")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
-		return nil, badField("nodes", "at least one node is required")
+		return nil, badField("nodes", "the move request must list at least one node")
 	case n > metadata.ReplicasMax:
-		return nil, badField("nodes", "%d entries exceed the limit of %d", n, metadata.ReplicasMax)
+		return nil, badField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {

@@ -18,7 +18,7 @@ func (r *reading) resumed(req *multiraftv1.ReadRequest, logStart raftcore.Offset
 	}
 	// The recovery is recorded in the metadata log, which this node may not have applied yet.
 	if core, ok := r.s.core.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
-		return nil, fail(refusal.NoLeader, "node %d has not caught up with the cluster metadata since the disaster recovery", r.s.core.Node())
+		return nil, fail(refusal.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.s.core.Node())
 	}
 	offset := offsetAfterCuts(from.Offset, int64(logStart), req.GetRecovery(), r.s.core.Table().Meta.Cuts(r.h.Group))
 	req = proto.CloneOf(req)

@@ -103,17 +103,17 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 		}
 	case *multiraftv1.ReadRequest_Position:
 		if p := from.Position; p != multiraftv1.Position_POSITION_START && p != multiraftv1.Position_POSITION_END {
-			return badField("position", "must be POSITION_START or POSITION_END, got %v", p)
+			return badField("position", "a read must start at POSITION_START or POSITION_END, not %v", p)
 		}
 	case *multiraftv1.ReadRequest_TimestampMs:
 	default:
-		return badField("from", "an offset, a position or a timestamp is required")
+		return badField("from", "the read request has no starting point; set offset, position or timestamp_ms")
 	}
 	if req.ToOffset == nil {
 		return nil
 	}
 	if req.GetFollow() {
-		return badField("to_offset", "cannot be combined with follow")
+		return badField("to_offset", "a read that sets follow cannot have an end offset")
 	}
 	if req.GetToOffset() < 0 {
 		return badField("to_offset", "%d is negative", req.GetToOffset())
@@ -400,7 +400,7 @@ func (r *reading) giveUp(o raftcore.Offset, st *actors.Status, waited, leaderles
 	case o < r.known && waited > catchUpTimeout:
 		return fail(refusal.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.s.core.Node(), st.HighWatermark, o)
 	case leaderless > readPatience*r.s.cfg.ElectionTimeout:
-		return fail(refusal.NoLeader, "the replica on node %d has no leader", r.s.core.Node())
+		return fail(refusal.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.s.core.Node())
 	}
 	return nil
 }

@@ -45,11 +45,11 @@ func (c *census) needs(n raftcore.NodeID) []*multiraftv1.HealthReason {
 		}
 		switch left, needed := g.without(n); {
 		case g.leader == 0:
-			needs.add(g.what+" has no leader", "without a leader, the check cannot determine whether the Raft group would stay available",
+			needs.add(g.what+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the node is safe",
 				"find out why there is no leader: mrctl cluster health")
 		case g.joint:
 			needs.add(g.what+" has a membership change in progress",
-				"both the old and the new set of voters need a majority until the change completes", "wait a moment and check again")
+				"until the membership change completes, the Raft group needs a majority of both its old and its new voters", "wait a moment and check again")
 		case len(left) < needed:
 			needs.add(fmt.Sprintf("%s would lose its quorum without node %d", g.what, n),
 				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(g.voters)),

@@ -63,7 +63,7 @@ func topicIDOf(table *dispatch.Table, req topicNamer) (uint64, error) {
 		return id, nil
 	}
 	if req.GetName() == "" {
-		return 0, badField("topic", "name or topic_id is required")
+		return 0, badField("topic", "the request must set name or topic_id")
 	}
 	t, ok := table.Meta.TopicByName(req.GetName())
 	if !ok {
@@ -82,7 +82,7 @@ func (s *topicService) AlterTopic(ctx context.Context, req *multiraftv1.AlterTop
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
-		return nil, badField("retention_ms", "nothing to change; set retention_ms, retention_bytes, replicas or settings")
+		return nil, badField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
 	}
 	if err := cmp.Or(s.mayResize(req), s.maySet(req.GetSettings())); err != nil {
 		return nil, err

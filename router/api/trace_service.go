@@ -256,7 +256,7 @@ func splitMethod(full string) (service, method string) {
 func (s *statusService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
 	if !ok {
-		return nil, badField("trace_id", "%q is invalid; must be 32 lowercase hexadecimal digits, not all zero", req.GetTraceId())
+		return nil, badField("trace_id", "%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros", req.GetTraceId())
 	}
 	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.core.Node())}
 	if s.cfg.Tracing.Traces == nil {

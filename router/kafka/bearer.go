@@ -30,7 +30,7 @@ func (c *conn) proveBearer(message []byte) error {
 	}
 	switch {
 	case as != "" && as != h.User:
-		return fmt.Errorf("the token is for user %s, but the authorization ID is %.80q", h.User, as)
+		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q", h.User, as)
 	case !c.until.IsZero() && c.user.User != h.User:
 		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", c.user.User, h.User)
 	}

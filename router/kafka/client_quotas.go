@@ -55,7 +55,7 @@ func checkComponents(all []kmsg.DescribeClientQuotasRequestComponent) error {
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool { return o.EntityType == c.EntityType }):
 			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for %s: match type 0 requires a name, and match types 1 and 2 do not allow one", c.EntityType)}
+			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for %s: the match type must be 0 (exact) with an entity name, or 1 (default) or 2 (any) without one", c.EntityType)}
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (c *conn) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuota
 	for _, e := range req.Entries {
 		change, err := quotaChange(e)
 		if err == nil && done[change.GetName()] {
-			err = &problem{kerr.InvalidRequest.Code, "the request changes this quota more than once"}
+			err = &problem{kerr.InvalidRequest.Code, "the request changes the same user's quota more than once"}
 		} else if err == nil {
 			done[change.GetName()] = true
 		}

@@ -94,7 +94,7 @@ func (c *conn) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) 
 	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
 	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
 	add("auto.create.topics.enable", strconv.FormatBool(c.AutoCreate), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
-	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Topics can be deleted.")
+	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Whether topics can be deleted. Always true.")
 	add("num.partitions", strconv.Itoa(topicdefaults.Partitions), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
 	add("default.replication.factor", strconv.Itoa(int(c.replicasByDefault())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
 	t := settings.Topic{Replicas: int(c.replicasByDefault()), BytesMax: c.Seam.RecordBytesMax()}

@@ -82,7 +82,7 @@ func (c *conn) alter(ctx context.Context, req kmsg.Request, a alteration) error 
 		return err
 	}
 	if a.twice {
-		return &problem{kerr.InvalidRequest.Code, "the request names this resource more than once"}
+		return &problem{kerr.InvalidRequest.Code, "the request lists the same topic or broker more than once"}
 	}
 	switch a.kind {
 	case kmsg.ConfigResourceTypeTopic:
@@ -132,7 +132,7 @@ func replacing(list []kmsg.AlterConfigsRequestResourceConfig) func(settings.Topi
 	return func(t settings.Topic) (changes []*metav1.TopicSetting, err error) {
 		for _, s := range list {
 			if s.Value == nil {
-				return nil, badSetting("%s has no value", s.Name)
+				return nil, badSetting("setting %s has no value", s.Name)
 			}
 			changes = append(changes, setting(s.Name, *s.Value))
 		}
@@ -166,7 +166,7 @@ func changed(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestResourceConf
 	case o.Op == kmsg.IncrementalAlterConfigOpDelete:
 		return &metav1.TopicSetting{Name: o.Name}, nil
 	case o.Value == nil:
-		return nil, badSetting("%s has no value", o.Name)
+		return nil, badSetting("setting %s has no value", o.Name)
 	case o.Op == kmsg.IncrementalAlterConfigOpSet:
 		return setting(o.Name, *o.Value), nil
 	case o.Op != kmsg.IncrementalAlterConfigOpAppend && o.Op != kmsg.IncrementalAlterConfigOpSubtract:

@@ -215,7 +215,7 @@ func (c *conn) next(ctx context.Context) (r request, err error) {
 		factor = 1
 	}
 	if most := c.Seam.RequestBytesMax() / factor; size < idBytes || size > most {
-		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be at least %d and at most %d", r.key.Name(), size, idBytes, most)
+		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, idBytes, most)
 	}
 	r.held = size * factor
 	if err := c.in.Take(ctx, r.held); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	noTransactions = "transactions are not supported: remove transactional.id, which an idempotent producer does not need"
+	noTransactions = "transactions are not supported: remove transactional.id from the producer's configuration (idempotent producers work without it)"
 
 	groupType = 0 // a coordinator's type; the others are for transactions and for groups that share partitions
 

@@ -50,7 +50,7 @@ type Counters struct {
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	const requests, errors = "Kafka requests received by this node.", "Error codes returned to Kafka clients, counted once per partition, consumer group or topic in a request."
+	const requests, errors = "Kafka requests received by this node.", "Errors returned to Kafka clients. Each partition, consumer group or topic that fails in a request counts as one error."
 	for i, k := range countedKinds {
 		f("kafka_requests_total", "request", k.label, requests, c.requests[i].Load())
 	}

@@ -53,7 +53,7 @@ func credentialsNamed(name string, mentions int, users []*multiraftv1.UserSummar
 	result.User = name
 	switch {
 	case mentions > 1:
-		result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, kmsg.StringPtr("the request names this user more than once")
+		result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, kmsg.StringPtr("the request lists the same user more than once")
 	case i < 0:
 		result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, kmsg.StringPtr(fmt.Sprintf("user %.80q has no SCRAM credentials", name))
 	default:

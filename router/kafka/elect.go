@@ -126,7 +126,7 @@ func (c *conn) partitionOf(topic string, n int32) (*metav1.Partition, error) {
 		return nil, err
 	}
 	if n < 0 || int(n) >= len(t.GetPartitions()) {
-		return nil, &problem{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("topic %s has partitions 0 to %d, not %d", topic, len(t.GetPartitions())-1, n)}
+		return nil, &problem{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist", topic, len(t.GetPartitions())-1, n)}
 	}
 	return t.GetPartitions()[n], nil
 }

@@ -131,7 +131,7 @@ func (c *conn) prove(token []byte) (reply []byte, err error) {
 func (c *conn) provePlain(token []byte) error {
 	parts := strings.Split(string(token), "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
-		return errors.New("invalid SASL PLAIN message: expected a user name and a password, and no authorization ID of another user")
+		return errors.New("invalid SASL PLAIN message: the message must contain a user name and a password, and its authorization ID must be empty or equal to the user name")
 	}
 	c.proof.claimed = parts[1]
 	user, err := c.Passwords.Check(parts[1], parts[2])
@@ -158,7 +158,7 @@ func (c *conn) nextToken(ctx context.Context) (r request, err error) {
 	}
 	size := int(binary.BigEndian.Uint32(prefix[:]))
 	if size > tokenBytesMax {
-		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d", size, tokenBytesMax)
+		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, tokenBytesMax)
 	}
 	r.held = size
 	if err := c.in.Take(ctx, r.held); err != nil {

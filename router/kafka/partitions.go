@@ -23,7 +23,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 		got.Topic = t.Topic
 		var err error
 		if slices.ContainsFunc(req.Topics[:i], func(o kmsg.CreatePartitionsRequestTopic) bool { return o.Topic == t.Topic }) {
-			err = &problem{kerr.InvalidRequest.Code, "the request names this topic more than once"}
+			err = &problem{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
 		} else {
 			err = c.extend(ctx, req, t)
 		}
@@ -40,7 +40,7 @@ func (c *conn) extend(ctx context.Context, req *kmsg.CreatePartitionsRequest, wa
 	}
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
-		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("the topic has %d partitions, and the requested count %d is not higher: partitions can only be added", have, want.Count)}
+		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
 	case want.Count > metadata.PartitionsMax:
 		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
 	case len(want.Assignment) > 0:

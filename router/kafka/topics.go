@@ -91,7 +91,7 @@ func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsRe
 	for _, t := range topics {
 		if mentions[t.Topic]++; mentions[t.Topic] == 2 {
 			got := kmsg.NewCreateTopicsResponseTopic()
-			got.Topic, got.ErrorCode, got.ErrorMessage = t.Topic, kerr.InvalidRequest.Code, kmsg.StringPtr("the request names this topic more than once")
+			got.Topic, got.ErrorCode, got.ErrorMessage = t.Topic, kerr.InvalidRequest.Code, kmsg.StringPtr("the request lists the same topic more than once")
 			resp.Topics = append(resp.Topics, got)
 		}
 	}

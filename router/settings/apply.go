@@ -87,7 +87,7 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 	}
 	keep(t.Config, next, changes)
 	if policy, _ := metadata.SettingOf(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, refused(metadata.CleanupPolicy, "cannot be compact while a retention limit is set, because a compact topic keeps all records; also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+		return nil, refused(metadata.CleanupPolicy, "cannot be compact while the topic has a retention limit, because cleanup.policy=compact keeps all records; also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, nil
 }

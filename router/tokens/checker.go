@@ -139,7 +139,7 @@ func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 	case c.wanted <- struct{}{}:
 	default: // it is known already
 	}
-	return invalid("the token is signed with unknown key %.80q; the node reloads the issuer's keys within %v", id, retryInterval)
+	return invalid("the token is signed with unknown key %.80q; the node will reload the issuer's signing keys within %v", id, retryInterval)
 }
 
 // judge says what is wrong with the claims of a token.

@@ -34,10 +34,10 @@ func (c Config) Validate(bad func(string, ...any)) {
 		return
 	}
 	if c.Issuer == "" {
-		bad("--oauth-issuer is missing: --oauth-keys requires the issuer whose tokens the node accepts")
+		bad("--oauth-issuer is missing: when --oauth-keys is set, you must also name the issuer whose tokens the node accepts")
 	}
 	if c.Audience == "" {
-		bad("--oauth-audience is missing: --oauth-keys requires the audience that identifies tokens issued for this cluster")
+		bad("--oauth-audience is missing: when --oauth-keys is set, you must also name the audience (aud claim) that tokens for this cluster contain")
 	}
 	if !isURL(c.Keys) {
 		if _, err := c.load(context.Background()); err != nil {
