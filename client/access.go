@@ -75,7 +75,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		return err
 	})
 	if lost && errors.Is(err, UserExists) {
-		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the user exists, and may have been created by an earlier attempt whose response was lost"}
+		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the user already exists; an earlier attempt of this request may have created the user, but its response was lost"}
 	}
 	return err
 }
@@ -100,7 +100,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	if err != nil {
 		return err
 	}
-	return c.onAccess(ctx, "change the password of "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.onAccess(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
 		return err
 	})
@@ -142,7 +142,7 @@ func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResp
 // backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
 // authorization is enabled and the caller is a super user (listed in the nodes' --admins).
 func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.onAccess(ctx, "list users with their password keys", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.onAccess(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
 		return err
 	})
@@ -173,7 +173,7 @@ func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv
 // ExplainAccess reports whether a principal is allowed to perform an operation, and which ACL
 // determines the result.
 func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAccessRequest) (resp *multiraftv1.ExplainAccessResponse, err error) {
-	err = c.onAccess(ctx, "explain access", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.onAccess(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ExplainAccess(ctx, req)
 		return err
 	})
@@ -184,7 +184,7 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 // [NodeUnproven] if it would lock out a node, and with [NotAllowed] if it would lock out the
 // caller.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
-	return c.onAccess(ctx, "set authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.onAccess(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
 		return err
 	})

@@ -41,7 +41,7 @@ func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, e
 // ClusterStatus returns the state of the cluster as seen by the node that serves the request.
 func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
 	var resp *multiraftv1.ClusterStatusResponse
-	err := c.do(ctx, request{op: "cluster status", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.do(ctx, request{op: "get cluster status", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		return err
 	}})
@@ -52,7 +52,7 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 // cause and a suggested fix.
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
-	err := c.do(ctx, request{op: "cluster health", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.do(ctx, request{op: "get cluster health", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err
 	}})
@@ -62,14 +62,14 @@ func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthR
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and
 // returns that version. After finalization, nodes cannot be rolled back to an earlier build.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error) {
-	err = c.do(ctx, request{op: "finalize the upgrade", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	err = c.do(ctx, request{op: "finalize the cluster upgrade", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		version = resp.GetVersion()
 		return err
 	}})
 	var e *Error
 	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.noClientAddress() {
-		return 0, fmt.Errorf("%w: the node runs a build that predates cluster versions; upgrade all nodes first", err)
+		return 0, fmt.Errorf("%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
 	}
 	return version, err
 }

@@ -77,7 +77,7 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	}
 	conn, err := dial.Node(addr, slices.Concat(c.dialOptions(), c.cfg.loginOptions(addr), c.cfg.DialOptions)...)
 	if err != nil {
-		return nil, fmt.Errorf("client: %s: %w", addr, err)
+		return nil, fmt.Errorf("client: cannot connect to %s: %w", addr, err)
 	}
 	c.conns[addr] = conn
 	return conn, nil

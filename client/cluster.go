@@ -98,7 +98,7 @@ func (h *home) unary(ctx context.Context, method string, req, reply any, conn *g
 // errOldDisk takes the place of an answer from before a recovery. It reads as if the node had refused: for all that counts, it is of another
 // cluster.
 var errOldDisk = func() error {
-	said := status.New(codes.FailedPrecondition, "the cluster was recovered without this node, so the node's data directory is stale and must not be used")
+	said := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, so its data directory is stale and must not be used")
 	with, err := said.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(WrongCluster)})
 	if err != nil { // only for a message that can't be encoded
 		panic(err)

@@ -36,7 +36,7 @@ func wantStranded(t *testing.T, err error) {
 	if !errors.Is(err, WrongCluster) {
 		t.Fatalf("%v", err)
 	}
-	for _, words := range []string{`belongs to cluster "another"`, `for cluster "6f1b0a52-`, "another cluster has taken over the addresses"} {
+	for _, words := range []string{`belongs to cluster "another"`, `for cluster "6f1b0a52-`, "addresses now belong to a different cluster"} {
 		if !strings.Contains(err.Error(), words) {
 			t.Errorf("%q does not say %q", err, words)
 		}

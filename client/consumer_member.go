@@ -132,7 +132,7 @@ func (m *member) turn(ctx context.Context) (pause time.Duration, err error) {
 func (m *member) outcome(err error) error {
 	if err == nil && m.undone {
 		m.undone = false
-		return &Error{Op: "commit in consumer group " + m.group, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
+		return &Error{Op: "commit offsets of consumer group " + m.group, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
 			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
 	}
 	return err
@@ -244,7 +244,7 @@ func (m *member) tellWait(now time.Time) {
 		m.waits = now
 	case !m.told && now.Sub(m.waits) > silenceToldAfter:
 		m.told = true
-		m.client.cfg.Logger.Info("multiraftd: finished the assigned partitions; waiting for another member of the consumer group to release its partitions, which takes up to 45 s if that member has crashed", "group", m.group)
+		m.client.cfg.Logger.Info("multiraftd: this consumer has read its assigned partitions and is waiting for another member of the consumer group to release its partitions; if that member has crashed, the wait lasts up to 45 s", "group", m.group)
 	}
 }
 

@@ -29,7 +29,7 @@ var (
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
 	// ErrGap means that a node returned records whose offsets are not contiguous with the records
 	// before them.
-	ErrGap = errors.New("gap in the offsets returned by the node")
+	ErrGap = errors.New("the node returned records with a gap in their offsets")
 	// ErrLogRewound means that a disaster recovery truncated the partition below the Reader's
 	// offset, so records that were already read may have been lost or replaced. A Reader with
 	// ReadConfig.Follow does not fail; it resumes at the truncation point.
@@ -37,7 +37,7 @@ var (
 	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
 	// NewTopic.FirstOffsets. Either a node of the first release created the topic and ignored the
 	// field, or an earlier request with the same request ID specified other offsets.
-	ErrFirstOffsets = errors.New("the topic's start offsets differ from the requested ones")
+	ErrFirstOffsets = errors.New("the topic exists, but its partitions do not start at the requested offsets")
 )
 
 // Reason is the machine-readable cause of an error from a node. Test for a reason with errors.Is,
@@ -267,7 +267,7 @@ func fromStatus(op string, err error) *Error {
 // advice says what to do about a connection that did not come to be for want of TLS, or by it, or that ends in another
 // cluster. The words are part of the message that Go, gRPC or the node gives.
 var advice = []struct{ words, means string }{
-	{"the client speaks plaintext", "set --tls-ca (Config.TLS in Go)"},
+	{"the client speaks plaintext", "to connect with TLS, set --tls-ca (Config.TLS in Go)"},
 	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
 	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
 	{"tls: unknown certificate authority", "the node does not trust the CA that signed the client's certificate; --tls-cert must be signed by a CA in the node's --client-tls-ca"},
@@ -277,8 +277,8 @@ var advice = []struct{ words, means string }{
 	{"cannot validate certificate for", "the node's certificate does not cover this IP address; connect with a name in the certificate, or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
 	{"unknown service multiraft.", "this may be a node's peer address; use the node's --client-addr instead"},
 	{"looked like an HTTP/1.1 header", "this address does not serve gRPC and may be a node's --http-addr; use the node's --client-addr instead"},
-	{"and the call is for cluster", "another cluster has taken over the addresses; restart the client to use that cluster"},
-	{"who has not logged in", "set --user and --password-file (Config.User and Config.Password in Go)"},
+	{"and the call is for cluster", "the node addresses now belong to a different cluster; restart the client to use that cluster"},
+	{"who has not logged in", "to authenticate, set --user and --password-file (Config.User and Config.Password in Go)"},
 	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 

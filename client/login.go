@@ -23,7 +23,7 @@ type login struct {
 
 func (c *Config) validateLogin() (errs []error) {
 	if (c.User == "") != (c.Password == "") {
-		errs = append(errs, errors.New("client: User and Password must be set together; with a client certificate, neither is needed"))
+		errs = append(errs, errors.New("client: User and Password must be set together; omit both to authenticate with a client certificate"))
 	}
 	if strings.Contains(c.User, ":") {
 		errs = append(errs, errors.New("client: User must not contain a colon"))

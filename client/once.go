@@ -38,7 +38,7 @@ func (c *Client) appendTo(ctx context.Context, topic string, partition int, reco
 
 func (c *Client) appendAs(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
-		return Receipt{}, refuse(UnknownPartition, codes.NotFound, "topic %s has partitions 0 to %d, not %d", desc.GetName(), len(desc.GetPartitions())-1, partition)
+		return Receipt{}, refuse(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", desc.GetName(), len(desc.GetPartitions())-1, partition)
 	}
 	item, err := onceItem(desc, partition, records)
 	if err != nil {

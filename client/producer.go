@@ -217,7 +217,7 @@ func (p *Producer) accepted(b []byte) ([]byte, error) {
 
 func (p *Producer) checkPartition(partition int) error {
 	if n := p.Partitions(); partition < 0 || partition >= n {
-		return refuse(UnknownPartition, codes.NotFound, "topic %s has partitions 0 to %d, not %d", p.topic, n-1, partition)
+		return refuse(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", p.topic, n-1, partition)
 	}
 	return nil
 }
@@ -243,7 +243,7 @@ func (p *Producer) reserve(ctx context.Context, bytes int) error {
 		select {
 		case <-space:
 		case <-ctx.Done():
-			err = fmt.Errorf("append: the buffer is full: %w", ctx.Err())
+			err = fmt.Errorf("append: the producer's buffer is full: %w", ctx.Err())
 		}
 		p.mu.Lock()
 		if err != nil {

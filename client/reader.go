@@ -119,7 +119,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, err
 	}
 	if int(cfg.Partition) >= len(desc.GetPartitions()) {
-		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has partitions 0 to %d, not %d",
+		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
 			topic, len(desc.GetPartitions())-1, cfg.Partition)}
 	}
 	return &Reader{client: c, cfg: cfg, topic: topic, id: desc.GetTopicId(), start: cfg.From, end: -1, recovery: cfg.Recovery,
@@ -298,7 +298,7 @@ func (r *Reader) unreadable(err error) error {
 }
 
 func (r *Reader) gap(base int64) error {
-	return fmt.Errorf("read %s/%d: %w: offset %d follows %d", r.topic, r.cfg.Partition, ErrGap, base, r.next-1)
+	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, base, r.next-1)
 }
 
 // receive takes one response, from a new stream if need be. It returns an error only to be passed on.

@@ -51,7 +51,7 @@ func (d *directory) explain(e *Error) *Error {
 		return e
 	}
 	told := *e
-	told.Message = "no node is reachable: " + answers + "; check that the nodes are running and that these are their client addresses"
+	told.Message = "no node is reachable: " + answers + "; check that the nodes are running and that each address is a node's client address"
 	return &told
 }
 

@@ -91,7 +91,7 @@ func (t *NewTopic) proto(requestID []byte) *multiraftv1.CreateTopicRequest {
 func (t *NewTopic) began(offsets []int64) error {
 	for p := range int(t.Partitions) {
 		if want, has := nth(t.FirstOffsets, p), nth(offsets, p); has != want {
-			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, not %d", t.Name, ErrFirstOffsets, p, has, want)
+			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, but offset %d was requested", t.Name, ErrFirstOffsets, p, has, want)
 		}
 	}
 	return nil
@@ -167,7 +167,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.do(ctx, request{op: "add partitions to " + name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
 			ready = resp.GetReady()
 			return err

@@ -61,7 +61,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 		wg.Go(func() {
 			answer, err := c.traceAt(ctx, n.GetClientAddr(), id)
 			if answers[i] = answer; err != nil {
-				errs[i] = fmt.Errorf("node %d: %w", n.GetNodeId(), err)
+				errs[i] = fmt.Errorf("get spans from node %d: %w", n.GetNodeId(), err)
 			}
 		})
 	}

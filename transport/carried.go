@@ -24,7 +24,7 @@ func carry(f *raftv1.Frame, group uint64, beside []trace.Carried) {
 // errDropped is, by fate, why what was to be sent was not.
 var errDropped = func() (errs [fates]error) {
 	for f := range fates {
-		errs[f] = errors.New("dropped: " + f.String())
+		errs[f] = errors.New("Raft message dropped before sending: " + f.String())
 	}
 	return errs
 }()

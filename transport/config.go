@@ -120,19 +120,19 @@ func (c *Config) Validate() error {
 		faults = append(faults, errors.New("field Probe is required"))
 	}
 	if c.EnvelopeBytesMax < bulkEnvelopeBytesMin || c.EnvelopeBytesMax > math.MaxInt32/2 {
-		faults = append(faults, fmt.Errorf("value of EnvelopeBytesMax is %d, want %d to %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
+		faults = append(faults, fmt.Errorf("field EnvelopeBytesMax is %d, but must be between %d and %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
 	}
 	if c.QueueBytesMax < c.EnvelopeBytesMax {
-		faults = append(faults, fmt.Errorf("value of QueueBytesMax is %d, want at least EnvelopeBytesMax, %d", c.QueueBytesMax, c.EnvelopeBytesMax))
+		faults = append(faults, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
 	if c.PartialBytesMax < c.FrameBytesMax() {
-		faults = append(faults, fmt.Errorf("value of PartialBytesMax is %d, want at least the largest frame, %d", c.PartialBytesMax, c.FrameBytesMax()))
+		faults = append(faults, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialBytesMax, c.FrameBytesMax()))
 	}
 	if c.SnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
-		faults = append(faults, fmt.Errorf("values of SnapshotsMax, SnapshotBytesPerSecond and SnapshotStallTimeout are %d, %d and %v, want more than 0", c.SnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
+		faults = append(faults, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.SnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
 	if c.HandshakeTimeout <= 0 {
-		faults = append(faults, fmt.Errorf("value of HandshakeTimeout is %v, want more than 0", c.HandshakeTimeout))
+		faults = append(faults, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
 	}
 	if len(faults) == 0 {
 		return nil
@@ -155,7 +155,7 @@ func (id *Identity) handshake(to uint64) *raftv1.Handshake {
 // validate: the zero Identity refuses.
 func (id *Identity) validate() error {
 	if id.Cluster == "" || id.StoreID == "" || id.Node == 0 || id.Start.Number == 0 || len(id.Start.ID) != bootIDBytes || !id.Start.Valid() {
-		return fmt.Errorf("%w: identity: cluster, store, node, start and a boot id of %d bytes are required", ErrConfig, bootIDBytes)
+		return fmt.Errorf("%w: the node's Identity must set Cluster, StoreID, Node, and a valid Start with a boot ID of %d bytes", ErrConfig, bootIDBytes)
 	}
 	return nil
 }

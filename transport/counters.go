@@ -45,8 +45,8 @@ type namedCounter struct {
 
 func (c *Counters) plain() []namedCounter {
 	return []namedCounter{
-		{"transport_frames_sent_total", "Frames sent to peers.", &c.FramesSent},
-		{"transport_frames_received_total", "Frames received from peers.", &c.FramesReceived},
+		{"transport_frames_sent_total", "Frames (batches of messages) sent to peers.", &c.FramesSent},
+		{"transport_frames_received_total", "Frames (batches of messages) received from peers.", &c.FramesReceived},
 		{"transport_envelopes_sent_total", "Raft messages sent to peers, excluding heartbeats.", &c.EnvelopesSent},
 		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.", &c.EnvelopesReceived},
 		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.", &c.HeartbeatsSent},
@@ -57,11 +57,11 @@ func (c *Counters) plain() []namedCounter {
 		{"transport_controls_folded_total", "Queued control messages that were replaced by a newer message before being sent.", &c.ControlsFolded},
 		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.ReportsSent},
 		{"transport_reports_folded_total", "Queued status reports that were replaced by a newer report before being sent.", &c.ReportsFolded},
-		{"transport_losses_reported_total", "Notifications to Raft groups that an append sent to a peer was lost or may have been lost.", &c.LossesReported},
+		{"transport_losses_reported_total", "Times that the transport notified a Raft group that an AppendEntries message to a peer may have been lost.", &c.LossesReported},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
-		{"transport_connects_total", "Peer connections (Exchange streams) that this node opened and that completed the handshake.", &c.Connects},
-		{"transport_connections_lost_total", "Established peer connections (Exchange streams) that were lost.", &c.ConnectionsLost},
+		{"transport_connects_total", "Connections that this node opened to peers, counted after a successful handshake.", &c.Connects},
+		{"transport_connections_lost_total", "Established peer connections that were lost.", &c.ConnectionsLost},
 		{"transport_connect_failures_total", "Failed attempts to connect to a peer.", &c.ConnectFailures},
 		{"transport_rpcs_total", "Unary AppendEntries and RequestVote calls accepted by this node.", &c.RPCs},
 		{"transport_snapshots_sent_total", "Snapshot transfers started by this node.", &c.SnapshotsSent},
@@ -77,7 +77,7 @@ func (c *Counters) plain() []namedCounter {
 func (c *Counters) inproc() []namedCounter {
 	return []namedCounter{
 		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
-		{"transport_inproc_chunks_lost_total", "Snapshot chunks and responses that the in-process test network dropped with their stream.", &c.SnapshotChunksLost},
+		{"transport_inproc_chunks_lost_total", "Snapshot chunks and responses lost because the in-process test network broke their stream.", &c.SnapshotChunksLost},
 		{"transport_inproc_frames_lost_total", "Frames that the in-process test network deliberately dropped.", &c.FramesLost},
 		{"transport_inproc_frames_doubled_total", "Frames that the in-process test network deliberately delivered twice.", &c.FramesDoubled},
 		{"transport_inproc_frames_late_total", "Frames that the in-process test network deliberately delayed.", &c.FramesLate},
@@ -115,7 +115,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("transport_frame_envelopes", "", "", "Number of Raft messages per frame, excluding heartbeats. Frames with no such message are not counted.", c.FrameEnvelopes.Read())
+	f("transport_frame_envelopes", "", "", "Number of Raft messages, excluding heartbeats, batched into one network frame. Frames with a count of 0 are not recorded.", c.FrameEnvelopes.Read())
 }
 
 // EnvelopesDropped returns how many envelopes and heartbeats met the fate.

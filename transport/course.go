@@ -116,7 +116,7 @@ func (c *course) answered(resp *raftv1.InstallSnapshotResponse) (over bool, err 
 	case c.whole && to == c.size:
 		i = len(c.offsets)
 	default:
-		return true, fmt.Errorf("%w: the receiver requested byte %d, which is not the start of a chunk", ErrSnapshotPosition, to)
+		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotPosition, to)
 	}
 	c.next = i
 	if to > c.furthest {

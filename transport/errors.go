@@ -9,7 +9,7 @@ import (
 
 // Refusals of a handshake or of a unary RPC's header (rules 19 and 20).
 var (
-	ErrMalformed      = errors.New("malformed header or handshake")
+	ErrMalformed      = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster   = errors.New("peer belongs to a different cluster")
 	ErrWrongNode      = errors.New("node ID mismatch")
 	ErrWrongStore     = errors.New("node is using a different data directory than before")
@@ -17,10 +17,10 @@ var (
 	ErrCopiedStore    = errors.New("node was started from a copy of its data directory")
 	ErrWrongCert      = errors.New("TLS certificate is not valid for this node ID")
 	ErrOtherExchange  = errors.New("another process with the same node ID is already connected")
-	ErrTooManyNodes   = errors.New("too many distinct nodes have connected")
+	ErrTooManyNodes   = errors.New("too many different nodes have connected to this node")
 	ErrOldBuild       = errors.New("a later build is needed")
 	ErrOldDisk        = errors.New("the cluster was recovered without the node's disk")
-	ErrLaterRecovery  = errors.New("the cluster was recovered without this node's data directory")
+	ErrLaterRecovery  = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
 )
 
 // Ends of an Exchange.

@@ -67,7 +67,7 @@ func (s *incarnations) admit(h *raftv1.Handshake) error {
 	defer s.mu.Unlock()
 	seen, ok := s.seen[node]
 	if !ok && len(s.seen) >= nodesSeenMax && s.stranger(node) {
-		return fmt.Errorf("%w: the limit is %d", ErrTooManyNodes, nodesSeenMax)
+		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, nodesSeenMax)
 	}
 	// Metadata outranks memory: a store that is registered displaces one that merely came first, and so does a start.
 	if ok && registered != theStart && !(registered == theStore && seen.store != claim.store) {
@@ -104,16 +104,16 @@ func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
 		return err
 	}
 	if h.GetStoreId() == "" {
-		return fmt.Errorf("%w: store_id is empty", ErrMalformed)
+		return fmt.Errorf("%w: the handshake's store_id is empty", ErrMalformed)
 	}
 	if n := proto.Size(h); n > handshakeBytesMax {
-		return fmt.Errorf("%w: handshake of %d bytes, want at most %d", ErrMalformed, n, handshakeBytesMax)
+		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformed, n, handshakeBytesMax)
 	}
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
-		return fmt.Errorf("%w: earlier_boot_ids: want at most %d, of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
+		return fmt.Errorf("%w: earlier_boot_ids must contain at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
 	}
 	if h.GetToNode() != s.self.Node {
-		return fmt.Errorf("%w: to_node is %d, this is node %d", ErrWrongNode, h.GetToNode(), s.self.Node)
+		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.Node)
 	}
 	return nil
 }
@@ -125,9 +125,9 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 	case h.GetClusterId() != s.self.Cluster:
 		return fmt.Errorf("%w: header.cluster_id is %.40q, but this cluster is %q", ErrWrongCluster, h.GetClusterId(), s.self.Cluster)
 	case h.GetFromNode() == 0:
-		return fmt.Errorf("%w: header.from_node is 0", ErrMalformed)
+		return fmt.Errorf("%w: header.from_node must not be 0", ErrMalformed)
 	case h.GetStartNumber() == 0:
-		return fmt.Errorf("%w: header.start_number is 0", ErrMalformed)
+		return fmt.Errorf("%w: header.start_number must not be 0", ErrMalformed)
 	case len(h.GetBootId()) != bootIDBytes:
 		return fmt.Errorf("%w: header.boot_id has %d bytes, want %d", ErrMalformed, len(h.GetBootId()), bootIDBytes)
 	case h.GetFromNode() == s.self.Node:
@@ -141,9 +141,9 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 func (id *Identity) checkRecovery(node, recovery uint64) error {
 	switch {
 	case recovery < id.Recovery:
-		return fmt.Errorf("%w: the data directory of node %d predates the recovery", ErrOldDisk, node)
+		return fmt.Errorf("%w: the data directory of node %d predates the disaster recovery", ErrOldDisk, node)
 	case recovery > id.Recovery:
-		return fmt.Errorf("%w: node %d belongs to the recovered cluster", ErrLaterRecovery, node)
+		return fmt.Errorf("%w: peer node %d belongs to the recovered cluster, but this node does not", ErrLaterRecovery, node)
 	}
 	return nil
 }
@@ -164,9 +164,9 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 	case !ok:
 		return nothing, nil
 	case r.StoreID != "" && claim.store != "" && claim.store != r.StoreID:
-		return nothing, fmt.Errorf("%w: node %d is registered with store %s, not %.40q", ErrWrongStore, node, r.StoreID, claim.store)
+		return nothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.store)
 	case claim.start.Number < r.Start.Number:
-		return nothing, fmt.Errorf("%w: node %d is registered with start number %d, not %d", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
+		return nothing, fmt.Errorf("%w: node %d is registered as having started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
 	case claim.store != "" && !claim.start.Follows(r.Start), claim.start.ForkedFrom(r.Start):
 		return nothing, copied(node, r.Start, claim.start)
 	case r.StoreID == "":
@@ -178,15 +178,15 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 }
 
 func copied(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: the recorded start number %d of node %d is not in the history of its current start number %d", ErrCopiedStore, known.Number, node, claim.Number)
+	return fmt.Errorf("%w: the data directory of node %d (start count %d) has no record of the node's last known start (start count %d)", ErrCopiedStore, node, claim.Number, known.Number)
 }
 
 func checkSeen(node uint64, seen, claim incarnation) error {
 	switch {
 	case claim.store != "" && claim.store != seen.store:
-		return fmt.Errorf("%w: the store ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
+		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
 	case claim.start.Number < seen.start.Number:
-		return fmt.Errorf("%w: node %d previously sent start number %d and now sends %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
+		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):
 		return copied(node, seen.start, claim.start)
 	}

@@ -389,7 +389,7 @@ func (n *Inproc) delay(latePerMille uint64) time.Duration {
 func marshal(f *raftv1.Frame) []byte {
 	b, err := proto.Marshal(f)
 	if err != nil {
-		panic(fmt.Sprintf("transport: a frame cannot be marshalled: %v", err))
+		panic(fmt.Sprintf("transport: cannot marshal a frame: %v", err))
 	}
 	return b
 }
@@ -397,7 +397,7 @@ func marshal(f *raftv1.Frame) []byte {
 func unmarshal(b []byte) *raftv1.Frame {
 	f := &raftv1.Frame{}
 	if err := proto.Unmarshal(b, f); err != nil {
-		panic(fmt.Sprintf("transport: a frame that was marshalled cannot be unmarshalled: %v", err))
+		panic(fmt.Sprintf("transport: cannot unmarshal a frame that was just marshaled: %v", err))
 	}
 	return f
 }

@@ -67,7 +67,7 @@ func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 	n.schedule(0, func() {
 		if refused {
 			n.counters.SnapshotsRefused.Add(1)
-			s.Ended(nil, fmt.Errorf("%w: %d are being sent", ErrTooManySnapshots, busy))
+			s.Ended(nil, fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, busy))
 			return
 		}
 		if displaced != nil {
@@ -148,7 +148,7 @@ func (n *Inproc) spoil(req *raftv1.InstallSnapshotRequest) []byte {
 	}
 	b, err := proto.Marshal(req)
 	if err != nil {
-		panic(fmt.Sprintf("transport: a chunk cannot be marshalled: %v", err))
+		panic(fmt.Sprintf("transport: cannot marshal a snapshot chunk: %v", err))
 	}
 	return b
 }
@@ -169,7 +169,7 @@ func (o *inprocSnapshot) arrive(b []byte, lost bool, attempt int) {
 	}
 	req := &raftv1.InstallSnapshotRequest{}
 	if err := proto.Unmarshal(b, req); err != nil {
-		panic(fmt.Sprintf("transport: a chunk that was marshalled cannot be unmarshalled: %v", err))
+		panic(fmt.Sprintf("transport: cannot unmarshal a snapshot chunk that was just marshaled: %v", err))
 	}
 	o.net.counters.SnapshotChunksReceived.Add(1)
 	o.watch(attempt)

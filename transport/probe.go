@@ -19,7 +19,7 @@ func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.Pro
 	conn, err := dial.Node(addr, grpc.WithTransportCredentials(certs.Dial(nil, nil)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeBytesMax)))
 	if err != nil {
-		return nil, fmt.Errorf("probe %s: %w", addr, err)
+		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}
 	defer func() { _ = conn.Close() }() // it reports only that it was closed before
 	var who grpcpeer.Peer
@@ -28,7 +28,7 @@ func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.Pro
 		err = speaksFor(tlsfiles.CertOf(grpcpeer.NewContext(ctx, &who)), resp.GetNodeId())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("probe %s: %w", addr, err)
+		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}
 	return resp, nil
 }

@@ -89,7 +89,7 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.incarnation.same(h) {
-		return fmt.Errorf("%w: node %d, start number %d", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
+		return fmt.Errorf("%w: node %d is connected from a process with start count %d", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
 	}
 	return se.incarnations.checkHeader(h)
 }
@@ -172,7 +172,7 @@ func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, erro
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
-			return nil, fmt.Errorf("%w: the first message of an Exchange must be a handshake", ErrMalformed)
+			return nil, fmt.Errorf("%w: the first message of an Exchange stream must be a handshake", ErrMalformed)
 		}
 		return r.m.GetHandshake(), r.err
 	case <-late.C:
@@ -252,7 +252,7 @@ func (x *inbound) read(stream exchangeServer) {
 
 func (x *inbound) checkFrame(f *raftv1.Frame) error {
 	if f == nil {
-		return fmt.Errorf("%w: only frames may follow the handshake", ErrMalformed)
+		return fmt.Errorf("%w: every message after the handshake of an Exchange stream must be a frame", ErrMalformed)
 	}
 	if !sameHeader(f.GetHeader(), x.header) {
 		return ErrForeignFrame

@@ -33,9 +33,9 @@ func (t *Transport) startSending(to uint64, s SnapshotSource) error {
 	case t.closed || se == nil:
 		return ErrClosed
 	case p == nil:
-		return fmt.Errorf("%w: node %d", ErrUnknownNode, to)
+		return fmt.Errorf("%w: cannot send a snapshot to node %d", ErrUnknownNode, to)
 	case len(t.snapshotsOut) >= t.cfg.SnapshotsMax && !t.displace(to):
-		return fmt.Errorf("%w: %d are being sent", ErrTooManySnapshots, len(t.snapshotsOut))
+		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.snapshotsOut))
 	}
 	o := &outgoingSnapshot{t: t, node: to, addr: p.addr, source: s, course: newCourse(s, se.header)}
 	o.ctx, o.cancel = context.WithCancelCause(t.ctx)

@@ -49,7 +49,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 		select {
 		case c := <-chunks:
 			if errors.Is(c.err, io.EOF) {
-				return nil, fmt.Errorf("%w: the stream ended before the last chunk", ErrMalformed)
+				return nil, fmt.Errorf("%w: the snapshot stream ended before the last chunk", ErrMalformed)
 			}
 			if c.err != nil {
 				return nil, c.err
@@ -132,7 +132,7 @@ func (t *Transport) enterSnapshot(h *raftv1.Header, key snapshotKey, in *snapsho
 	defer t.mu.Unlock()
 	old := t.snapshotsIn[key]
 	if old == nil && len(t.snapshotsIn) >= t.cfg.SnapshotsMax {
-		return fmt.Errorf("%w: %d are being received", ErrTooManySnapshots, len(t.snapshotsIn))
+		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.snapshotsIn))
 	}
 	if old != nil {
 		old.end(ErrSuperseded)

@@ -10,7 +10,7 @@ import (
 
 // What calls on the peer address get that are too many.
 var (
-	errTooManyCalls       = status.Error(codes.ResourceExhausted, "too many calls on this node's peer address")
+	errTooManyCalls       = status.Error(codes.ResourceExhausted, "too many calls are in progress on this node's peer address")
 	errTooManyConnections = status.Error(codes.ResourceExhausted, "too many connections to this node's peer address")
 	errTooMuchInflated    = status.Error(codes.ResourceExhausted, "too many compressed requests are in progress on this node's peer address")
 )

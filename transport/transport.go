@@ -90,7 +90,7 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPC) error {
 	case t.closed:
 		return ErrClosed
 	case t.session.Load() != nil:
-		return fmt.Errorf("%w: started twice", ErrConfig)
+		return fmt.Errorf("%w: the transport was already started", ErrConfig)
 	}
 	t.session.Store(&session{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnations(id, t.cfg.Known, t.hasAddress)})
 	t.reconcilePeers()
@@ -124,7 +124,7 @@ func (t *Transport) Carry(to uint64, e *raftv1.Envelope, beside []trace.Carried)
 	t.counters.envelope(fate)
 	if fate == EnvelopeTooBig {
 		// Rule 2 is broken: the group cannot replicate past this entry.
-		t.cfg.Logger.Error("message is too large for the transport", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
+		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
 	}
 }
 

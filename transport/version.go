@@ -25,7 +25,7 @@ func (t *Transport) RequireVersion(v uint32) {
 // checkVersion refuses who knows less than what is required. known is what its handshake says.
 func (t *Transport) checkVersion(node uint64, known uint32) error {
 	if required := t.required.Load(); known < required {
-		return fmt.Errorf("%w: the cluster uses version %d, which the build on node %d does not support", ErrOldBuild, required, node)
+		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support", ErrOldBuild, required, node)
 	}
 	return nil
 }

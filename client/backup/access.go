@@ -87,15 +87,15 @@ func (a *Access) check() error {
 		return nil
 	}
 	if len(a.Users) > usersMax || len(a.Rules) > usersMax {
-		return damaged(manifestName, "%d users and %d ACLs; the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
+		return damaged(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
 	}
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return damaged(manifestName, "the entry for user %.80q is invalid or out of order", u.Name)
+			return damaged(manifestName, "user %.80q has an invalid name, has too many SCRAM credentials, or is not listed in name order", u.Name)
 		}
 		for _, k := range u.Keys {
 			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {
-				return damaged(manifestName, "the password keys of user %.80q are too long", u.Name)
+				return damaged(manifestName, "the SCRAM credentials of user %.80q are too long", u.Name)
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func (b *run) readAccess(ctx context.Context, m *Manifest) error {
 	}
 	m.Access = accessOf(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
-		b.note("users were backed up without password keys and will need new passwords after a restore; to include the keys, enable authorization and run the backup as a super user (--admins)")
+		b.note("users were backed up without their SCRAM credentials and will need new passwords after a restore; to include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
 	b.progress.moves.Add(1)
 	return nil
@@ -199,7 +199,7 @@ func (r *restore) admit(ctx context.Context) error {
 		r.options.Note(fmt.Sprintf("users and ACLs were not restored: %v", err))
 		return nil
 	case err != nil:
-		return fmt.Errorf("restore of users and ACLs: %w", err)
+		return fmt.Errorf("cannot restore users and ACLs: %w", err)
 	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(there.GetUsers()) > 1):
 		if !allThere(a, there, rules) {
 			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; use --users add to add the missing ones from the backup")
@@ -229,7 +229,7 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{Mechanism: k.Mechanism, Salt: k.Salt, Iterations: k.Iterations, StoredKey: k.StoredKey, ServerKey: k.ServerKey})
 		}
 		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
-			return fmt.Errorf("restore of user %s: %w", u.Name, err)
+			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
 		}
 		if made++; len(u.Keys) == 0 {
 			locked = append(locked, u.Name)
@@ -242,12 +242,12 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 			rules = append(rules, a.Rules[i].proto())
 		}
 		if _, err := r.client.ChangeRules(ctx, rules, nil); err != nil {
-			return fmt.Errorf("restore of ACLs: %w", err)
+			return fmt.Errorf("cannot restore ACLs: %w", err)
 		}
 	}
 	if a.Quota != nil && there.Quota == nil {
 		if err := r.client.SetQuota(ctx, "", a.Quota.proto()); err != nil {
-			return fmt.Errorf("restore of quotas: %w", err)
+			return fmt.Errorf("cannot restore quotas: %w", err)
 		}
 	}
 	r.sayAdmitted(a, there, made, locked)

@@ -85,7 +85,7 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	default:
 		switch undone := t.discard(ctx); {
 		case undone == nil:
-			err = fmt.Errorf("%w; %s is unchanged", err, t.path)
+			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.path)
 		case b.points:
 			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files left by this run", err)
 		default:
@@ -247,7 +247,7 @@ func (b *run) newManifest(cluster string) (*Manifest, error) {
 		return m, nil
 	}
 	if b.old.Cluster != cluster {
-		return nil, fmt.Errorf("backup: %s: %w: its cluster ID is %s, but this cluster's ID is %s; choose another location", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
+		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
 	}
 	m.ID, m.Topics, m.Points, m.Unused = b.old.ID, slices.Clone(b.old.Topics), b.old.Points, slices.Clone(b.old.Unused)
 	for i := range m.Topics { // they change; the old manifest does not

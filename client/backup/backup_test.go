@@ -261,7 +261,7 @@ func TestRetentionThatIsFasterThanTheBackupIsSaid(t *testing.T) {
 	chase(r, copyTriesMax)
 	dir := fresh(t)
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, ErrRetired, "a/0", "each of 5 attempts")
+	wantError(t, err, ErrRetired, "a/0", "all 5 attempts")
 	wantGone(t, dir)
 }
 

@@ -102,7 +102,7 @@ func (s *resumption) commit(ctx context.Context, group string) (left string, err
 	case len(there.GetMembers()) > 0:
 		return "the consumer group has active members", nil
 	case !s.asInBackup(there):
-		return "the consumer group has committed other offsets in this cluster", nil
+		return "the consumer group already has committed offsets that differ from the backup", nil
 	}
 	for some := range slices.Chunk(s.offsets[group], committedAtOnce) {
 		err := s.client.CommitOffsets(ask, group, some...)

@@ -106,7 +106,7 @@ func TestConsumersThatHaveComeToSomethingElseStayWhereTheyAre(t *testing.T) {
 			left[g.Name] = g.Left
 		}
 	}
-	if want := map[string]string{"g": "the consumer group has committed other offsets in this cluster", "h": "the consumer group has active members"}; !reflect.DeepEqual(left, want) {
+	if want := map[string]string{"g": "the consumer group already has committed offsets that differ from the backup", "h": "the consumer group has active members"}; !reflect.DeepEqual(left, want) {
 		t.Errorf("%v", left)
 	}
 	to.wantCommitted("g", "other/0=0")
@@ -152,7 +152,7 @@ func TestConsumersOfARenumberedPartitionGoOnWithTheSameRecord(t *testing.T) {
 	}
 	// What was begun with other offsets can't go on with these.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, not 2")
+	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, but offset 2 was requested")
 }
 
 func TestWhoHasCommittedWhatIsNotInTheBackupGoesOnWithinIt(t *testing.T) {
@@ -162,7 +162,7 @@ func TestWhoHasCommittedWhatIsNotInTheBackupGoesOnWithinIt(t *testing.T) {
 	r.commit("behind", "a", 0, 0)
 	dir := fresh(t)
 	res := r.backup(dir)
-	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in a/0 from 1000 to 313") || !strings.Contains(res.Notes[1], "behind in a/0 from 0 to 1") {
+	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in a/0 from offset 1000 to 313") || !strings.Contains(res.Notes[1], "behind in a/0 from offset 0 to 1") {
 		t.Errorf("%q", res.Notes)
 	}
 	to := newRig(t)

@@ -153,10 +153,10 @@ func (c *copying) copy(ctx context.Context) (err error) {
 			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location: %w", where, ErrShorter, c.partition.End, err)
 		}
 		if c.partition.Start != notCopied {
-			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which the partition no longer has; start a new backup in another location: %w", where, ErrRetired, c.partition.End, err)
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, but the partition no longer contains that offset; start a new backup in another location: %w", where, ErrRetired, c.partition.End, err)
 		}
 		if try == copyTriesMax {
-			return fmt.Errorf("backup of %s: %w, in each of %d attempts: retention is faster than the backup: %w", where, ErrRetired, try, err)
+			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster than the backup copies them: %w", where, ErrRetired, try, err)
 		}
 	}
 }

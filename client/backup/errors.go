@@ -37,13 +37,13 @@ var (
 	// ErrOffsets means that the original offsets cannot be preserved, typically because a partition
 	// starts above offset 0 and the cluster version does not support that. See
 	// RestoreOptions.Renumber.
-	ErrOffsets = errors.New("the original offsets cannot be preserved")
+	ErrOffsets = errors.New("the records cannot be restored at their original offsets")
 	// ErrForeign means that a target topic contains records that did not come from the backup.
 	ErrForeign = errors.New("the topic contains records that are not from the backup")
 )
 
 // ErrStalled means that a backup or restore made no progress for twice its Timeout.
-var ErrStalled = errors.New("no progress")
+var ErrStalled = errors.New("the backup or restore made no progress")
 
 func damaged(where, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", ErrDamaged, where, fmt.Sprintf(format, args...))

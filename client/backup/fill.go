@@ -25,7 +25,7 @@ func (r *restore) fill(ctx context.Context, restored []Restored, largest map[uin
 	r.progress.begin("appending", total, partitions)
 	for i := range restored {
 		if err := r.fillTopic(ctx, &restored[i], largest[restored[i].Topic.ID]); err != nil {
-			return fmt.Errorf("restore of %s: %w", restored[i].As, err)
+			return fmt.Errorf("cannot restore topic %s: %w", restored[i].As, err)
 		}
 	}
 	return nil
@@ -221,9 +221,9 @@ func (l *ledger) acked(a client.Ack) {
 		return
 	case a.Err != nil:
 		// Not %w: an outcome that is unknown here is known to the next restore, which looks.
-		l.err = fmt.Errorf("partition %d at offset %d: %v", a.Partition, want, a.Err)
+		l.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
 	case a.Receipt.Offset != want:
-		l.err = fmt.Errorf("partition %d: %w: the record with offset %d in the backup was stored at offset %d; stop other producers, delete the topic and restore again",
+		l.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
 	if l.err != nil {
@@ -250,7 +250,7 @@ func (l *ledger) complete() error {
 	defer l.mu.Unlock()
 	for p, end := range l.ends {
 		if l.next[p] != end {
-			return fmt.Errorf("partition %d ends at offset %d after the restore, but at %d in the backup", p, l.next[p], end)
+			return fmt.Errorf("the restored partition %d ends at offset %d, but should end at offset %d", p, l.next[p], end)
 		}
 	}
 	return nil

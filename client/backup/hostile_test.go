@@ -129,39 +129,39 @@ func fileDamages(t *testing.T) map[string]func(v *victim) {
 		},
 		"manifest specifies ": func(v *victim) { v.segment(func([]byte) []byte { return []byte(tree(v.T, v.dir)["/"+segmentB0]) }) },
 		// The manifest agrees, so it was no accident.
-		"at byte 0: invalid batch length of 2147483659":        func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
-		"at byte 0: invalid batch length of -2147483636":       func(v *victim) { v.sealed(put32(8, 1<<31)) },
-		"at byte 0: invalid batch length of 12 bytes":          func(v *victim) { v.sealed(put32(8, 0)) },
-		"at byte 0: the remaining 5 bytes":                     func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
-		"malformed: record count":                              func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
-		"malformed: attributes":                                func(v *victim) { v.sealed(flip(21)) },
-		"malformed: producer id":                               func(v *victim) { v.sealed(put32(43, 1<<31)) },
-		"malformed: records: record 0 does":                    func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
-		"0: a batch has 1 records starting at offset 512, but": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
+		"at byte 0: invalid batch length of 2147483659":       func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
+		"at byte 0: invalid batch length of -2147483636":      func(v *victim) { v.sealed(put32(8, 1<<31)) },
+		"at byte 0: invalid batch length of 12 bytes":         func(v *victim) { v.sealed(put32(8, 0)) },
+		"at byte 0: the remaining 5 bytes":                    func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
+		"malformed: record count":                             func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
+		"malformed: attributes":                               func(v *victim) { v.sealed(flip(21)) },
+		"malformed: producer id":                              func(v *victim) { v.sealed(put32(43, 1<<31)) },
+		"malformed: records: the size of record 0 does":       func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
+		"at byte 0 has 1 records starting at offset 512, but": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
 	}
 }
 
 // manifestDamages are what the manifest may have suffered.
 func manifestDamages() map[string]func(v *victim) {
 	return map[string]func(v *victim){
-		manifestName + ": the checksum":             func(v *victim) { v.raw(replace(`"replicas": 3`, `"replicas": 1`)) },
-		manifestName + ": the checksum does":        func(v *victim) { v.raw(replace(`"checksum": "`, `"checksum": "0`)) },
-		manifestName + ": the file was edited":      func(v *victim) { v.raw(replace(`"version": 1`, `"version":  1`)) },
-		manifestName + ": the file was edited or":   func(v *victim) { v.raw(replace(`"format"`, `"FORMAT"`)) },
-		manifestName + ": the file was edited or r": func(v *victim) { v.raw(replace(`"format"`, `"more": 1, "format"`)) },
-		manifestName + ": unexpected end":           func(v *victim) { v.raw(cut(100)) },
-		manifestName + ": unexpected end of":        func(v *victim) { v.raw(func([]byte) []byte { return nil }) },
-		manifestName + ": the file declares format": func(v *victim) { v.manifest(func(m *Manifest) { m.Format = "tar" }) },
+		manifestName + ": the manifest's checksum":      func(v *victim) { v.raw(replace(`"replicas": 3`, `"replicas": 1`)) },
+		manifestName + ": the manifest's checksum does": func(v *victim) { v.raw(replace(`"checksum": "`, `"checksum": "0`)) },
+		manifestName + ": the file was edited":          func(v *victim) { v.raw(replace(`"version": 1`, `"version":  1`)) },
+		manifestName + ": the file was edited or":       func(v *victim) { v.raw(replace(`"format"`, `"FORMAT"`)) },
+		manifestName + ": the file was edited or r":     func(v *victim) { v.raw(replace(`"format"`, `"more": 1, "format"`)) },
+		manifestName + ": unexpected end":               func(v *victim) { v.raw(cut(100)) },
+		manifestName + ": unexpected end of":            func(v *victim) { v.raw(func([]byte) []byte { return nil }) },
+		manifestName + ": the manifest declares format": func(v *victim) { v.manifest(func(m *Manifest) { m.Format = "tar" }) },
 		`backup_id ""`:                              func(v *victim) { v.manifest(func(m *Manifest) { m.ID = "" }) },
 		`cluster_id ""`:                             func(v *victim) { v.manifest(func(m *Manifest) { m.Cluster = "" }) },
 		`"../../etc" is not a valid topic name`:     func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" }) },
 		`".." is not a valid topic name`:            func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = ".." }) },
 		"topic b is listed twice":                   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Name = "b" }) },
-		"topic IDs are out of order: 1 follows 1":   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
-		"topic IDs are out of order: 0 follows 0":   func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
+		"topic ID 1 follows topic ID 1":             func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
+		"topic ID 0 follows topic ID 0":             func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
 		"has 0 partitions":                          func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = nil }) },
 		"has 1001 partitions":                       func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions = make([]Partition, 1001) }) },
-		"has no replicas":                           func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
+		"has a replication factor of 0":             func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
 		"has a negative retention":                  func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 }) },
 		"partition 2 where partition 1 is expected": func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[1].Partition = 2 }) },
 		"offsets -1 to -1": func(v *victim) {
@@ -169,28 +169,28 @@ func manifestDamages() map[string]func(v *victim) {
 				m.Topics[0].Partitions[1] = Partition{Partition: 1, Start: -1, End: -1, Segments: []Segment{}}
 			})
 		},
-		"offsets 0 to 999, but its segments":          func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
-		"0 to 0, but the next expected offset is 0":   func(v *victim) { v.manifest(func(m *Manifest) { a0(m).End = 0 }) },
-		"5 to 313, but the next expected offset is 0": func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Start = 5 }) },
-		`"../../../etc/passwd" is not a valid`:        func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "../../../etc/passwd" }) },
-		`"/etc/passwd" is not a valid file name`:      func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "/etc/passwd" }) },
-		"invalid size (0 bytes)":                      func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Bytes = 0 }) },
-		`sha256 ("x")`:                                func(v *victim) { v.manifest(func(m *Manifest) { a0(m).SHA256 = "x" }) },
+		"offsets 0 to 999, but its segment files":                      func(v *victim) { v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
+		"0 to 0; expected a non-empty range that starts at offset 0":   func(v *victim) { v.manifest(func(m *Manifest) { a0(m).End = 0 }) },
+		"5 to 313; expected a non-empty range that starts at offset 0": func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Start = 5 }) },
+		`"../../../etc/passwd" is not a valid`:                         func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "../../../etc/passwd" }) },
+		`"/etc/passwd" is not a valid file name`:                       func(v *victim) { v.manifest(func(m *Manifest) { a0(m).File = "/etc/passwd" }) },
+		"invalid size (0 bytes)":                                       func(v *victim) { v.manifest(func(m *Manifest) { a0(m).Bytes = 0 }) },
+		`sha256 ("x")`:                                                 func(v *victim) { v.manifest(func(m *Manifest) { a0(m).SHA256 = "x" }) },
 		"the manifest specifies 9223372036854775807": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).Bytes = 1<<63 - 1 })
 		},
-		"ends at offset 313, but the manifest": func(v *victim) {
+		"end at offset 313, but the manifest": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).End, m.Topics[0].Partitions[0].End = 999, 999 })
 		},
 		`consumer group "" has an invalid name`: func(v *victim) { v.positions(Position{}) },
 		"offset metadata (4097 bytes)":          func(v *victim) { v.positions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
-		`out of order: "g" follows "g"`:         func(v *victim) { v.positions(Position{Group: "g"}, Position{Group: "g"}) },
+		`"g" is listed after "g"`:               func(v *victim) { v.positions(Position{Group: "g"}, Position{Group: "g"}) },
 		`"g" has committed offset 314`:          func(v *victim) { v.positions(Position{Group: "g", Offset: 314}) },
 		`"g" has committed offset -1`:           func(v *victim) { v.positions(Position{Group: "g", Offset: -1}) },
-		"version 1, but its contents require": func(v *victim) {
+		"version 1; expected format": func(v *victim) {
 			v.manifest(func(m *Manifest) { m.Topics[0].Partitions[0].Positions = []Position{{Group: "g"}} })
 		},
-		"offsets 311 to 311 are expected": func(v *victim) {
+		"should hold offsets 311 to 311": func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).End, m.Topics[0].Partitions[0].End = 312, 312 })
 		},
 	}

@@ -62,7 +62,7 @@ func (b *run) joinAll(ctx context.Context, m *Manifest) error {
 	}
 	for i, one := range todo {
 		if faults[i] != nil {
-			b.note("cannot merge the existing segments of %s/%d: %v", one.topic.Name, one.part.Partition, faults[i])
+			b.note("cannot merge the backup segment files of partition %s/%d: %v", one.topic.Name, one.part.Partition, faults[i])
 			continue
 		}
 		kept := len(one.part.Segments) - joinable(one.part.Segments)

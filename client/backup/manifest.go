@@ -219,7 +219,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/objectBytesMin {
-		return nil, damaged(manifestName, "too many JSON objects (%d) for a file of %d bytes", n, len(b))
+		return nil, damaged(manifestName, "the manifest has too many JSON objects (%d) for its size of %d bytes", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
@@ -244,7 +244,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "%v", err)
 	}
 	if m.Checksum != claimed {
-		return nil, damaged(manifestName, "the checksum does not match the contents")
+		return nil, damaged(manifestName, "the manifest's checksum does not match the contents")
 	}
 	if !bytes.Equal(canonical, b) {
 		return nil, damaged(manifestName, "the file was edited or reformatted after it was written")
@@ -268,7 +268,7 @@ func validName(name string) bool { return topicName.MatchString(name) && name !=
 func (m *Manifest) check() error {
 	switch {
 	case m.Format != formatName || m.Version != m.needs():
-		return damaged(manifestName, "the file declares format %.80q version %d, but its contents require %q version %d", m.Format, m.Version, formatName, m.needs())
+		return damaged(manifestName, "the manifest declares format %.80q version %d; expected format %q version %d", m.Format, m.Version, formatName, m.needs())
 	case !hexID.MatchString(m.ID):
 		return damaged(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
 	case !clusterText.MatchString(m.Cluster):
@@ -295,7 +295,7 @@ func checkTopics(topics []Topic, again bool, check func(*Partition, *Topic) erro
 		case names[t.Name] && !again:
 			return damaged(manifestName, "topic %s is listed twice", t.Name)
 		case t.ID <= last:
-			return damaged(manifestName, "topic IDs are out of order: %d follows %d", t.ID, last)
+			return damaged(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d", t.ID, last)
 		}
 		names[t.Name], last = true, t.ID
 		if err := t.check(check); err != nil {
@@ -310,9 +310,9 @@ func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	case n < 1 || n > partitionsMax:
 		return damaged(manifestName, "topic %s has %d partitions, but must have 1 to %d", t.Name, n, partitionsMax)
 	case t.Replicas < 1:
-		return damaged(manifestName, "topic %s has no replicas", t.Name)
+		return damaged(manifestName, "topic %s has a replication factor of 0", t.Name)
 	case t.RetentionMillis < 0 || t.RetentionBytes < 0:
-		return damaged(manifestName, "topic %s has a negative retention", t.Name)
+		return damaged(manifestName, "topic %s has a negative retention time or size", t.Name)
 	}
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
@@ -330,18 +330,18 @@ func (p *Partition) check(t *Topic, points bool) error {
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		if s.Start < next || s.Start > next && !points || s.End <= s.Start {
-			return damaged(manifestName, "%s/%d: a segment has offsets %d to %d, but the next expected offset is %d", t.Name, p.Partition, s.Start, s.End, next)
+			return damaged(manifestName, "partition %s/%d: a segment has the invalid offset range %d to %d; expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
 		}
 		if !s.isNamed(t.ID, p.Partition) {
-			return damaged(manifestName, "%s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
+			return damaged(manifestName, "partition %s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
 		}
 		if s.Bytes < 1 || !hexSHA256.MatchString(s.SHA256) {
-			return damaged(manifestName, "%s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
+			return damaged(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
 		next = s.End
 	}
 	if p.Start < 0 || p.End < next || p.End > next && !points {
-		return damaged(manifestName, "%s/%d: the partition has offsets %d to %d, but its segments end at %d", t.Name, p.Partition, p.Start, p.End, next)
+		return damaged(manifestName, "partition %s/%d is listed with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
 	}
 	return p.checkPositions(t)
 }

@@ -33,7 +33,7 @@ func (m *Manifest) checkPoints() error {
 	for i := range m.Points {
 		p := &m.Points[i]
 		if i > 0 && p.Ended.Before(m.Points[i-1].Ended) {
-			return damaged(manifestName, "restore points are out of order: %v follows %v", p.Ended, m.Points[i-1].Ended)
+			return damaged(manifestName, "restore points are not sorted by time: %v is listed after %v", p.Ended, m.Points[i-1].Ended)
 		}
 		if err := checkTopics(p.Topics, false, m.checkCut); err != nil {
 			return err
@@ -58,7 +58,7 @@ func (m *Manifest) checkCut(p *Partition, t *Topic) error {
 	}
 	all := &of.Partitions[p.Partition]
 	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.unbrokenTo(p.End) > p.Start) || len(p.Segments) > 0 {
-		return damaged(manifestName, "%s/%d: a restore point needs offsets %d to %d, which are not all in the backup", t.Name, p.Partition, p.Start, p.End)
+		return damaged(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
 	return p.checkPositions(t)
 }

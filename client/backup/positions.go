@@ -24,11 +24,11 @@ func (p *Partition) checkPositions(t *Topic) error {
 	for i := range p.Positions {
 		switch at := &p.Positions[i]; {
 		case at.Group == "" || len(at.Group) > groupBytesMax || len(at.Metadata) > noteBytesMax:
-			return damaged(manifestName, "%s/%d: consumer group %.80q has an invalid name or too much offset metadata (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
+			return damaged(manifestName, "partition %s/%d: consumer group %.80q has an invalid name or too much offset metadata (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
 		case i > 0 && at.Group <= p.Positions[i-1].Group:
-			return damaged(manifestName, "%s/%d: consumer groups are out of order: %.80q follows %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
+			return damaged(manifestName, "partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
 		case at.Offset < p.Start || at.Offset > p.End:
-			return damaged(manifestName, "%s/%d: consumer group %.80q has committed offset %d, outside the range %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
+			return damaged(manifestName, "partition %s/%d: consumer group %.80q has committed offset %d, outside the backed-up offsets %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
 		}
 	}
 	return nil
@@ -120,7 +120,7 @@ func (p *positions) in(t *Topic, copied *Partition) []Position {
 		at := &all[i]
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
-		text := fmt.Sprintf("%s in %s/%d from %d to %d", at.Group, t.Name, copied.Partition, was, at.Offset)
+		text := fmt.Sprintf("consumer group %s in %s/%d from offset %d to %d", at.Group, t.Name, copied.Partition, was, at.Offset)
 		switch {
 		case was > at.Offset:
 			p.beyond = append(p.beyond, text)
@@ -133,9 +133,9 @@ func (p *positions) in(t *Topic, copied *Partition) []Position {
 
 func (b *run) notePositions() {
 	if moved := b.positions.beyond; len(moved) > 0 {
-		b.note("committed offsets past the log end offset were lowered to the log end offset in the backup: %s", some(moved))
+		b.note("these committed offsets were past the end of the backed-up records, so the backup stores the end offset instead: %s", some(moved))
 	}
 	if moved := b.positions.before; len(moved) > 0 {
-		b.note("committed offsets below the log start offset were raised to the log start offset in the backup: %s", some(moved))
+		b.note("these committed offsets were before the first backed-up record, so the backup stores the start offset instead: %s", some(moved))
 	}
 }

@@ -161,7 +161,7 @@ func (r *restore) mayRestore(topics []*Topic) error {
 	if as := r.options.As; as != "" {
 		switch {
 		case len(topics) != 1:
-			return fmt.Errorf("restore: renaming requires exactly one topic, but %d are selected; choose one of %s", len(topics), some(r.manifest.names()))
+			return fmt.Errorf("restore: restoring under a new name requires exactly one topic, but %d are selected; choose one of %s", len(topics), some(r.manifest.names()))
 		case !validName(as):
 			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -", as)
 		}
@@ -192,7 +192,7 @@ func (r *restore) offsetsLost(topics []*Topic) error {
 			}
 		}
 	}
-	return fmt.Errorf("restore: %w: start offsets above 0 require cluster version %d or later, and %s; finalize the cluster upgrade, or use --renumber to restore from offset 0",
+	return fmt.Errorf("restore: %w: a partition can start above offset 0 only in cluster version %d or later (%s); finalize the cluster upgrade, or use --renumber to renumber the records from offset 0",
 		ErrOffsets, consumersSince, some(late))
 }
 
@@ -287,7 +287,7 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	r.progress.moves.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w; resume the earlier restore (with --renumber only if all partitions start at offset 0), or delete the topic", ErrOffsets, err)
+		return 0, fmt.Errorf("restore: %w: %w; delete the topic, or resume the earlier restore; when resuming, use --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
 	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):

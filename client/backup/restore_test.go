@@ -88,7 +88,7 @@ func TestARestoreThatWasCutShortGoesOnWithTheSameCall(t *testing.T) {
 		return clienttest.None
 	})
 	restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
-	if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "restore of a: partition ") || !strings.Contains(err.Error(), "at offset ") {
+	if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") || !strings.Contains(err.Error(), "at offset ") {
 		t.Fatalf("%+v, %v", restored, err)
 	}
 	if n := len(to.records("a", 0)) + len(to.records("a", 1)); n == 0 || n >= 15506 {
@@ -369,7 +369,7 @@ func TestNamesAreChecked(t *testing.T) {
 	from.backup(dir)
 	for says, o := range map[string]RestoreOptions{
 		"topic c is not in the backup; available topics: a, b": {Dir: dir, Topics: []string{"c"}},
-		"renaming requires exactly one topic":                  {Dir: dir, As: "x"},
+		"new name requires exactly one topic":                  {Dir: dir, As: "x"},
 		"is not a valid topic name":                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
 	} {
 		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), says) {

@@ -168,7 +168,7 @@ type decoder struct {
 func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 	if d.left == 0 {
 		if d.next != d.end {
-			return nil, recordbatch.Info{}, damaged(d.name, "the file ends at offset %d, but the manifest specifies %d", d.next, d.end)
+			return nil, recordbatch.Info{}, damaged(d.name, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.next, d.end)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -177,7 +177,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, d.unread(err)
 	}
 	if len(frame) < frameBytes {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: the remaining %d bytes are too short for a batch", d.at, d.left)
+		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: the remaining %d bytes of the file are too few for a record batch", d.at, d.left)
 	}
 	size := frameBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
 	if size < recordbatch.HeaderBytes || size > min(d.left, batchBytesMax) {
@@ -189,10 +189,10 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 	}
 	info, err := recordbatch.Check(b)
 	if err != nil {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d, offset %d: %v", d.at, d.next, err)
+		return nil, recordbatch.Info{}, damaged(d.name, "invalid batch at byte %d, record offset %d: %v", d.at, d.next, err)
 	}
 	if info.BaseOffset != d.next || int64(info.Count) > d.end-d.next {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: a batch has %d records starting at offset %d, but offsets %d to %d are expected", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
+		return nil, recordbatch.Info{}, damaged(d.name, "the batch at byte %d has %d records starting at offset %d, but the rest of the file should hold offsets %d to %d", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
 	}
 	d.at, d.left, d.next = d.at+size, d.left-size, d.next+int64(info.Count)
 	return b, info, nil
@@ -200,7 +200,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 
 func (d *decoder) unread(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return damaged(d.name, "the file is truncated: its last %d bytes are incomplete", d.left)
+		return damaged(d.name, "the file is truncated: cannot read the %d bytes that should remain", d.left)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

@@ -78,7 +78,7 @@ func (t *target) older(ctx context.Context, add bool) (old *Manifest, err error)
 	case err == nil:
 		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup", ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
 	case errors.Is(err, ErrNoManifest):
-		return nil, fmt.Errorf("%w and contains no complete backup; choose another location, or empty this one", ErrNotEmpty)
+		return nil, fmt.Errorf("%w and contains no complete backup; choose another location, or delete the files in this location", ErrNotEmpty)
 	}
 	return nil, errors.Join(ErrNotEmpty, err)
 }

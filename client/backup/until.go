@@ -43,7 +43,7 @@ func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes
 	u := &cutting{archive: a, at: t, unsure: map[string]bool{}}
 	view, err = u.between(ctx, before, after)
 	if len(u.unsure) > 0 {
-		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore used the record timestamps instead: %s", some(sortedKeys(u.unsure))))
+		notes = append(notes, fmt.Sprintf("the backup does not record when the records of these topics were appended, so the restore selected records by their timestamps instead: %s", some(sortedKeys(u.unsure))))
 	}
 	return view, notes, err
 }
@@ -122,7 +122,7 @@ func (u *cutting) cutAll(ctx context.Context, view *Manifest) error {
 			todo = append(todo, one{t, &t.Partitions[j]})
 		}
 	}
-	u.progress.begin("finding the offsets for the restore time", 0, len(todo))
+	u.progress.begin("finding each partition's offset at the requested time", 0, len(todo))
 	return each(ctx, partitionsAtOnce, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.partitionDone()
 		p := todo[i].part

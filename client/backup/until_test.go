@@ -103,7 +103,7 @@ func TestWhereNobodyKnowsWhenRecordsWereStoredTheirOwnTimeIsTaken(t *testing.T) 
 	from.must(err)
 	to := newRig(t)
 	_, notes := to.restoreFrom(p, morning.Add(4*time.Minute))
-	if n := len(to.records("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "used the record timestamps instead: a") {
+	if n := len(to.records("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "by their timestamps instead: a") {
 		t.Errorf("%d records, %q", n, notes)
 	}
 }

@@ -127,7 +127,7 @@ func (a *archive) readThrough(ctx context.Context, src *source) (largest int, pr
 		}
 		size, err := largestRecord(b)
 		if err != nil {
-			problems = append(problems, damaged(src.open.name, "at offset %d: %v", info.BaseOffset, err))
+			problems = append(problems, damaged(src.open.name, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 		largest = max(largest, size)
 		a.progress.add(int64(info.Count), 0)

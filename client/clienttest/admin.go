@@ -21,13 +21,13 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if len(req.GetRequestId()) != 16 || req.GetName() == "" || req.GetPartitions() == 0 {
-		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "bad request id, name or partitions", 0))
+		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "invalid request ID, topic name or partition count", 0))
 	}
 	if id, ok := s.c.creates[string(req.GetRequestId())]; ok {
 		return &multiraftv1.CreateTopicResponse{TopicId: id, Ready: true, FirstOffsets: s.c.byID(id).first}, nil
 	}
 	if int(req.GetReplicas()) > len(s.c.nodes) {
-		return nil, statusOf(refusal(codes.FailedPrecondition, "NOT_ENOUGH_NODES", "more replicas than nodes", 0))
+		return nil, statusOf(refusal(codes.FailedPrecondition, "NOT_ENOUGH_NODES", "the replication factor exceeds the number of nodes", 0))
 	}
 	if s.c.topics[req.GetName()] != nil {
 		return nil, statusOf(refusal(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists", 0))

@@ -95,7 +95,7 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 		refused = s.refuse(p, fault)
 	}
 	if refused == nil && s.c.plainOnly && isCompressed(item.GetBatch()) {
-		refused = refusal(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "no compressed batches yet", 0)
+		refused = refusal(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "compressed batches are not accepted until the cluster upgrade is finalized", 0)
 	}
 	if fault == BreakBefore {
 		return nil, errBroken
@@ -110,7 +110,7 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 	case SwallowedReply:
 		return nil, nil
 	case UnknownStored:
-		receipt, refused = nil, refusal(codes.Aborted, "OUTCOME_UNKNOWN", "leadership was lost", retryMillis)
+		receipt, refused = nil, refusal(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
 	}
 	if refused != nil {
 		if refused.GetRetryAfterMs() > 0 && s.c.retryMs > 0 {
@@ -156,7 +156,7 @@ func (s *logService) refuse(p *partition, f Fault) *multiraftv1.AppendError {
 		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leader, 10), "leader_addr": s.c.nodes[p.leader-1].addr}
 		return e
 	case f == Overloaded:
-		return refusal(codes.ResourceExhausted, "OVERLOADED", "too much data in flight", retryMillis)
+		return refusal(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", retryMillis)
 	case f == DiskFull:
 		return refusal(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillis)
 	case f == TooLarge:
@@ -164,7 +164,7 @@ func (s *logService) refuse(p *partition, f Fault) *multiraftv1.AppendError {
 	case f == Denied:
 		return denied("write")
 	case f == UnknownLost:
-		return refusal(codes.Aborted, "OUTCOME_UNKNOWN", "leadership was lost", retryMillis)
+		return refusal(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 		t = s.c.byID(req.GetTopicId())
 	}
 	if t == nil {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no topic "+req.GetName(), 0))
+		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
 	}
 	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.c.recordsMax,
 		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.c.plainOnly, Settings: t.settings}

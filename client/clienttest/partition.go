@@ -102,12 +102,12 @@ func (p *partition) judge(info recordbatch.Info) (offset int64, duplicate bool, 
 	s, known := p.sessions[info.ProducerID]
 	switch {
 	case !known && info.BaseSequence != 0:
-		return 0, false, refusal(codes.FailedPrecondition, "UNKNOWN_PRODUCER", "the sequence does not begin at 0", 0)
+		return 0, false, refusal(codes.FailedPrecondition, "UNKNOWN_PRODUCER", "the first batch of a new producer must have sequence number 0", 0)
 	case !known:
 		s = &session{epoch: info.Epoch}
 		p.sessions[info.ProducerID] = s
 	case info.Epoch < s.epoch:
-		return 0, false, refusal(codes.FailedPrecondition, "PRODUCER_FENCED", "epoch is fenced", 0)
+		return 0, false, refusal(codes.FailedPrecondition, "PRODUCER_FENCED", "the producer was fenced by a newer epoch", 0)
 	}
 	for _, l := range s.last {
 		if l.sequence == info.BaseSequence && l.count == info.Count {
@@ -115,7 +115,7 @@ func (p *partition) judge(info recordbatch.Info) (offset int64, duplicate bool, 
 		}
 	}
 	if info.BaseSequence != s.next {
-		return 0, false, refusal(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("sequence %d, expected %d", info.BaseSequence, s.next), 0)
+		return 0, false, refusal(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.next), 0)
 	}
 	s.next = recordbatch.NextSequence(info.BaseSequence, info.Count)
 	s.last = append(s.last, stored{info.BaseSequence, info.Count, p.next})

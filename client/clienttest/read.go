@@ -95,7 +95,7 @@ func (r *reading) position(req *multiraftv1.ReadRequest) *multiraftv1.AppendErro
 			r.next = r.p.next
 		}
 	default:
-		return refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "from is required", 0)
+		return refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "the read request must set the from field", 0)
 	}
 	if r.next < r.p.logStart || r.next > r.p.next {
 		return r.outOfRange()
@@ -104,7 +104,7 @@ func (r *reading) position(req *multiraftv1.ReadRequest) *multiraftv1.AppendErro
 }
 
 func (r *reading) outOfRange() *multiraftv1.AppendError {
-	e := refusal(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "no such offset", 0)
+	e := refusal(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "the requested offset is out of range", 0)
 	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.p.logStart, 10), "high_watermark": strconv.FormatInt(r.p.next, 10)}
 	return e
 }

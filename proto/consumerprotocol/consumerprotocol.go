@@ -27,13 +27,13 @@ type Subscription struct {
 func ParseSubscription(metadata []byte) (Subscription, error) {
 	m := kmsg.NewConsumerMemberMetadata()
 	if err := m.ReadFrom(metadata); err != nil {
-		return Subscription{}, fmt.Errorf("decode subscription: %w", err)
+		return Subscription{}, fmt.Errorf("decode consumer group subscription: %w", err)
 	}
 	s := Subscription{Topics: m.Topics}
 	for _, o := range m.OwnedPartitions {
 		partitions, err := numbers(o.Partitions)
 		if err != nil {
-			return Subscription{}, fmt.Errorf("decode subscription: %w", err)
+			return Subscription{}, fmt.Errorf("decode consumer group subscription: %w", err)
 		}
 		s.Owned = append(s.Owned, Partitions{o.Topic, partitions})
 	}
@@ -62,12 +62,12 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 	}
 	a := kmsg.NewConsumerMemberAssignment()
 	if err := a.ReadFrom(assignment); err != nil {
-		return nil, fmt.Errorf("decode assignment: %w", err)
+		return nil, fmt.Errorf("decode consumer group assignment: %w", err)
 	}
 	for _, t := range a.Topics {
 		partitions, err := numbers(t.Partitions)
 		if err != nil {
-			return nil, fmt.Errorf("decode assignment: %w", err)
+			return nil, fmt.Errorf("decode consumer group assignment: %w", err)
 		}
 		all = append(all, Partitions{t.Topic, partitions})
 	}

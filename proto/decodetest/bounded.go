@@ -21,6 +21,6 @@ func Bounded(t testing.TB, n, perByte int, f func()) {
 	f()
 	metrics.Read(sample)
 	if got := sample[0].Value.Uint64() - before; got > uint64(allocBytesMin+perByte*n) {
-		t.Errorf("%d bytes made it allocate %d", n, got)
+		t.Errorf("decoding %d bytes of input allocated %d bytes, which exceeds the limit", n, got)
 	}
 }

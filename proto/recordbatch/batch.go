@@ -120,30 +120,30 @@ func checkFrame(b []byte) error {
 		return malformed("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
 	}
 	if b[magicAt] != magic2 {
-		return malformed("magic", "format version is %d, want %d", b[magicAt], magic2)
+		return malformed("magic", "the batch has format version %d, but only version %d is supported", b[magicAt], magic2)
 	}
 	if n := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformed("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
 	// The other bits: log append time (a producer may not set it), transactional, control, reserved.
 	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^compressionMask != 0 || a > compressionCodecMax {
-		return malformed("attributes", "unsupported value %#x: only a compression codec may be set", a)
+		return malformed("attributes", "unsupported batch attributes %#x: only a known compression codec may be set", a)
 	}
 	return nil
 }
 
 func (i *Info) check(size int) error {
 	if i.Count < 1 || int32(i.Count-1) != i.LastOffsetDelta {
-		return malformed("record count", "%d is invalid for last offset delta %d", i.Count, i.LastOffsetDelta)
+		return malformed("record count", "the batch header declares %d records, which is invalid for a last offset delta of %d", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
-		return malformed("record count", "%d records cannot fit in %d bytes", i.Count, size)
+		return malformed("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)
 	}
 	if i.ProducerID < -1 {
-		return malformed("producer id", "%d is below -1", i.ProducerID)
+		return malformed("producer id", "the batch has producer ID %d, but the minimum is -1", i.ProducerID)
 	}
 	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0) {
-		return malformed("producer", "ID %d has a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
+		return malformed("producer", "the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ type Limits struct {
 // errors. A batch that passes can be decoded by anybody. MaxTimestamp is then that of the records, whatever the header says.
 func Validate(b []byte, lim Limits) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
-		return Info{}, fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
+		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
 	info, err := open(b)
 	if err != nil {
@@ -187,7 +187,7 @@ func (rec *record) readHeaders() []Header {
 // check is called after the headers have been taken from rec: then nothing may be left in it.
 func (rec *record) check(r *reader, i int) error {
 	if r.bad || rec.body.bad || len(rec.body.rest) != 0 {
-		return malformed("records", "record %d does not match its length field", i)
+		return malformed("records", "the size of record %d does not match its length field", i)
 	}
 	if rec.offsetDelta != int64(i) {
 		return malformed("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
@@ -197,7 +197,7 @@ func (rec *record) check(r *reader, i int) error {
 
 func (r *reader) checkEnd() error {
 	if len(r.rest) != 0 {
-		return malformed("records", "%d extra bytes after the last record", len(r.rest))
+		return malformed("records", "the batch has %d extra bytes after the last record", len(r.rest))
 	}
 	return nil
 }

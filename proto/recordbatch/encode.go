@@ -45,10 +45,10 @@ func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
 
 func checkEncode(p Producer, count int) error {
 	if count == 0 || count > math.MaxInt32 {
-		return malformed("record count", "%d is out of range", count)
+		return malformed("record count", "cannot encode a batch of %d records", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformed("producer", "invalid combination of ID %d, epoch %d and base sequence %d", p.ID, p.Epoch, p.Sequence)
+		return malformed("producer", "invalid combination of producer ID %d, epoch %d and base sequence %d", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ var (
 	// ErrMalformed: the bytes are not a record batch of format 2. The message names the field.
 	ErrMalformed = errors.New("record batch: malformed")
 	// ErrCompressed: the records are compressed, and would have to be inflated first.
-	ErrCompressed = errors.New("record batch: compressed batches are not supported, send it uncompressed")
+	ErrCompressed = errors.New("record batch: compressed batches are not supported; send the batch uncompressed")
 	// ErrTooLarge: above a limit. ErrRecordTooLarge and ErrBatchTooLarge say which and wrap it.
 	ErrTooLarge = errors.New("too large")
 	// ErrRecordTooLarge: key, value and headers of a record are above the record limit.

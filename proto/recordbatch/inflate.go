@@ -30,7 +30,7 @@ func Inflate(b []byte) ([]byte, error) {
 	if err := inflate(out, Codec(info.Compression), b[HeaderBytes:]); errors.Is(err, ErrBatchTooLarge) {
 		return nil, err
 	} else if err != nil {
-		return nil, malformed("records", "cannot decompress with codec %d: %v", info.Compression, err)
+		return nil, malformed("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
 	}
 	return seal(out.Bytes(), Plain), nil
 }

@@ -106,7 +106,7 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.header {
-		return nil, malformed("the GS2 header differs from the header in the first message")
+		return nil, malformed("the GS2 header in the client's final message differs from the header in its first message")
 	}
 	// librdkafka before 2.6.1 puts its own part of the nonce in front once more.
 	if !strings.HasSuffix(fields[1][2:], x.nonce) {
@@ -114,7 +114,7 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	}
 	proved, err := base64.StdEncoding.DecodeString(proof)
 	if err != nil || len(proved) != len(x.keys.Stored) {
-		return nil, malformed("the proof has an invalid encoding or length")
+		return nil, malformed("the client proof has an invalid encoding or length")
 	}
 	text := x.bare + "," + x.challenge + "," + said
 	subtle.XORBytes(proved, proved, x.mechanism.mac(x.keys.Stored, text))

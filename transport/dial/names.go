@@ -70,7 +70,7 @@ func (n *names) find(ctx context.Context, host string) ([]string, error) {
 	case <-late:
 		return before, nil
 	case <-ctx.Done():
-		return nil, &net.DNSError{Err: "no DNS response yet", Name: host, IsTimeout: errors.Is(ctx.Err(), context.DeadlineExceeded), IsTemporary: true}
+		return nil, &net.DNSError{Err: "stopped waiting for a DNS response", Name: host, IsTimeout: errors.Is(ctx.Err(), context.DeadlineExceeded), IsTemporary: true}
 	}
 	if q.err != nil && before != nil && !isNowhere(q.err) {
 		return before, nil

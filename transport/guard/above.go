@@ -144,7 +144,7 @@ func (l *Listener) complain(c *conn) {
 	theirs, why := 0, status.Convert(l.above.Refusal).Message()
 	if h := l.hosts[c.host]; h != nil {
 		if theirs = h.conns; h.resets.left < 0 || h.offences.left < 0 {
-			why = "this host canceled too many calls or sent too much invalid traffic"
+			why = "the remote host canceled too many calls or sent too much invalid traffic"
 		}
 	}
 	due := now.Sub(l.complainedAt) >= complaintInterval
@@ -153,7 +153,7 @@ func (l *Listener) complain(c *conn) {
 	}
 	l.mu.Unlock()
 	if due {
-		l.log.Warn("connections refused", "addr", l.Addr().String(), "host", c.host, "from_host", theirs, "open", open, "most", l.limits.Connections, "refused", refused, "why", why)
+		l.log.Warn("listener is refusing new connections", "addr", l.Addr().String(), "host", c.host, "from_host", theirs, "open", open, "most", l.limits.Connections, "refused", refused, "why", why)
 	}
 }
 

@@ -127,7 +127,7 @@ func TestARefusedConnectionIsALineOfTheLogAndAHundredAreNoMore(t *testing.T) {
 	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
 	s.Listener.mu.Lock() // complain writes without it, but nothing after the last connection
 	defer s.Listener.mu.Unlock()
-	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "connections refused") || !strings.Contains(got, "host=127.0.0.3") {
+	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
 		t.Errorf("the log says:\n%s", got)
 	}
 }

@@ -39,7 +39,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
-		return fmt.Errorf("guard: %T is not a protobuf message", v)
+		return fmt.Errorf("guard: cannot decode into %T: the type is not a protobuf message", v)
 	}
 	buf := data.MaterializeToBuffer(packing.Buffers())
 	defer buf.Free()
@@ -57,7 +57,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 type TooManyElementsError struct{ Bytes, ElementsMax int }
 
 func (e *TooManyElementsError) Error() string {
-	return fmt.Sprintf("too many elements in the message: a message of %d bytes may hold at most %d elements", e.Bytes, e.ElementsMax)
+	return fmt.Sprintf("too many elements in the protobuf message: a message of %d bytes may hold at most %d elements", e.Bytes, e.ElementsMax)
 }
 
 func checkElements(b []byte, d protoreflect.MessageDescriptor) error {

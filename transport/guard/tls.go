@@ -38,7 +38,7 @@ type opening struct {
 }
 
 var (
-	errForeign       = errors.New("guard: the connection was not accepted by this Listener")
+	errForeign       = errors.New("guard: cannot start the handshake: the connection did not come from this Listener")
 	errNoHTTP2       = errors.New("the client does not offer HTTP/2 (ALPN h2)")
 	errLongHandshake = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
 )
@@ -206,7 +206,7 @@ func (o *opened) Close() error { return o.guarded.Close() }
 
 // ClientHandshake is part of credentials.TransportCredentials.
 func (o *opening) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("guard: these credentials are for servers")
+	return nil, nil, errors.New("guard: cannot perform a client handshake with server-side credentials")
 }
 
 // Info is part of credentials.TransportCredentials.
@@ -221,5 +221,5 @@ func (o *opening) Clone() credentials.TransportCredentials {
 
 // OverrideServerName is part of credentials.TransportCredentials.
 func (o *opening) OverrideServerName(string) error {
-	return errors.New("guard: these credentials are for servers")
+	return errors.New("guard: cannot override the server name of server-side credentials")
 }

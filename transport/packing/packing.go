@@ -65,7 +65,7 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("packing: %T is not a protobuf message", v)
+		return nil, fmt.Errorf("packing: cannot encode %T: the type is not a protobuf message", v)
 	}
 	size := proto.Size(m)
 	if mem.IsBelowBufferPoolingThreshold(size) {

@@ -92,7 +92,7 @@ func explain(err error) error {
 
 // ServerHandshake is part of credentials.TransportCredentials.
 func (d *dialing) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("tlsfiles: these credentials are for clients")
+	return nil, nil, errors.New("tlsfiles: cannot perform a server handshake with client-side credentials")
 }
 
 // Info is part of credentials.TransportCredentials.

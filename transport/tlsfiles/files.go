@@ -196,9 +196,9 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	switch {
 	case p.Cert == "" && p.Key == "":
 	case p.Cert == "":
-		f.missing("cert", "a private key requires its certificate")
+		f.missing("cert", "a private key was given without its certificate")
 	case p.Key == "":
-		f.missing("key", "a certificate requires its private key")
+		f.missing("key", "a certificate was given without its private key")
 	default:
 		m := new(material)
 		if chain := c.readPair(m, f); len(f.all) == 0 {

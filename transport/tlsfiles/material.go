@@ -38,9 +38,9 @@ func (c *Config) read() (*material, []string) {
 	case c.Cert == "" && c.Key == "":
 		f.missing("cert", "TLS requires a certificate and a private key in addition to the CA")
 	case c.Cert == "":
-		f.missing("cert", "a private key requires its certificate")
+		f.missing("cert", "a private key was given without its certificate")
 	case c.Key == "":
-		f.missing("key", "a certificate requires its private key")
+		f.missing("key", "a certificate was given without its private key")
 	}
 	if c.CA == "" && c.Mutual {
 		f.missing("ca", "nodes need the CA to verify each other's certificates")

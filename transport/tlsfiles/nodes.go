@@ -32,7 +32,7 @@ func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 		if err != nil || id == 0 || *u != *NodeURI(id) {
-			return nil, fmt.Errorf("%w: %q is not of the form %s://%s/ID", ErrOtherNode, u, nodeScheme, nodeHost)
+			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID", ErrOtherNode, u, nodeScheme, nodeHost)
 		}
 		ids = append(ids, id)
 	}

@@ -100,7 +100,7 @@ func parseURL(s string) (bucket, prefix string, err error) {
 		case "":
 			continue // slashes at the end, or two of them
 		case ".", "..":
-			return "", "", fmt.Errorf("%q: an object store path must not contain %q", s, part)
+			return "", "", fmt.Errorf("invalid backup location %q: the path must not contain %q", s, part)
 		}
 		parts = append(parts, part)
 	}

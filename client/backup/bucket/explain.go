@@ -34,7 +34,7 @@ func (b *Bucket) explain(err error) error {
 	if r.Code == "NoSuchKey" || r.StatusCode == http.StatusNotFound {
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	}
-	return fmt.Errorf("the object store at %s: %w (%s)", b.endpoint, err, r.Code)
+	return fmt.Errorf("the object store at %s returned an error: %w (%s)", b.endpoint, err, r.Code)
 }
 
 // meaning is what people can do something about.
@@ -47,7 +47,7 @@ func (b *Bucket) meaning(r *minio.ErrorResponse) string {
 	case "SignatureDoesNotMatch":
 		return "the secret key does not match the access key; check AWS_SECRET_ACCESS_KEY"
 	case "ExpiredToken", "InvalidToken":
-		return "the credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials"
+		return "the object store credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials"
 	case "RequestTimeTooSkewed", "RequestExpired":
 		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":

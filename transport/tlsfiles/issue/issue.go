@@ -93,7 +93,7 @@ func (a *Authority) Client(name string, until time.Time) (Pair, error) {
 
 func (a *Authority) sign(t *x509.Certificate) (Pair, error) {
 	if t.NotAfter.After(a.cert.NotAfter) {
-		return Pair{}, fmt.Errorf("the CA expires at %s, before the new certificate would; choose a shorter validity period", a.cert.NotAfter.Format(time.RFC3339))
+		return Pair{}, fmt.Errorf("the CA expires at %s, but the new certificate would be valid for longer; choose a shorter validity period", a.cert.NotAfter.Format(time.RFC3339))
 	}
 	p, _, _, err := sign(t, a)
 	return p, err
