@@ -36,7 +36,7 @@ func (a *applier) openMachine() error {
 	}
 	a.machine, err = a.cfg.OpenMachine(v, store.MachinePrefix(a.cfg.Group, a.log.Generation()))
 	if records, ok := a.machine.(Records); ok && err == nil && records.Discarded() > a.state.Applied {
-		err = fmt.Errorf("%w: the state machine has truncated up to entry %d, but entry %d is the last one applied", store.ErrDamaged, records.Discarded(), a.state.Applied)
+		err = fmt.Errorf("%w: retention has discarded Raft entries up to index %d, but the last applied index is only %d", store.ErrDamaged, records.Discarded(), a.state.Applied)
 	}
 	if _, ok := a.machine.(*coordinator.Machine); ok {
 		a.cfg.Keep = coordinatorKeep
@@ -71,7 +71,7 @@ func (a *applier) apply(m *raftpb.Message) {
 func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 	at := raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}
 	if at.Index != a.state.Applied+1 {
-		panic("applied entries are not contiguous")
+		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
 	a.state.Hash = raftcore.Chain(a.state.Hash, at, int32(e.GetType()), e.GetData())
 	a.state.Applied, a.state.AppliedTerm = at.Index, at.Term
@@ -132,7 +132,7 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 // it hands out the entries that follow.
 func (a *applier) reload() {
 	if err := a.openMachine(); err != nil {
-		panic(fmt.Errorf("the snapshot of group %d does not open: %w", a.cfg.Group, err))
+		panic(fmt.Errorf("cannot load the installed snapshot of Raft group %d: %w", a.cfg.Group, err))
 	}
 	a.reloading = false
 	a.core.SetMembers(a.state.Members)
@@ -141,7 +141,7 @@ func (a *applier) reload() {
 	clear(a.speakers)
 	_, high := a.machine.Bounds()
 	a.readers.serve(high)
-	a.cfg.Logger.Debug("snapshot: state machine reloaded", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
+	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
 	a.traces.install.End()
 	a.traces.install = nil
 	if a.cfg.OnApplied != nil {

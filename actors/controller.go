@@ -307,7 +307,7 @@ func (c *controller) act(ctx actor.Context, p *plan) {
 		}
 		c.pending++
 		c.cfg.Counters.ControllerCommands.Add(1)
-		c.cfg.Logger.Info("controller proposing metadata command", "command", command.String())
+		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
 		ctx.Send(c.w.Replica, &Propose{Payload: payload, Reply: &verdict{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
 	}
 	if p.raise > 0 {
@@ -316,7 +316,7 @@ func (c *controller) act(ctx actor.Context, p *plan) {
 	for _, ask := range p.asks {
 		c.moved[ask.Group] = c.now
 		c.cfg.Counters.ControllerTransfers.Add(1)
-		c.cfg.Logger.Info("controller requesting leadership transfer", "group", ask.Group, "node", ask.Node, "to", ask.To)
+		c.cfg.Logger.Info("controller is requesting a leadership transfer", "group", ask.Group, "node", ask.Node, "to", ask.To)
 		ctx.Send(ctx.Parent(), &ask)
 	}
 }
@@ -328,9 +328,9 @@ func (c *controller) decided(m *decided) {
 	c.pending = max(0, c.pending-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
-		c.cfg.Logger.Info("controller command was not confirmed as committed", "command", m.command.String(), "err", m.result.Err)
+		c.cfg.Logger.Info("controller's metadata command failed or its outcome is unknown", "command", m.command.String(), "err", m.result.Err)
 	case m.result.Outcome.Verdict == raftcore.Refused:
-		c.cfg.Logger.Warn("controller command rejected", "command", m.command.String(), "err", err)
+		c.cfg.Logger.Warn("controller's metadata command was rejected", "command", m.command.String(), "err", err)
 	}
 }
 
@@ -368,13 +368,13 @@ func (c *controller) unwanted(g raftcore.GroupID, m metadata.Member) string {
 	f, failed := c.failed[replicaKey{g, m.ID}]
 	switch {
 	case !member:
-		return "was removed"
+		return "the node was removed from the cluster"
 	case n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
-		return "is being drained"
+		return "the node is being drained"
 	case replace > 0 && m.Node != c.cfg.Node && c.w.Silence[m.Node] >= replace:
-		return "has been unreachable for too long"
+		return "the node has been unreachable for too long"
 	case replace > 0 && failed && c.now-f.since >= replace:
-		return "has had a failed replica for too long"
+		return "a replica on the node failed and did not recover in time"
 	}
 	return ""
 }

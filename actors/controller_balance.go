@@ -167,7 +167,7 @@ func (l *leadersPlan) explain() {
 		f := Finding{
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including %s", s.replicas, n, s.example),
-			Why:  fmt.Sprintf("node %d %s, but every other node is down, draining, low on disk space or already holds a replica of the same Raft group", n, s.reason),
+			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them: each is down, draining, low on disk space or already has a replica of the same Raft group", n, s.reason),
 			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join " + l.someAddr(n),
 		}
 		if l.draining(n) {
@@ -213,7 +213,7 @@ func (l *leadersPlan) explainLag(news *groupNews) {
 		if _, member := l.meta.Node(n); !member || !l.c.alive(n) || l.c.now-news.laggingSince[r] < lagPatience*l.c.cfg.ElectionTicks {
 			continue
 		}
-		why := "the replica has been behind the leader on node %d for more than %d election timeouts"
+		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
 		l.find(Finding{
 			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
 			Why:  fmt.Sprintf(why, news.node, lagPatience),

@@ -77,7 +77,7 @@ func (p *deletedPlan) makeRoom(oldest []*metav1.DeletedTopic) {
 
 func dateOf(d *metav1.DeletedTopic) string {
 	if d.GetTimeMs() == 0 {
-		return "not known"
+		return "unknown"
 	}
 	return time.UnixMilli(d.GetTimeMs()).UTC().Format(time.RFC3339)
 }

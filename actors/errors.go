@@ -10,7 +10,7 @@ import (
 // How a Transfer may end without success, beside *NotLeaderError and ErrStopped.
 var (
 	// ErrNoSuccessor: no voter that could take over is caught up and was heard of lately, or not the one named.
-	ErrNoSuccessor = errors.New("no reachable, caught-up voter is available to become leader")
+	ErrNoSuccessor = errors.New("cannot transfer leadership: no eligible voter is reachable and caught up with the leader")
 	// ErrTransferTimeout: nobody had taken over after an election timeout. The old leader goes on, or another
 	// is being elected.
 	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
@@ -24,19 +24,19 @@ var (
 	// committed; a retry under the same producer sequence is safe.
 	ErrOutcomeUnknown = errors.New("leadership was lost while the append was in flight: it may or may not be stored")
 	// ErrOverloaded: the group's log has as much uncommitted as it may have. Nothing was stored.
-	ErrOverloaded = errors.New("too many uncommitted bytes in the Raft group's log")
+	ErrOverloaded = errors.New("the Raft group is overloaded: its log has too many uncommitted bytes")
 	// ErrDiskStalled: the leader's disk has not synced for an election timeout. Nothing was stored.
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
 	// ErrNoTime: the leader has not heard the clocks of most voters since its node started. Nothing was stored.
-	ErrNoTime = errors.New("the leader cannot timestamp appends until it has received the clock time of a majority of voters")
+	ErrNoTime = errors.New("the leader cannot timestamp appends yet: it is waiting for clock readings from a majority of the voters")
 	// ErrTooLarge: the payload does not fit into an entry. Nothing was stored.
 	ErrTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
 	// ErrStopped: the replica has stopped or failed. For a Propose: before the payload entered the log.
 	ErrStopped = errors.New("the replica has stopped")
 	// ErrQuarantined: this replica's log is behind what it once acknowledged.
-	ErrQuarantined = errors.New("the replica is quarantined: its log is behind what it once acknowledged")
+	ErrQuarantined = errors.New("the replica is quarantined: its log is missing entries that it had acknowledged")
 	// ErrReadTimeout: the leader could not confirm its leadership in time.
-	ErrReadTimeout = errors.New("timed out confirming leadership with a majority of replicas")
+	ErrReadTimeout = errors.New("read timed out: the leader could not confirm its leadership with a majority of replicas")
 )
 
 // NotLeaderError: the replica does not lead. Nothing was stored. Leader is the node that leads as far as

@@ -151,7 +151,7 @@ func (l *LogWriter) fill(ws []*Write) int {
 func (l *LogWriter) commit(ws []*Write) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
-			err = fmt.Errorf("panic while writing the log: %v", reason)
+			err = fmt.Errorf("panic while writing the Raft log: %v", reason)
 		}
 	}()
 	sync, appends, entries := false, uint64(0), 0
@@ -192,7 +192,7 @@ func (l *LogWriter) commitBatch(sync bool) error {
 		return l.cfg.Log.Commit(&l.batch, sync)
 	}
 	if err := l.cfg.Gate.closeTo(v); err != nil {
-		return fmt.Errorf("mark the data directory as requiring cluster version %d: %w", v, err)
+		return fmt.Errorf("cannot record in the data directory that it requires cluster version %d: %w", v, err)
 	}
 	store.PutFormat(&l.batch, v)
 	if err := l.cfg.Log.Commit(&l.batch, true); err != nil {

@@ -179,7 +179,7 @@ func (r *repairer) view(g raftcore.GroupID, f func(store.View) error) error {
 		err = errors.Join(f(v), v.Close())
 	}
 	if err != nil {
-		r.cfg.Logger.Warn("repair: cannot read the store", "group", g, "err", err)
+		r.cfg.Logger.Warn("cannot read the local store to repair a corrupt Raft log entry", "group", g, "err", err)
 	}
 	return err
 }
@@ -245,7 +245,7 @@ func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1
 	e := resp.GetEntries()[0]
 	restored, err := store.RestoreEntry(r.cfg.Log, q.EntryRef, &raftpb.Entry{Term: new(e.GetTerm()), Type: new(raftpb.EntryType(e.GetType())), Data: e.GetData()})
 	if err != nil {
-		r.cfg.Logger.Warn("repair: cannot write the entry", "group", q.Group, "index", q.Index, "err", err)
+		r.cfg.Logger.Warn("cannot replace a corrupt Raft log entry with the copy from another node", "group", q.Group, "index", q.Index, "err", err)
 	}
 	if !restored {
 		return
@@ -265,7 +265,7 @@ func (r *repairer) finish(ctx actor.Context, ref store.EntryRef) {
 		return
 	}
 	delete(r.groups, ref.Group)
-	r.cfg.Logger.Info("repair finished", "group", ref.Group, "repaired_entries", g.repaired)
+	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.repaired)
 	r.report(ctx, ref.Group)
 }
 

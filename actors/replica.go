@@ -142,7 +142,7 @@ func (r *Replica) await(w WaitReadable) {
 func (r *Replica) start(ctx actor.Context) {
 	r.self, r.root = ctx.Self(), ctx.ActorSystem().Root
 	if err := r.open(); err != nil {
-		panic(fmt.Errorf("replica of group %d does not open: %w", r.cfg.Group, err))
+		panic(fmt.Errorf("cannot open the replica of Raft group %d: %w", r.cfg.Group, err))
 	}
 	r.debug = debugs(r.cfg.Logger)
 	r.disk.out = outlet{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}

@@ -50,7 +50,7 @@ func (r *retention) age(ticks int) {
 	t, ok, err := r.truncation(records)
 	if err != nil {
 		r.noteDamage(err)
-		r.cfg.Logger.Error("retention failed", "group", r.cfg.Group, "err", err)
+		r.cfg.Logger.Error("cannot enforce retention on the partition", "group", r.cfg.Group, "err", err)
 		return
 	}
 	if ok && !r.settings.known() {

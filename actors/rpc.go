@@ -133,7 +133,7 @@ func (r *Replica) install(u *Unary) {
 	}
 	in := r.snapshotsIn.incoming
 	if in != nil && (in.key == keyOf(u.From, u.Snapshot) || in.key.at.Index <= r.core.Status().Commit) {
-		r.cfg.Logger.Debug("snapshot: not needed", "group", r.cfg.Group, "snapshot", in.key.id, "index", in.key.at.Index)
+		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs", "group", r.cfg.Group, "snapshot", in.key.id, "index", in.key.at.Index)
 		r.snapshotsIn.drop()
 	}
 }
@@ -146,7 +146,7 @@ func (r *Replica) snapshotEnded(m *snapshotEnded) {
 		return // given up before
 	}
 	s := r.snapshotsOut.sending[i]
-	r.cfg.Logger.Debug("snapshot: follower responded", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
+	r.cfg.Logger.Debug("snapshot transfer to a follower ended", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
 	s.answered(m)
 	r.noteDamage(m.err)

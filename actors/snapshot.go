@@ -30,9 +30,9 @@ var (
 	// ErrSnapshotCancelled: the leader that announced it does not want it sent any more.
 	ErrSnapshotCancelled = errors.New("the snapshot transfer was canceled")
 	// ErrNoSnapshots: this node sends none, or does not know where to.
-	ErrNoSnapshots = errors.New("snapshots cannot be sent")
+	ErrNoSnapshots = errors.New("cannot send the snapshot: the follower's node is unknown, or this node has no snapshot sender")
 	// ErrSnapshotTooOld: what the store shows does not contain the member that it is for. A later one will.
-	ErrSnapshotTooOld = errors.New("the leader's stored state predates the receiver joining the Raft group")
+	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader's stored state does not list the follower as a member of the Raft group")
 )
 
 // How the receiving of one may end without an answer.
@@ -42,7 +42,7 @@ var (
 	// ErrSnapshotChunk: a chunk is larger than one may be.
 	ErrSnapshotChunk = errors.New("snapshot chunk is too large")
 	// ErrNoSpace: the disk is nearly full, and a snapshot is more of it, or keeps what was deleted.
-	ErrNoSpace = errors.New("the disk is nearly full")
+	ErrNoSpace = errors.New("cannot transfer the snapshot: the disk is nearly full")
 )
 
 // castagnoli is the polynomial of CRC32C.
@@ -94,7 +94,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, err
 	}
 	if s.content.Replica != s.from {
-		return nil, fmt.Errorf("%w: the stored data now belongs to replica %d", ErrSnapshotCancelled, s.content.Replica)
+		return nil, fmt.Errorf("%w: the sending replica was replaced by replica %d", ErrSnapshotCancelled, s.content.Replica)
 	}
 	if s.content.State.Members[s.to] == 0 {
 		return nil, ErrSnapshotTooOld

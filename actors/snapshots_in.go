@@ -95,7 +95,7 @@ func (s *snapshotsIn) take(u *Unary) (needed bool) {
 		return true
 	}
 	if err := in.add(w.Batch, req); err != nil {
-		s.cfg.Logger.Warn("snapshot: rejected", "group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
+		s.cfg.Logger.Warn("rejected a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
 		s.drop()
 		s.cfg.Counters.ChunksRefused.Add(1)
 		u.Reply.Answered(UnaryAnswer{Err: err})
@@ -109,10 +109,10 @@ func (s *snapshotsIn) take(u *Unary) (needed bool) {
 
 func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 	if n := len(req.GetData()); n > SnapshotChunkBytesMax {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrSnapshotChunk, n, SnapshotChunkBytesMax)
+		return fmt.Errorf("%w: the chunk has %d bytes, but the limit is %d", ErrSnapshotChunk, n, SnapshotChunkBytesMax)
 	}
 	if sum := SnapshotChecksum(req.GetData()); sum != req.GetChecksum() {
-		return fmt.Errorf("%w: computed %08x, expected %08x", ErrSnapshotChecksum, sum, req.GetChecksum())
+		return fmt.Errorf("%w: the received data has checksum %08x, but the sender computed %08x", ErrSnapshotChecksum, sum, req.GetChecksum())
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (s *snapshotsIn) begin(b *store.Batch, u *Unary) {
 		s.traces.receiving(s.incoming, u)
 	}
 	s.cfg.Counters.SnapshotsBegun.Add(1)
-	s.cfg.Logger.Debug("snapshot: receiving", "group", s.cfg.Group, "from", u.From, "snapshot", key.id,
+	s.cfg.Logger.Debug("receiving a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", key.id,
 		"index", key.at.Index, "term", u.msg.GetTerm())
 }
 
@@ -187,7 +187,7 @@ func (s *snapshotsIn) age(ticks int) {
 		return
 	}
 	if s.incoming.idle += ticks; s.incoming.idle >= snapshotIdleTimeouts*s.cfg.ElectionTicks {
-		s.cfg.Logger.Warn("snapshot: discarded after a timeout waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.id)
+		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.id)
 		s.drop()
 	}
 }
@@ -205,5 +205,5 @@ func (s *snapshotsIn) activated(m *raftpb.Message) {
 	s.traces.installing(s.incoming)
 	s.incoming, s.reloading = nil, true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
-	s.cfg.Logger.Debug("snapshot: replacing the log", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.Generation())
+	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.Generation())
 }

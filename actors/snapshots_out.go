@@ -62,7 +62,7 @@ func (o *snapshotsOut) send(m *raftpb.Message) {
 		o.traces.sending(s, m)
 	}
 	o.cfg.Counters.SnapshotsAnnounced.Add(1)
-	o.cfg.Logger.Debug("snapshot: sending to follower", withTrace(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
+	o.cfg.Logger.Debug("sending a snapshot to a follower", withTrace(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
 		"index", m.GetSnapshot().GetMetadata().GetIndex(), "term", m.GetTerm(), "snapshot", source.id)...)
 	if s.node == 0 || o.cfg.Snapshots == nil {
 		source.Ended(nil, ErrNoSnapshots)
@@ -101,7 +101,7 @@ func (o *snapshotsOut) age(ticks int) {
 			continue
 		}
 		if s.idle += ticks; s.idle >= snapshotIdleTimeouts*o.cfg.ElectionTicks {
-			o.cfg.Logger.Warn("snapshot: transfer aborted after a timeout without progress", "group", o.cfg.Group, "to", s.source.to, "snapshot", s.source.id)
+			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress", "group", o.cfg.Group, "to", s.source.to, "snapshot", s.source.id)
 			s.source.cancelled.Store(true)
 			o.report(i, false)
 		}

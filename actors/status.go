@@ -167,7 +167,7 @@ func (r *Replica) showMembers(s, last *Status) {
 		return
 	}
 	if before, now := last.standing(), s.standing(); before != now {
-		r.cfg.Logger.Info("replica is now "+now, "group", s.Group, "replica", s.Replica, "was", before)
+		r.cfg.Logger.Info("replica's role in its Raft group changed to "+now, "group", s.Group, "replica", s.Replica, "was", before)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // its own, but for what belongs to a move.
 
 var (
-	errNoAnswer   = errors.New("no response")
+	errNoAnswer   = errors.New("no response to the vote request before the election ended")
 	errLeaderGone = errors.New("leadership changed; the new leader continues the operation")
 )
 

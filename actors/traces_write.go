@@ -20,7 +20,7 @@ const (
 )
 
 var (
-	errNotAcknowledged = errors.New("not acknowledged in time")
+	errNotAcknowledged = errors.New("the follower did not acknowledge the replicated data in time")
 	errTooManyTraced   = errors.New("trace abandoned: too many sampled writes in flight")
 )
 

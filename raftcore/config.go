@@ -104,14 +104,14 @@ func (c *Config) Validate() error {
 			faults = append(faults, fmt.Errorf("%w: %s", ErrConfig, what))
 		}
 	}
-	fault(c.Group == 0, "no group")
-	fault(reserved(c.Self), "no replica id, or a reserved one")
-	fault(c.Storage == nil, "no storage")
-	fault(c.ElectionTicks < electionTicksMin, "election timeout below ten heartbeats")
-	fault(len(c.Members) == 0 && c.Applied != 0, "no members")
-	fault(c.EntryBytesMax < 0, "negative entry size")
+	fault(c.Group == 0, "the Raft group ID is not set")
+	fault(reserved(c.Self), "the replica id is not set or is a reserved value")
+	fault(c.Storage == nil, "the Raft log storage is not set")
+	fault(c.ElectionTicks < electionTicksMin, "the election timeout must be at least 10 heartbeat intervals")
+	fault(len(c.Members) == 0 && c.Applied != 0, "the replica has applied entries, but the list of Raft group members is empty")
+	fault(c.EntryBytesMax < 0, "the maximum entry size must not be negative")
 	l := c.Limits.withDefaults()
-	fault(l.InFlightBytesMax < l.AppendBytesMax, "fewer bytes in flight than in one append")
+	fault(l.InFlightBytesMax < l.AppendBytesMax, "InFlightBytesMax must be at least AppendBytesMax")
 	return errors.Join(faults...)
 }
 

@@ -125,7 +125,7 @@ func New(cfg Config) (*Core, error) {
 	c.cfg = cfg.withDefaults()
 	c.members, c.steer.target = c.cfg.Members, c.cfg.FollowedTarget
 	if err := c.load(); err != nil {
-		return nil, fmt.Errorf("group %d replica %d: %w", cfg.Group, cfg.Self, err)
+		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.Self, err)
 	}
 	return c, nil
 }
@@ -142,7 +142,7 @@ func (c *Core) load() (err error) {
 		return err
 	}
 	if hard.GetCommit() < uint64(c.cfg.Applied) {
-		return fmt.Errorf("%w: applied %d, committed %d", ErrState, c.cfg.Applied, hard.GetCommit())
+		return fmt.Errorf("%w: applied index %d is higher than commit index %d", ErrState, c.cfg.Applied, hard.GetCommit())
 	}
 	last, err := c.cfg.Storage.LastIndex()
 	if err != nil {
@@ -150,7 +150,7 @@ func (c *Core) load() (err error) {
 	}
 	c.applied.Index = c.cfg.Applied
 	if c.applied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.Applied)); err != nil {
-		return fmt.Errorf("%w: term of applied %d: %w", ErrState, c.cfg.Applied, err)
+		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrState, c.cfg.Applied, err)
 	}
 	c.conf = raftpb.EnsureConfState(conf)
 	c.handedLast, c.lastSure, c.handedCommit = Index(last), Index(last), Index(hard.GetCommit())
@@ -170,7 +170,7 @@ func (r *replica) Propose(entries [][]byte) error {
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(r.cfg.Self)), Entries: make([]*raftpb.Entry, len(entries))}
 	for i, data := range entries {
 		if len(data) > r.cfg.EntryBytesMax {
-			return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), r.cfg.EntryBytesMax)
+			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d", ErrTooLarge, len(data), r.cfg.EntryBytesMax)
 		}
 		m.Entries[i] = &raftpb.Entry{Data: data}
 	}

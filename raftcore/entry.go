@@ -37,7 +37,7 @@ type Entry struct {
 }
 
 // ErrUndecodable says that an entry's content is not an encoded Entry. Every replica refuses it alike.
-var ErrUndecodable = errors.New("undecodable entry")
+var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 
 // AppendTo appends the encoding of e to dst: a byte for the encoding, and the version if that has one; origin, first
 // sequence, time and the number of payloads as uvarints; then each payload after its length.
@@ -84,14 +84,14 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	case len(data) > 0 && data[0] == entryEncoding:
 		return 0, data[1:], nil
 	case len(data) == 0 || data[0] != entryEncodingVersioned:
-		return 0, nil, fmt.Errorf("%w: encoding", ErrUndecodable)
+		return 0, nil, fmt.Errorf("%w: the entry does not start with a known encoding byte", ErrUndecodable)
 	}
 	number, n := uvarint(data[1:])
 	if n <= 0 || number < uint64(Version3) || number > math.MaxUint32 {
-		return 0, nil, fmt.Errorf("%w: version", ErrUndecodable)
+		return 0, nil, fmt.Errorf("%w: the entry has an invalid cluster version", ErrUndecodable)
 	}
 	if Version(number) > VersionKnown {
-		return 0, nil, &NewerError{"a Raft log entry", Version(number)}
+		return 0, nil, &NewerError{"decoding this Raft log entry", Version(number)}
 	}
 	return Version(number), data[1+n:], nil
 }
@@ -107,23 +107,23 @@ func DecodeEntry(data []byte) (Entry, error) {
 	for i := range head {
 		v, n := uvarint(rest)
 		if n <= 0 {
-			return Entry{}, fmt.Errorf("%w: header field %d", ErrUndecodable, i)
+			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodable, i)
 		}
 		head[i], rest = v, rest[n:]
 	}
 	if head[4] > uint64(len(rest)) {
-		return Entry{}, fmt.Errorf("%w: %d payloads in %d bytes", ErrUndecodable, head[4], len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow", ErrUndecodable, head[4], len(rest))
 	}
 	e := Entry{Origin: Origin{ReplicaID(head[0]), head[1]}, FirstSeq: head[2], Time: int64(head[3]), Version: version, Payloads: make([][]byte, head[4])}
 	for i := range e.Payloads {
 		size, n := uvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return Entry{}, fmt.Errorf("%w: payload %d", ErrUndecodable, i)
+			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodable, i)
 		}
 		e.Payloads[i], rest = rest[n:n+int(size):n+int(size)], rest[n+int(size):]
 	}
 	if len(rest) != 0 {
-		return Entry{}, fmt.Errorf("%w: %d bytes after the last payload", ErrUndecodable, len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload", ErrUndecodable, len(rest))
 	}
 	return e, nil
 }

@@ -5,9 +5,9 @@ import "errors"
 // New.
 var (
 	// ErrConfig wraps every fault found in a Config, all of them at once.
-	ErrConfig = errors.New("raftcore: bad config")
+	ErrConfig = errors.New("raftcore: invalid replica configuration")
 	// ErrState says that what the storage holds cannot be the state of a replica.
-	ErrState = errors.New("raftcore: stored state is inconsistent")
+	ErrState = errors.New("raftcore: the replica's stored Raft state is inconsistent")
 )
 
 // Propose, ReadIndex, TransferLeader. After each of them nothing was appended and nothing will come back.
@@ -18,7 +18,7 @@ var (
 	// handed over, or the replica is no member any more. Trying again later may succeed.
 	ErrDropped = errors.New("raftcore: proposal dropped")
 	// ErrTooLarge says that one entry is above EntryBytesMax. It never succeeds.
-	ErrTooLarge = errors.New("raftcore: entry too large")
+	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
 	// ErrNoSuccessor says that the replica cannot be handed leadership now: unknown, no voter, or not
 	// heard from lately.
 	ErrNoSuccessor = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")
@@ -30,7 +30,7 @@ var (
 	// in time. Nothing was stepped, and nothing ever will be; the replica must be replaced under a new id.
 	ErrQuarantine = errors.New("raftcore: replica quarantined: its log is missing entries that it acknowledged")
 	// ErrNotLocal says that StepLocal was given a message that is no storage response of this replica.
-	ErrNotLocal = errors.New("raftcore: not a local storage response")
+	ErrNotLocal = errors.New("raftcore: the message passed to StepLocal is not a response from this replica's storage")
 )
 
 // ApplyConfChange.

@@ -32,7 +32,7 @@ func decodeContext(data []byte) (_ map[ReplicaID]NodeID, target uint64, err erro
 	members := make(map[ReplicaID]NodeID, len(m.GetReplicas()))
 	for _, r := range m.GetReplicas() {
 		if r.GetReplicaId() == 0 || r.GetNodeId() == 0 {
-			return nil, 0, fmt.Errorf("replica %d on node %d", r.GetReplicaId(), r.GetNodeId())
+			return nil, 0, fmt.Errorf("invalid Raft group member (replica %d, node %d): neither ID may be 0", r.GetReplicaId(), r.GetNodeId())
 		}
 		members[ReplicaID(r.GetReplicaId())] = NodeID(r.GetNodeId())
 	}
@@ -124,7 +124,7 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 		}
 		return v1.AsV2(), nil
 	default:
-		return nil, fmt.Errorf("%w: entry %d is of type %s", ErrConfChange, e.GetIndex(), e.GetType())
+		return nil, fmt.Errorf("%w: Raft entry %d has type %s, which is not a configuration change", ErrConfChange, e.GetIndex(), e.GetType())
 	}
 }
 
@@ -137,11 +137,11 @@ func confAfter(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raftpb.Con
 	}
 	for _, one := range change.GetChanges() {
 		if reserved(ReplicaID(one.GetNodeId())) {
-			return nil, fmt.Errorf("%w: replica id %d", ErrConfChange, one.GetNodeId())
+			return nil, fmt.Errorf("%w: replica ID %d is reserved", ErrConfChange, one.GetNodeId())
 		}
 	}
 	if t := change.GetTransition(); t < raftpb.ConfChangeTransitionAuto || t > raftpb.ConfChangeTransitionJointExplicit {
-		return nil, fmt.Errorf("%w: transition %d", ErrConfChange, t)
+		return nil, fmt.Errorf("%w: unknown joint consensus transition type %d", ErrConfChange, t)
 	}
 	t := changer.Tracker
 	if change.LeaveJoint() {
@@ -200,7 +200,7 @@ func confStateValid(conf *raftpb.ConfState) bool {
 func membersAfter(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte) (_ map[ReplicaID]NodeID, target uint64, err error) {
 	added, target, err := decodeContext(context)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: context: %w", ErrConfChange, err)
+		return nil, 0, fmt.Errorf("%w: cannot decode the member list in the configuration change: %w", ErrConfChange, err)
 	}
 	members := make(map[ReplicaID]NodeID)
 	for _, ids := range [][]uint64{conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()} {
@@ -211,7 +211,7 @@ func membersAfter(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []by
 				node, known = added[r]
 			}
 			if !known {
-				return nil, 0, fmt.Errorf("%w: no node for replica %d", ErrConfChange, r)
+				return nil, 0, fmt.Errorf("%w: the configuration change does not name the node that hosts replica %d", ErrConfChange, r)
 			}
 			members[r] = node
 		}

@@ -49,7 +49,9 @@ func (r Reason) String() string { return reasonNames[r] }
 // flood of bad messages allocates nothing.
 type Refusal struct{ Reason Reason }
 
-func (r *Refusal) Error() string { return "raftcore: message refused: " + r.Reason.String() }
+func (r *Refusal) Error() string {
+	return "raftcore: rejected an invalid Raft message from a peer: " + r.Reason.String()
+}
 
 var refusals = func() (all [reasonCount]*Refusal) {
 	for i := range all {
@@ -78,7 +80,7 @@ func (c *Counters) Refuse(r Reason) { c.refused[r].Add(1) }
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
 	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
-	f("raft_commits_learned_from_votes_total", "", "", "Elections in which a replica learned from a vote message that a membership change is committed.", c.CommitsLearned.Load())
+	f("raft_commits_learned_from_votes_total", "", "", "Times a replica learned from a Raft vote message, rather than from a leader, that a membership change was committed.", c.CommitsLearned.Load())
 	for r := admitted + 1; r < reasonCount; r++ {
 		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that failed validation and were dropped.", c.Refused(r))
 	}

@@ -37,7 +37,7 @@ const (
 	WaitTold                // too few of the voters know that the target is reached, see Core.Told
 )
 
-var waitNames = [...]string{"", "an earlier change", "a learner to catch up", "a majority of the voters to be", "newer metadata", "a majority to know of the change"}
+var waitNames = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
 
 func (w Wait) String() string { return waitNames[w] }
 

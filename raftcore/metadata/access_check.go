@@ -28,15 +28,15 @@ func ValidateUser(u *metav1.User) error {
 		size, known := mechanisms[c.GetMechanism()]
 		switch {
 		case !known:
-			return invalid("mechanism", "%.40q is neither SCRAM-SHA-256 nor SCRAM-SHA-512", c.GetMechanism())
+			return invalid("mechanism", "unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
 		case i > 0 && c.GetMechanism() <= u.GetCredentials()[i-1].GetMechanism():
-			return invalid("credentials", "mechanism %s is duplicated or not in sorted order", c.GetMechanism())
+			return invalid("credentials", "SCRAM mechanism %s is listed twice or out of order: list each mechanism once, sorted by name", c.GetMechanism())
 		case len(c.GetStoredKey()) != size || len(c.GetServerKey()) != size:
-			return invalid("credentials", "the stored key and server key for %s must each be %d bytes", c.GetMechanism(), size)
+			return invalid("credentials", "the StoredKey and ServerKey of a %s credential must each be %d bytes", c.GetMechanism(), size)
 		case len(c.GetSalt()) == 0 || len(c.GetSalt()) > saltBytesMax:
-			return invalid("salt", "%d bytes, must be 1 to %d", len(c.GetSalt()), saltBytesMax)
+			return invalid("salt", "the SCRAM salt is %d bytes long, but must be 1 to %d bytes", len(c.GetSalt()), saltBytesMax)
 		case c.GetIterations() < iterationsMin || c.GetIterations() > iterationsMax:
-			return invalid("iterations", "%d, must be %d to %d", c.GetIterations(), iterationsMin, iterationsMax)
+			return invalid("iterations", "the SCRAM iteration count is %d, but must be %d to %d", c.GetIterations(), iterationsMin, iterationsMax)
 		}
 	}
 	return nil
@@ -47,11 +47,11 @@ func ValidateUser(u *metav1.User) error {
 func ValidateUserName(name string) error {
 	switch {
 	case name == "" || len(name) > UserNameBytesMax:
-		return invalid("user", "%d bytes, must be 1 to %d", len(name), UserNameBytesMax)
+		return invalid("user", "the user name is %d bytes long, but must be 1 to %d bytes", len(name), UserNameBytesMax)
 	case name != strings.TrimSpace(name):
-		return invalid("user", "%.80q begins or ends with a space", name)
+		return invalid("user", "the user name %.80q must not begin or end with a space", name)
 	case strings.ContainsAny(name, ":*") || strings.ContainsFunc(name, unicode.IsControl):
-		return invalid("user", "%.80q must not contain a colon, an asterisk or a control character", name)
+		return invalid("user", "the user name %.80q must not contain a colon, an asterisk or a control character", name)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func ValidateRule(r *metav1.Rule) error {
 	rule := RuleOf(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
 	if !isUser {
-		return invalid("principal", "%.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, rights.Everybody)
+		return invalid("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, rights.Everybody)
 	}
 	if rule.Principal != rights.Everybody {
 		if err := ValidateUserName(name); err != nil {
@@ -70,15 +70,15 @@ func ValidateRule(r *metav1.Rule) error {
 	}
 	switch operations := rule.Kind.Operations(); {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
-		return invalid("kind", "resource type %d is not topic, group or cluster", r.GetKind())
+		return invalid("kind", "ACL resource type %d is not topic, group or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
-		return invalid("operation", "operation %d does not apply to a %s resource", r.GetOperation(), rule.Kind)
+		return invalid("operation", "ACL operation %d does not apply to a %s resource", r.GetOperation(), rule.Kind)
 	case rule.Name == "" || len(rule.Name) > rights.NameBytesMax:
-		return invalid("name", "%d bytes, must be 1 to %d", len(rule.Name), rights.NameBytesMax)
+		return invalid("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), rights.NameBytesMax)
 	case rule.Kind == rights.Cluster && (rule.Name != rights.ClusterName || rule.Prefixed):
-		return invalid("name", "the cluster resource must have the literal name %s", rights.ClusterName)
+		return invalid("name", "an ACL on the cluster resource must use the literal resource name %s", rights.ClusterName)
 	case rule.Host == "" || len(rule.Host) > hostBytesMax:
-		return invalid("host", "%.80q must be an IP address, or %s for any host", rule.Host, rights.AnyHost)
+		return invalid("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, rights.AnyHost)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (m *loader) loadAccess(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
-		return corrupt("invalid user and ACL state: revision %d, next ID %d, key %d", a.GetRevision(), a.GetNextId(), ids)
+		return corrupt("the stored header record for users and ACLs is invalid (revision %d, next ID %d, key %d)", a.GetRevision(), a.GetNextId(), ids)
 	}
 	m.state.access = &Access{settings: a, rules: new(rights.Rules)}
 	return nil
@@ -105,7 +105,7 @@ func (m *loader) loadUser(ids []uint64, value []byte) error {
 	a := m.state.access
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
-		return corrupt("invalid record for user %d under key %d: %v", u.GetUserId(), ids, err)
+		return corrupt("the stored record of user %d (key %d) is invalid: %v", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
 	return nil
@@ -118,7 +118,7 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 	}
 	_, twice := m.ruleIDs[RuleOf(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
-		return corrupt("invalid record for ACL %d under key %d: %v", r.GetRuleId(), ids, err)
+		return corrupt("the stored record of ACL %d (key %d) is invalid: %v", r.GetRuleId(), ids, err)
 	}
 	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
 	return nil

@@ -50,7 +50,7 @@ func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raft
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinators}
 	}
 	if n := c.GetGroups(); n < 1 || n > PartitionsMax {
-		return refused(invalid("groups", "%d, must be 1 to %d", n, PartitionsMax))
+		return refused(invalid("groups", "the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
 	}
 	if m.hosts.open() == 0 {
 		return refused(&NotEnoughNodesError{0, 1})
@@ -81,7 +81,7 @@ func (m *loader) loadCoordinators(ids []uint64, value []byte) error {
 		return err
 	}
 	if n := len(t.GetPartitions()); len(ids) > 0 || t.GetTopicId() != 0 || n == 0 || n > PartitionsMax {
-		return corrupt("invalid coordinator record: %d coordinators, key %d, topic ID %d", n, ids, t.GetTopicId())
+		return corrupt("the stored list of consumer group coordinators is invalid (%d coordinators, key %d, topic ID %d)", n, ids, t.GetTopicId())
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

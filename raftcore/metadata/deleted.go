@@ -251,7 +251,7 @@ func (a *Access) RulesOn(topic string) []rights.Rule {
 // alterCluster changes settings of the whole cluster.
 func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raftcore.Outcome {
 	if keep := c.GetKeepDeletedMs(); keep < 0 || keep > KeepDeletedMillisMax {
-		return refused(invalid("keep_ms", "%d, must be 0 to %d", keep, int64(KeepDeletedMillisMax)))
+		return refused(invalid("keep_ms", "the undelete period for deleted topics is %d ms, but must be 0 to %d ms", keep, int64(KeepDeletedMillisMax)))
 	}
 	if c.KeepDeletedMs == nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
@@ -283,7 +283,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 	}
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("invalid record for deleted topic %d under key %d", t.GetTopicId(), ids)
+		return corrupt("the stored record of deleted topic %d (key %d) is invalid", t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
@@ -300,7 +300,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 func (m *loader) loadSettings(ids []uint64, value []byte) error {
 	m.state.settings = new(metav1.ClusterSettings)
 	if len(ids) > 0 {
-		return corrupt("invalid cluster settings under key %d", ids)
+		return corrupt("the stored cluster settings (key %d) are invalid", ids)
 	}
 	return decode(value, m.state.settings)
 }

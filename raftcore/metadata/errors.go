@@ -16,7 +16,7 @@ var (
 	// ErrNotEnoughNodes: fewer nodes than replicas wanted. See NotEnoughNodesError.
 	ErrNotEnoughNodes = errors.New("metadata: not enough nodes")
 	// ErrLimit: the cluster would have more of something than the machine keeps. See LimitError.
-	ErrLimit = errors.New("metadata: limit reached")
+	ErrLimit = errors.New("metadata: a cluster-wide limit was reached")
 	// ErrStoreChanged: a node came with another store than it had; a wiped node needs a new id.
 	ErrStoreChanged = errors.New("metadata: node is using a different data directory than it registered with")
 	// ErrUnknownNode: no node of that id is a member.
@@ -26,7 +26,7 @@ var (
 	// ErrNodeDraining: a draining node takes no new replicas.
 	ErrNodeDraining = errors.New("metadata: node is draining")
 	// ErrNodeInUse: the node has replicas or votes in the metadata group. See NodeInUseError.
-	ErrNodeInUse = errors.New("metadata: node is in use")
+	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
 	// ErrVotersUnknown: the voters of the metadata group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: the voters of the metadata Raft group are not recorded yet")
 	// ErrUnknownGroup: no partition has that group.
@@ -34,11 +34,11 @@ var (
 	// ErrUnknownTopic: no topic of that id was ever created.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
 	// ErrNotDeleted: no deleted topic of that id can be taken back.
-	ErrNotDeleted = errors.New("metadata: no deleted topic with this ID can be undeleted")
+	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
 	// ErrTargetOpen: the group is on the way to another target. See TargetOpenError.
-	ErrTargetOpen = errors.New("metadata: another replica move is in progress")
+	ErrTargetOpen = errors.New("metadata: another replica move is in progress for this Raft group")
 	// ErrRemovalPending: the node still has to delete an older replica of the group.
-	ErrRemovalPending = errors.New("metadata: node is still deleting an earlier replica of the Raft group")
+	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
 	// ErrStaleStart: a node came with a smaller start number than is recorded; an old copy of its disk.
 	ErrStaleStart = errors.New("metadata: node was started from an outdated copy of its data directory")
 	// ErrStoreCopied: a node came with a start that does not follow the one recorded; an old copy of its disk, or two.
@@ -84,7 +84,7 @@ type NodeInUseError struct {
 }
 
 func (e *NodeInUseError) Error() string {
-	what := fmt.Sprintf("still hosts %d replicas", e.Replicas)
+	what := fmt.Sprintf("still hosts %d partition replicas", e.Replicas)
 	if e.Votes {
 		what += " and is a voter in the metadata Raft group"
 	}
@@ -117,7 +117,7 @@ type LimitError struct {
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("%v: at most %d %s", ErrLimit, e.Max, e.What)
+	return fmt.Sprintf("%v: the cluster can have at most %d %s", ErrLimit, e.Max, e.What)
 }
 
 // Unwrap returns ErrLimit.

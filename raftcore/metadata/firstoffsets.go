@@ -20,7 +20,7 @@ func FirstOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
 // ValidateFirstOffsets checks those that a topic is to be created with. The error is an *InvalidError.
 func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 	if n := len(offsets); n > 0 && n != int(partitions) {
-		return invalid("first_offsets", "got %d offsets for %d partitions, need one per partition", n, partitions)
+		return invalid("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
 	}
 	return inRange(offsets)
 }
@@ -28,7 +28,7 @@ func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 func inRange(offsets []int64) error {
 	for i, o := range offsets {
 		if o < 0 || o > FirstOffsetMax {
-			return invalid("first_offsets", "%d for partition %d, must be 0 to %d", o, i, int64(FirstOffsetMax))
+			return invalid("first_offsets", "starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
 		}
 	}
 	return nil
@@ -37,7 +37,7 @@ func inRange(offsets []int64) error {
 // mayBegin keeps first offsets out of entries that earlier builds read: they would begin at 0.
 func mayBegin(c *metav1.CreateTopic, by raftcore.Version) error {
 	if len(c.GetFirstOffsets()) > 0 && by < raftcore.Version4 {
-		return invalid("first_offsets", "cluster version %d does not support first offsets", by)
+		return invalid("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets", by)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())
 }

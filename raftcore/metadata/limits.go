@@ -33,25 +33,25 @@ func ValidateTopic(name string, partitions, replicas uint32) error {
 		return err
 	}
 	if partitions < 1 || partitions > PartitionsMax {
-		return invalid("partitions", "%d, must be 1 to %d", partitions, PartitionsMax)
+		return invalid("partitions", "the partition count is %d, but must be 1 to %d", partitions, PartitionsMax)
 	}
 	if replicas < 1 || replicas > ReplicasMax {
-		return invalid("replicas", "%d, must be 1 to %d", replicas, ReplicasMax)
+		return invalid("replicas", "the replication factor is %d, but must be 1 to %d", replicas, ReplicasMax)
 	}
 	return nil
 }
 
 func validateName(name string) error {
 	if name == "" || len(name) > TopicNameBytesMax {
-		return invalid("name", "%d characters, must be 1 to %d", len(name), TopicNameBytesMax)
+		return invalid("name", "the topic name has %d characters, but must have 1 to %d", len(name), TopicNameBytesMax)
 	}
 	if name == "." || name == ".." {
-		return invalid("name", "%q is not allowed", name)
+		return invalid("name", "%q is not allowed as a topic name", name)
 	}
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
-			return invalid("name", "%q contains a character other than a-z A-Z 0-9 . _ -", name)
+			return invalid("name", "the topic name %q contains a character other than a-z A-Z 0-9 . _ -", name)
 		}
 	}
 	return nil
@@ -59,10 +59,10 @@ func validateName(name string) error {
 
 func validateConfig(c *metav1.TopicConfig) error {
 	if c.GetRetentionMs() < 0 {
-		return invalid("retention_ms", "%d, must be at least 0", c.GetRetentionMs())
+		return invalid("retention_ms", "the retention time is %d ms, but must not be negative", c.GetRetentionMs())
 	}
 	if c.GetRetentionBytes() < 0 {
-		return invalid("retention_bytes", "%d, must be at least 0", c.GetRetentionBytes())
+		return invalid("retention_bytes", "the retention size is %d bytes, but must not be negative", c.GetRetentionBytes())
 	}
 	return validateSettings(c)
 }
@@ -71,9 +71,9 @@ func validateConfig(c *metav1.TopicConfig) error {
 func ValidateNode(n *metav1.Node) error {
 	switch {
 	case n.GetNodeId() == 0:
-		return invalid("node_id", "must not be 0")
+		return invalid("node_id", "a node cannot register with ID 0")
 	case n.GetStartNumber() == 0:
-		return invalid("start_number", "must not be 0")
+		return invalid("start_number", "a node cannot register with a start count of 0")
 	}
 	return ValidateStore(n)
 }
@@ -81,10 +81,10 @@ func ValidateNode(n *metav1.Node) error {
 // ValidateStarts checks the boot ids of a registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalid("boot_id", "%d bytes, must be %d", len(n.GetBootId()), lineage.IDBytes)
+		return invalid("boot_id", "the node's boot ID is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !startOf(n, earlier).Valid() {
-		return invalid("earlier_boot_ids", "must be at most %d, of %d bytes each", lineage.EarlierMax, lineage.IDBytes)
+		return invalid("earlier_boot_ids", "a node may list at most %d earlier boot IDs, and each must be %d bytes long", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
@@ -92,13 +92,13 @@ func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 // ValidateStore checks what a node knows of itself before it has an id.
 func ValidateStore(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
-		return invalid("store_id", "must not be empty")
+		return invalid("store_id", "a node cannot register with an empty store ID")
 	}
 	for _, f := range []struct{ name, value string }{
 		{"store_id", n.GetStoreId()}, {"client_addr", n.GetClientAddr()}, {"peer_addr", n.GetPeerAddr()}, {"rack", n.GetRack()},
 	} {
 		if len(f.value) > NodeFieldBytesMax {
-			return invalid(f.name, "%d bytes, must be at most %d", len(f.value), NodeFieldBytesMax)
+			return invalid(f.name, "this field of the node's registration is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
 		}
 	}
 	return nil

@@ -51,16 +51,16 @@ func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) erro
 	case known == nil && len(m.state.nodes) == NodesMax:
 		return &LimitError{"nodes", NodesMax}
 	case known == nil && m.state.voters != nil && !m.votes(n.GetNodeId()):
-		return fmt.Errorf("%w: node %d has not joined", ErrUnknownNode, id)
+		return fmt.Errorf("%w: node %d has not joined the cluster", ErrUnknownNode, id)
 	case known == nil:
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
 		// The id recorded is not told: who knows it can register as this node.
-		return fmt.Errorf("%w: node %d sent store ID %s", ErrStoreChanged, id, n.GetStoreId())
+		return fmt.Errorf("%w: node %d sent store ID %s, which differs from its registered store ID", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: node %d sent start number %d, but %d is recorded", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: the data directory of node %d has a start count of %d, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
 	case !startOf(n, earlier).Follows(startOf(known, nil)):
-		return fmt.Errorf("%w: node %d: the recorded start number %d is not in the history of the current start number %d", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: the cluster recorded a start of node %d (start count %d) that is missing from the history of this data directory (start count %d)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 	}
 	for _, gone := range m.state.removed {
 		if gone.GetStoreId() == n.GetStoreId() {
-			return refused(fmt.Errorf("%w: the data directory belonged to node %d", ErrNodeRemoved, gone.GetNodeId()))
+			return refused(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again", ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
 	switch {

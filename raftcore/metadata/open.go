@@ -42,7 +42,7 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 	})
 	for i := 1; i < len(m.state.byName); i++ {
 		if name := m.state.byName[i].GetName(); name == m.state.byName[i-1].GetName() {
-			return nil, corrupt("two topics are named %s", name)
+			return nil, corrupt("two stored topics have the same name, %s", name)
 		}
 	}
 	return m, m.countReplicas()
@@ -60,15 +60,15 @@ func (m *loader) loadAllocators(v store.View) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("metadata: allocators: %w", err)
+		return fmt.Errorf("metadata: read the ID allocators: %w", err)
 	}
 	var a metav1.Allocators
 	if err := decode(value, &a); err != nil {
-		return fmt.Errorf("allocators: %w", err)
+		return fmt.Errorf("decode the ID allocators: %w", err)
 	}
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
 	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.topicIDsFit(next) || next.Producer < firstIDs.Producer {
-		return corrupt("invalid ID allocators %+v", next)
+		return corrupt("the stored counters for the next topic, Raft group, producer and node IDs are out of range: %+v", next)
 	}
 	m.state.allocators = next
 	return nil
@@ -84,22 +84,22 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
 		if bad = add(ids, value); len(rest) > 0 {
-			bad = corrupt("unexpected key length of %d bytes", len(key))
+			bad = corrupt("a stored metadata key has an unexpected length of %d bytes", len(key))
 		}
 		if bad != nil {
-			bad = fmt.Errorf("key %x: %w", key, bad)
+			bad = fmt.Errorf("load the metadata record at key %x: %w", key, bad)
 		}
 		return bad == nil
 	})
 	if err != nil {
-		return fmt.Errorf("metadata: space %d: %w", space, err)
+		return fmt.Errorf("metadata: scan the stored records of type %d: %w", space, err)
 	}
 	return bad
 }
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != version {
-		return corrupt("value has an unknown encoding version")
+		return corrupt("a stored metadata value has an unknown encoding version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
 		return corrupt("%v", err)
@@ -113,7 +113,7 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("invalid record for node %d under key %d: %v", n.GetNodeId(), ids, err)
+		return corrupt("the stored record of node %d (key %d) is invalid: %v", n.GetNodeId(), ids, err)
 	} // start number 0: joined, and not started since
 	m.state.nodes = append(m.state.nodes, n)
 	m.hosts.put(n)
@@ -127,10 +127,10 @@ func (m *loader) loadRemoved(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("invalid record for removed node %d under key %d", n.GetNodeId(), ids)
+		return corrupt("the stored record of removed node %d (key %d) is invalid", n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
-		return corrupt("node %d is recorded as both a member and removed", n.GetNodeId())
+		return corrupt("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
 	}
 	m.state.removed = append(m.state.removed, n)
 	m.nodeCommands.giveOut(n.GetNodeId())
@@ -143,7 +143,7 @@ func (m *loader) loadVoters(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("invalid voter list under key %d", ids)
+		return corrupt("the stored voter list of the metadata Raft group (key %d) is invalid", ids)
 	}
 	if len(m.state.voters.GetNodeIds()) == 0 {
 		return corrupt("the metadata Raft group has no voters")
@@ -161,15 +161,15 @@ func (m *loader) loadPartition(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corrupt("invalid record for Raft group %d under key %d", p.GetGroupId(), ids)
+		return corrupt("the stored replica assignment of Raft group %d (key %d) is invalid", p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
-		return corrupt("Raft group %d has a placement record but does not exist", p.GetGroupId())
+		return corrupt("a replica assignment is stored for Raft group %d, which does not exist", p.GetGroupId())
 	}
 	for _, r := range placed(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
-			return corrupt("Raft group %d: replica ID %d was never allocated", p.GetGroupId(), r.GetReplicaId())
+			return corrupt("Raft group %d lists replica ID %d, which was never allocated", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
@@ -184,7 +184,7 @@ func (m *loader) loadRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("invalid removal record for replica %d of Raft group %d on node %d under key %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corrupt("the stored order to delete replica %d of Raft group %d from node %d (key %d) is invalid", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
@@ -220,13 +220,13 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("invalid record for topic %d under key %d: %v", t.GetTopicId(), ids, err)
+		return corrupt("the stored record of topic %d (key %d) is invalid: %v", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
-		return corrupt("topic %d has the invalid request ID %x", t.GetTopicId(), t.GetRequestId())
+		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := inRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
-		return corrupt("topic %d has %d partitions and the first offsets %d: %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
+		return corrupt("topic %d with %d partitions has invalid starting offsets %d: %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
@@ -245,14 +245,14 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1}
 	}
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("topic ID %d is outside the range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
+		return corrupt("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corrupt("the first Raft group of topic %d must have ID %d or higher", t.GetTopicId(), lowest.Group)
+		return corrupt("the Raft group ID of partition 0 of topic %d is out of order: expected %d or higher", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
-			return corrupt("topic %d: partition %d has the unexpected Raft group ID %d", t.GetTopicId(), i, p.GetGroupId())
+			return corrupt("topic %d partition %d has Raft group ID %d, which is not higher than that of the previous partition", t.GetTopicId(), i, p.GetGroupId())
 		}
 		if err := checkReplicas(p); err != nil {
 			return err

@@ -27,11 +27,11 @@ func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *meta
 func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Version) raftcore.Outcome {
 	count, a := int64(c.GetCount()), m.state.allocators
 	if count < 1 || count > ProducersMax {
-		return refused(invalid("count", "%d, must be 1 to %d", count, ProducersMax))
+		return refused(invalid("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
 	}
 	if by >= raftcore.Version8 { // earlier builds ignore the field
 		if c.GetFirstId() > firstProducerIDMax {
-			return refused(invalid("first_id", "%d, must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
+			return refused(invalid("first_id", "the first producer ID is %d, but must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
 		}
 		a.Producer = max(a.Producer, c.GetFirstId())
 	}

@@ -52,7 +52,7 @@ func (m *loader) loadRuns() error {
 			return corrupt("Raft group %d belongs to both topic %d and topic %d", r.first, runs[i-1].topic, r.topic)
 		}
 		if r.end() > m.state.allocators.Group {
-			return corrupt("topic %d: Raft group ID %d was never allocated", r.topic, r.end()-1)
+			return corrupt("topic %d uses Raft group ID %d, which was never allocated", r.topic, r.end()-1)
 		}
 	}
 	m.state.runs = runs

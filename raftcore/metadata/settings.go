@@ -78,14 +78,14 @@ func maySet(settings []*metav1.TopicSetting, by raftcore.Version) error {
 
 func validateSettings(c *metav1.TopicConfig) error {
 	if n := len(c.GetSettings()); n > SettingsMax {
-		return invalid("settings", "got %d settings, at most %d are allowed", n, SettingsMax)
+		return invalid("settings", "the topic has %d settings, but at most %d are allowed", n, SettingsMax)
 	}
 	for i, s := range c.GetSettings() {
 		switch {
 		case s.GetName() == "" || s.Value == nil || len(s.GetName())+len(s.GetValue()) > SettingBytesMax:
-			return invalid("settings", "each setting needs a name and a value, at most %d bytes in total", SettingBytesMax)
+			return invalid("settings", "each topic setting needs a name and a value, which together must not exceed %d bytes", SettingBytesMax)
 		case i > 0 && s.GetName() <= c.GetSettings()[i-1].GetName():
-			return invalid("settings", "%.80q is duplicated or not sorted by name", s.GetName())
+			return invalid("settings", "topic setting %.80q is listed twice or out of order: list each setting once, sorted by name", s.GetName())
 		}
 	}
 	if policy, _ := SettingOf(c, CleanupPolicy); policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0) {

@@ -78,14 +78,14 @@ func (m *placementCommands) setVoters(nodes []uint64, b *store.Batch) raftcore.O
 
 func validateVoters(nodes []uint64, most int) error {
 	if len(nodes) < 1 || len(nodes) > most {
-		return invalid("voters", "%d nodes, must be 1 to %d", len(nodes), most)
+		return invalid("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d", len(nodes), most)
 	}
 	for i, n := range nodes {
 		if n == 0 {
 			return invalid("voters", "0 is not a valid node ID")
 		}
 		if slices.Contains(nodes[:i], n) {
-			return invalid("voters", "node %d is listed twice", n)
+			return invalid("voters", "node %d is listed twice as a voter", n)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func (m *placementCommands) groupSettled(c *metav1.GroupSettled, b *store.Batch)
 	case p == nil:
 		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
-		return refused(invalid("target_id", "%d, the latest is %d", c.GetTargetId(), p.GetTargetId()))
+		return refused(invalid("target_id", "%d is not the ID of a replica move of this Raft group; the latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}

@@ -11,7 +11,7 @@ import (
 
 func (m *topicCommands) createTopic(c *metav1.CreateTopic, by raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if len(c.GetRequestId()) != RequestIDBytes {
-		return refused(invalid("request_id", "%d bytes, must be %d", len(c.GetRequestId()), RequestIDBytes))
+		return refused(invalid("request_id", "the request ID is %d bytes long, but must be %d bytes", len(c.GetRequestId()), RequestIDBytes))
 	}
 	if t, ok := m.requests[string(c.GetRequestId())]; ok {
 		t, _ := m.state.Topic(t)
@@ -108,7 +108,7 @@ func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcor
 	}
 	have := len(t.GetPartitions())
 	if int(partitions) < have {
-		return invalid("partitions", "requested %d, but the topic has %d and the partition count cannot be reduced", partitions, have)
+		return invalid("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
 	}
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err

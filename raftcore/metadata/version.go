@@ -50,9 +50,9 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > by:
-		return refused(invalid("version", "cannot raise the cluster version to %d with a log entry of version %d", v, by))
+		return refused(invalid("version", "cannot raise the cluster version to %d: the command is in a Raft log entry written for the older version %d", v, by))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
-		return refused(invalid("first_topic_id", "%d, must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
+		return refused(invalid("first_topic_id", "the first topic ID is %d, but must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -77,15 +77,15 @@ func (m *Machine) loadVersion(v store.View) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("metadata: version: %w", err)
+		return fmt.Errorf("metadata: read the cluster version: %w", err)
 	}
 	var c metav1.ClusterVersion
 	if err := decode(value, &c); err != nil {
-		return fmt.Errorf("version: %w", err)
+		return fmt.Errorf("decode the cluster version: %w", err)
 	}
 	m.state.version = raftcore.Version(c.GetVersion())
 	if m.state.version > raftcore.VersionKnown {
-		return &raftcore.NewerError{What: "the cluster metadata", Has: m.state.version}
+		return &raftcore.NewerError{What: "reading the stored cluster metadata", Has: m.state.version}
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func EpochEnd(v store.View, prefix []byte, src Source, term uint64) (last uint64
 		}
 		at, _, err := src(r.index)
 		if err != nil {
-			err = fmt.Errorf("partition: entry %d: %w", r.index, err)
+			err = fmt.Errorf("partition: read Raft entry %d: %w", r.index, err)
 		}
 		return r, at.Term, err
 	}

@@ -24,7 +24,7 @@ type OutOfRangeError struct {
 }
 
 func (e *OutOfRangeError) Error() string {
-	return fmt.Sprintf("%v: requested %d, but the log start offset is %d and the high watermark is %d", ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
+	return fmt.Sprintf("%v: requested offset %d, but the log start offset is %d and the high watermark is %d", ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
 }
 
 // Unwrap returns ErrOutOfRange.

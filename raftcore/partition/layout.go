@@ -227,7 +227,7 @@ func loadBounds(v store.View, prefix []byte) (bounds, error) {
 		return bounds{}, nil
 	}
 	if err != nil {
-		return bounds{}, fmt.Errorf("partition: machine record: %w", err)
+		return bounds{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
 	f := open(value, recordVersion2, recordVersion)
 	b := bounds{next: raftcore.Offset(f.upTo(offsetMax)), logStart: raftcore.Offset(f.upTo(offsetMax)), timeMillis: f.varint()}
@@ -242,7 +242,7 @@ func loadBounds(v store.View, prefix []byte) (bounds, error) {
 		f.bad = f.bad || b.version < raftcore.Version4
 	}
 	if !f.done() || b.logStart > b.next || b.startBytes > b.endBytes || b.logStart == b.next && b.bytes() != 0 {
-		return bounds{}, corrupt("machine record %x", value)
+		return bounds{}, corrupt("cannot decode the stored partition state %x", value)
 	}
 	return b, nil
 }
@@ -272,7 +272,7 @@ func decodeRow(prefix, key, value []byte) (row, error) {
 		f.bad = f.bad || i > 0 && r.refused[i] <= r.refused[i-1]
 	}
 	if !f.done() || r.first < 0 || r.first > offsetMax || r.records == 0 || r.end() > offsetMax {
-		return row{}, corrupt("index row %x: %x", key, value)
+		return row{}, corrupt("cannot decode the offset index row with key %x and value %x", key, value)
 	}
 	return r, nil
 }
@@ -282,7 +282,7 @@ func decodeBlock(prefix, key, value []byte) (end raftcore.Offset, latest int64, 
 	f := open(value, blockVersion, blockVersion)
 	end, latest = raftcore.Offset(idOf(prefix, key)), f.varint()
 	if !f.done() || end <= 0 || end > offsetMax {
-		err = corrupt("block %x: %x", key, value)
+		err = corrupt("cannot decode the time index block with key %x and value %x", key, value)
 	}
 	return end, latest, err
 }
@@ -293,14 +293,14 @@ func decodeSession(prefix, key, value []byte) (s session, window earlier, err er
 	s = session{id: int64(idOf(prefix, key)), epoch: int16(f.upTo(math.MaxInt16)), written: f.uvarint(), timeMillis: f.varint()}
 	n := f.uvarint()
 	if f.bad || s.id < 0 || n == 0 || n > windowBatches {
-		return s, window, corrupt("session %x: %x", key, value)
+		return s, window, corrupt("cannot decode the producer state with key %x and value %x", key, value)
 	}
 	s.length = int8(n - 1)
 	for i := range s.length {
 		window[i] = f.batch()
 	}
 	if s.last = f.batch(); !f.done() {
-		return s, window, corrupt("session %x: %x", key, value)
+		return s, window, corrupt("cannot decode the producer state with key %x and value %x", key, value)
 	}
 	return s, window, nil
 }

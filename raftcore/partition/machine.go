@@ -60,7 +60,7 @@ func (m *Machine) checkFirstRow(v store.View) error {
 		return err
 	}
 	if first.startBytes != m.bounds.startBytes || first.index <= m.bounds.discarded {
-		return corrupt("the index starts at entry %d after %d bytes, but the partition state expects it to start after entry %d and %d bytes",
+		return corrupt("the offset index starts at Raft entry %d (byte position %d), but the partition state requires a start after entry %d (byte position %d)",
 			first.index, first.startBytes, m.bounds.discarded, m.bounds.startBytes)
 	}
 	return nil
@@ -76,13 +76,13 @@ func (m *Machine) checkLastRow(v store.View) error {
 		return false
 	})
 	if err != nil {
-		return fmt.Errorf("partition: last index row: %w", err)
+		return fmt.Errorf("partition: read the last row of the offset index: %w", err)
 	}
 	if undecodable != nil {
 		return undecodable
 	}
 	if end != m.bounds.next {
-		return corrupt("the index ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
+		return corrupt("the offset index ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
 	}
 	return nil
 }
@@ -101,14 +101,14 @@ func (m *Machine) loadSessions(v store.View) error {
 		return undecodable == nil
 	})
 	if err != nil {
-		return fmt.Errorf("partition: sessions: %w", err)
+		return fmt.Errorf("partition: read the stored producer state: %w", err)
 	}
 	if undecodable != nil {
 		return undecodable
 	}
 	end, err := l.inOrder()
 	if err == nil && end > m.bounds.next {
-		err = corrupt("a producer session ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
+		err = corrupt("a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d", end, m.bounds.next)
 	}
 	return err
 }

@@ -100,11 +100,11 @@ func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
 	})
 	switch {
 	case err != nil:
-		return row{}, fmt.Errorf("partition: index row of offset %d: %w", o, err)
+		return row{}, fmt.Errorf("partition: look up offset %d in the offset index: %w", o, err)
 	case undecodable != nil:
 		return row{}, undecodable
 	case o < found.first || o >= found.end() || found.end() > end:
-		return row{}, corrupt("no index row before offset %d holds offset %d", end, o)
+		return row{}, corrupt("the partition ends at offset %d, but its offset index has no valid row for offset %d", end, o)
 	}
 	return found, nil
 }
@@ -128,7 +128,7 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, most int) ([]
 		return undecodable == nil && len(rows) < most
 	})
 	if err != nil {
-		return nil, fmt.Errorf("partition: index rows from offset %d: %w", o, err)
+		return nil, fmt.Errorf("partition: read the offset index from offset %d: %w", o, err)
 	}
 	return rows, undecodable
 }
@@ -175,15 +175,15 @@ func rowBytes(rows []row, b *bounds) int {
 // addRow adds the batches of one entry.
 func (f *filler) addRow(r *row) error {
 	if f.chunk.Next < r.first || f.chunk.Next >= r.end() || r.end() > f.chunk.HighWatermark {
-		return corrupt("index row for [%d, %d) where offset %d is next", r.first, r.end(), f.chunk.Next)
+		return corrupt("the offset index returned a row for offsets [%d, %d), which is not valid for a read at offset %d", r.first, r.end(), f.chunk.Next)
 	}
 	at, data, err := f.src(r.index)
 	if err != nil {
-		return fmt.Errorf("partition: entry %d: %w", r.index, err)
+		return fmt.Errorf("partition: read Raft entry %d: %w", r.index, err)
 	}
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil {
-		return corrupt("entry %d: %v", r.index, err)
+		return corrupt("cannot read records from Raft entry %d: %v", r.index, err)
 	}
 	epoch := int32(min(at.Term, math.MaxInt32))
 	if f.times {
@@ -197,7 +197,7 @@ func (f *filler) addRow(r *row) error {
 		}
 		info, err := recordbatch.ParseHeader(payload)
 		if err != nil {
-			return corrupt("entry %d, batch %d: %v", r.index, i, err)
+			return corrupt("Raft entry %d has an invalid header in record batch %d: %v", r.index, i, err)
 		}
 		if f.add(payload, offset, info.Count, epoch); f.full {
 			return nil
@@ -205,7 +205,7 @@ func (f *filler) addRow(r *row) error {
 		offset += raftcore.Offset(info.Count)
 	}
 	if offset != r.end() {
-		return corrupt("entry %d ends at offset %d, its index row at %d", r.index, offset, r.end())
+		return corrupt("the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d", r.index, offset, r.end())
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotSummedUp: the answer depends on records from before Version4, whose times nobody has looked at. See SumUp.
-var ErrNotSummedUp = errors.New("partition: the timestamps of old records are not indexed yet")
+var ErrNotSummedUp = errors.New("partition: cannot search by timestamp yet: records from before cluster version 4 are not in the time index yet")
 
 // Timed is a record by its own time, which its client gave it.
 type Timed struct {
@@ -191,7 +191,7 @@ func (s *seeker) batches(r *row, f func(*timedBatch) error) error {
 	for _, data := range fill.chunk.Batches {
 		info, err := recordbatch.ParseHeader(data)
 		if err != nil {
-			return corrupt("entry %d: %v", r.index, err)
+			return corrupt("cannot read record timestamps from Raft entry %d: %v", r.index, err)
 		}
 		if err := f(&timedBatch{data, info}); err != nil {
 			return err
@@ -217,7 +217,7 @@ func (s *seeker) records(r *row, millis int64, f func(Timed) bool) error {
 			})
 		}
 		if err != nil {
-			return corrupt("entry %d: %v", r.index, err)
+			return corrupt("cannot read record timestamps from Raft entry %d: %v", r.index, err)
 		}
 		return nil
 	})

@@ -25,7 +25,7 @@ var (
 	// ErrStranger: the node is no member by what is left of the metadata: it had joined too late, or was removed.
 	ErrStranger = errors.New("the node is not a member according to the surviving cluster metadata and cannot be recovered")
 	// ErrTerms: there is no higher term that Kafka's clients could tell from the others.
-	ErrTerms = errors.New("cannot recover again: the new Raft term would exceed the largest Kafka leader epoch")
+	ErrTerms = errors.New("cannot run disaster recovery again: the new Raft term would exceed the maximum Kafka leader epoch")
 )
 
 // Plan is how the cluster goes on.
@@ -102,7 +102,7 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	}
 	meta := d.reportOf(voter.node).Metadata
 	if d.leaveOut(meta); slices.Contains(d.plan.Strangers, voter.node) {
-		return nil, fmt.Errorf("%w: node %d, which has the newest metadata replica", ErrStranger, voter.node)
+		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list it as a member", ErrStranger, voter.node)
 	}
 	if err := d.account(meta, lost); err != nil {
 		return nil, err
@@ -115,19 +115,19 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 
 func (d *decider) check() error {
 	if len(d.reports) == 0 {
-		return fmt.Errorf("%w: no reports were given", ErrReports)
+		return fmt.Errorf("%w: no recovery reports were given", ErrReports)
 	}
 	first := d.reports[0]
 	for i, r := range d.reports {
 		switch {
 		case r.Format != reportFormat:
-			return fmt.Errorf("%w: the report of node %d has format %d, but this build supports format %d", ErrReports, r.Node, r.Format, reportFormat)
+			return fmt.Errorf("%w: the recovery report of node %d has format version %d, but this build supports version %d", ErrReports, r.Node, r.Format, reportFormat)
 		case r.Cluster != first.Cluster:
-			return fmt.Errorf("%w: node %d belongs to cluster %s, node %d to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
+			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
 		case r.Recovery != first.Recovery:
-			return fmt.Errorf("%w: node %d has recovery number %s and node %d has %s; the node with the lower number predates that recovery and must be treated as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
+			return fmt.Errorf("%w: node %d has recovery number %s, but node %d has %s: the node with the lower number missed an earlier disaster recovery, so treat that node as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
 		case i > 0 && r.Node == d.reports[i-1].Node:
-			return fmt.Errorf("%w: node %d has two reports", ErrReports, r.Node)
+			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrReports, r.Node)
 		}
 	}
 	return nil

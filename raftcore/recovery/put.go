@@ -17,7 +17,7 @@ import (
 )
 
 // ErrNothing says that no group needs a recovery.
-var ErrNothing = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so start the nodes and no data is lost")
+var ErrNothing = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
 
 // Put adds to b all that the plan wants on one node: commit it synced, as one. peers are where the other nodes are that are left, as a
 // bootstrap set is typed, and now is the time, in milliseconds since 1970.

@@ -91,7 +91,7 @@ func (d *decoder) bytes() []byte {
 // err is nil if every field was there and nothing is left.
 func (d *decoder) err() error {
 	if d.bad || len(d.rest) != 0 {
-		return fmt.Errorf("%w: %s record", ErrDamaged, d.what)
+		return fmt.Errorf("%w: cannot decode the stored %s record", ErrDamaged, d.what)
 	}
 	return nil
 }

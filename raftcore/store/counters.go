@@ -34,10 +34,10 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	}{
 		{"store_commits_total", "Write batches committed to the store.", &c.Commits},
 		{"store_syncs_total", "Write batches committed to the store with an fsync.", &c.Syncs},
-		{"store_ops_total", "Key operations in the write batches committed to the store.", &c.Ops},
+		{"store_ops_total", "Set and delete operations committed to the key-value store.", &c.Ops},
 		{"store_committed_bytes_total", "Bytes of keys and values committed to the store.", &c.CommittedBytes},
 		{"store_commit_failures_total", "Write batches that the store failed to commit.", &c.CommitFailures},
-		{"store_views_total", "Consistent read views opened on the store.", &c.Views},
+		{"store_views_total", "Point-in-time read snapshots opened on the key-value store.", &c.Views},
 		{"store_write_stalls_total", "Write stalls: times the store delayed writes.", &c.WriteStalls},
 		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.Reclaims},
 		{"store_written_bytes_total", "Bytes written to the store's files, including data that the store rewrites.", &c.Written},

@@ -86,10 +86,10 @@ func Marks(v View) (marks []Mark, err error) {
 	var fault error
 	err = v.Scan(nodeKey(kindDamage), nodeKey(kindDamage+1), false, func(key, value []byte) bool {
 		if len(key) != len(markKey(0)) {
-			fault = fmt.Errorf("%w: key of %d bytes among the marks", ErrDamaged, len(key))
+			fault = fmt.Errorf("%w: the key of a corrupt-replica marker has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
 		}
-		d := decode("mark", value)
+		d := decode("corrupt-replica marker", value)
 		m := Mark{Group: raftcore.GroupID(binary.BigEndian.Uint64(key[2:])), Replica: raftcore.ReplicaID(d.uvarint())}
 		m.File, m.Reason = string(d.bytes()), string(d.bytes())
 		marks, fault = append(marks, m), d.err()

@@ -33,7 +33,7 @@ func splitEntryValue(value []byte) (kind raftpb.EntryType, term uint64, data []b
 	d := decode("entry", value)
 	kind, term, data = raftpb.EntryType(d.enum()), d.uvarint(), d.rest
 	if d.bad {
-		return 0, 0, nil, fmt.Errorf("%w: entry record", ErrDamaged)
+		return 0, 0, nil, fmt.Errorf("%w: cannot decode the header of a stored Raft log entry", ErrDamaged)
 	}
 	return kind, term, data, nil
 }
@@ -90,14 +90,14 @@ func limitSize(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry, uint64) 
 func EntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
 	value, err := v.Get(entryKey(make([]byte, 0, entryKeyBytes), dataKey(g, gen, kindEntry), i))
 	if errors.Is(err, ErrNotFound) {
-		return raftcore.Position{}, nil, fmt.Errorf("%w: entry %d of group %d", ErrNotFound, i, g)
+		return raftcore.Position{}, nil, fmt.Errorf("%w: log entry %d of Raft group %d is not stored", ErrNotFound, i, g)
 	}
 	if err != nil {
 		return raftcore.Position{}, nil, err
 	}
 	_, term, data, err := splitEntryValue(value)
 	if err != nil {
-		return raftcore.Position{}, nil, fmt.Errorf("entry %d of group %d: %w", i, g, err)
+		return raftcore.Position{}, nil, fmt.Errorf("read log entry %d of Raft group %d: %w", i, g, err)
 	}
 	return raftcore.Position{Index: i, Term: term}, data, nil
 }
@@ -109,7 +109,7 @@ func encodeHardState(term, vote, commit uint64) []byte {
 }
 
 func decodeHardState(value []byte) (*raftpb.HardState, error) {
-	d := decode("hard state", value)
+	d := decode("Raft hard state", value)
 	hs := &raftpb.HardState{Term: new(d.uvarint()), Vote: new(d.uvarint()), Commit: new(d.uvarint())}
 	return hs, d.err()
 }

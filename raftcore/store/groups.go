@@ -30,7 +30,7 @@ func (s *StoredGroup) encode() []byte {
 }
 
 func decodeIdentity(g raftcore.GroupID, value []byte) (StoredGroup, error) {
-	d := decode("identity", value)
+	d := decode("replica identity", value)
 	s := StoredGroup{Group: g, Replica: raftcore.ReplicaID(d.uvarint()), Generation: d.uvarint(), Tombstone: d.flag()}
 	return s, d.err()
 }
@@ -41,7 +41,7 @@ func Groups(v View) ([]StoredGroup, error) {
 	var fault error
 	err := v.Scan([]byte{spaceGroups}, []byte{spaceGroups + 1}, false, func(key, value []byte) bool {
 		if len(key) != groupKeyBytes {
-			fault = fmt.Errorf("%w: key of %d bytes among the groups", ErrDamaged, len(key))
+			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
 		}
 		if key[groupKeyBytes-1] != kindIdentity {
@@ -69,7 +69,7 @@ func loadIdentity(v View, g raftcore.GroupID) (StoredGroup, error) {
 	}
 	s, err := decodeIdentity(g, value)
 	if err == nil && s.Tombstone {
-		err = fmt.Errorf("%w: group %d", ErrTombstone, g)
+		err = fmt.Errorf("%w: Raft group %d", ErrTombstone, g)
 	}
 	return s, err
 }
@@ -160,7 +160,7 @@ type Stored struct {
 func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	l := &Log{group: g}
 	if err := l.load(v); err != nil {
-		return Stored{}, fmt.Errorf("inspect group %d: %w", g, err)
+		return Stored{}, fmt.Errorf("inspect Raft group %d: %w", g, err)
 	}
 	return Stored{
 		StoredGroup: StoredGroup{Group: g, Replica: l.replica, Generation: l.generation},

@@ -79,9 +79,9 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	}
 	switch {
 	case errors.Is(err, journal.ErrDamaged):
-		return nil, fmt.Errorf("%w: the journal: %w", ErrDamaged, err)
+		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrDamaged, err)
 	case errors.Is(err, journal.ErrForeign):
-		return nil, fmt.Errorf("%w: the journal: %w", ErrForeign, err)
+		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrForeign, err)
 	}
 	return k, err
 }
@@ -137,7 +137,7 @@ func (k *JournaledKV) write(b *Batch, sync bool) error {
 		return err
 	}
 	if err := k.journal.Sync(); err != nil {
-		return k.fail("journal: %w", err)
+		return k.fail("sync the journal: %w", err)
 	}
 	return nil
 }
@@ -149,13 +149,13 @@ func (k *JournaledKV) append(b *Batch) error {
 	}
 	spans, err := k.journal.Append(k.frame.encode(b))
 	if err != nil {
-		return k.fail("journal: %w", err)
+		return k.fail("append to the journal: %w", err)
 	}
 	k.frame.free()
 	k.pointed.fill(b, spans, k.journal.End())
 	k.unflushed += uint64(min(b.Bytes(), k.pointed.batch.Bytes()+journal.WindowBytes))
 	if err := k.index.add(&k.pointed.batch); err != nil {
-		return k.fail("index: %w", err)
+		return k.fail("update the journal index: %w", err)
 	}
 	if deletes(b) {
 		k.deletions.Add(1)

@@ -46,7 +46,7 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	defer k.writing.Unlock()
 	v, err := k.index.View()
 	if err != nil {
-		return false, k.fail("index: %w", err)
+		return false, k.fail("read the journal index: %w", err)
 	}
 	pointer, err := v.Get(key)
 	if errors.Is(err, ErrNotFound) {
@@ -67,7 +67,7 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 func (k *JournaledKV) Scrub(bytesMax int) error {
 	v, err := k.view()
 	if err != nil {
-		return k.fail("index: %w", err)
+		return k.fail("read the journal index: %w", err)
 	}
 	read, done := 0, true
 	var buf []byte
@@ -89,7 +89,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 		k.scrubbed = nil
 	}
 	if err := closed(v, errors.Join(err, fault)); err != nil {
-		return k.fail("scrubbing: %w", err)
+		return k.fail("scan the journal for corruption: %w", err)
 	}
 	return nil
 }

@@ -38,10 +38,10 @@ func (k *JournaledKV) Flush() error {
 	k.unflushed = 0
 	k.writing.Unlock()
 	if err := k.journal.Sync(); err != nil {
-		return k.fail("journal: %w", err)
+		return k.fail("sync the journal: %w", err)
 	}
 	if err := k.index.Flush(); err != nil {
-		return k.fail("index: %w", err)
+		return k.fail("flush the journal index: %w", err)
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func (k *JournaledKV) Vouch() error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
 	if err := k.journal.Vouch(); err != nil {
-		return k.fail("journal: %w", err)
+		return k.fail("sync the idle journal: %w", err)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (k *JournaledKV) Vouch() error {
 // Clean deletes the files of dropped segments that no view reads any more.
 func (k *JournaledKV) Clean() error {
 	if err := k.journal.Clean(); err != nil {
-		return k.fail("journal: %w", err)
+		return k.fail("delete unused journal segments: %w", err)
 	}
 	return nil
 }
@@ -92,10 +92,10 @@ func (k *JournaledKV) survey() (dying []uint32, err error) {
 		return nil, err
 	}
 	if seen.live, err = k.live(); err != nil {
-		return nil, k.fail("index: %w", err)
+		return nil, k.fail("read the journal index: %w", err)
 	}
 	if err := k.journal.Sync(); err != nil { // else a crash could take back the deletions that were just seen
-		return nil, k.fail("journal: %w", err)
+		return nil, k.fail("sync the journal: %w", err)
 	}
 	dead, dying := k.sortOut(&seen)
 	k.collected = seen
@@ -111,7 +111,7 @@ func (k *JournaledKV) indexEnd() (journal.Position, error) {
 	end := k.journal.End()
 	k.pointed.fill(new(Batch), nil, end)
 	if err := k.index.add(&k.pointed.batch); err != nil {
-		return 0, k.fail("index: %w", err)
+		return 0, k.fail("update the journal index: %w", err)
 	}
 	return end, nil
 }
@@ -192,7 +192,7 @@ func (k *JournaledKV) forward(from []uint32, pause func(int) bool) error {
 		}
 	})
 	if err != nil {
-		return k.fail("index: %w", err)
+		return k.fail("read the journal index: %w", err)
 	}
 	slices.SortFunc(live, func(a, b movable) int { return cmp.Compare(a.at.At, b.at.At) })
 	for len(live) > 0 {
@@ -214,14 +214,14 @@ func (k *JournaledKV) forwardSome(live []movable) (n, copied int, err error) {
 	defer k.writing.Unlock()
 	v, err := k.view()
 	if err != nil {
-		return 0, 0, k.fail("index: %w", err)
+		return 0, 0, k.fail("read the journal index: %w", err)
 	}
 	b := new(Batch)
 	for ; n < len(live) && b.Bytes() < forwardedBytesMax && err == nil; n++ {
 		err = v.copyTo(b, live[n])
 	}
 	if err := closed(v, err); err != nil {
-		return n, 0, k.fail("journal: %w", err)
+		return n, 0, k.fail("copy live data out of an old journal segment: %w", err)
 	}
 	if len(b.Ops()) == 0 {
 		return n, 0, nil

@@ -51,7 +51,7 @@ func OpenLog(kv KV, g raftcore.GroupID, cacheBytes int) (*Log, error) {
 	}
 	l := &Log{kv: kv, group: g, cache: entryCache{bytesMax: max(cacheBytes, 0)}}
 	if err := errors.Join(l.load(v), v.Close()); err != nil {
-		return nil, fmt.Errorf("open group %d: %w", g, err)
+		return nil, fmt.Errorf("open the log of Raft group %d: %w", g, err)
 	}
 	return l, nil
 }
@@ -76,7 +76,7 @@ func (l *Log) load(v View) error {
 		return err
 	}
 	if commit := raftcore.Index(l.hard.GetCommit()); commit > l.last {
-		return fmt.Errorf("%w: committed to %d, but the log ends at %d", ErrDamaged, commit, l.last)
+		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d", ErrDamaged, commit, l.last)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (l *Log) setGeneration(gen uint64) {
 func (l *Log) loadHardState(v View) error {
 	value, err := v.Get(l.hardKey)
 	if errors.Is(err, ErrNotFound) {
-		return fmt.Errorf("%w: no hard state", ErrDamaged)
+		return fmt.Errorf("%w: the replica's Raft hard state (term, vote and commit index) is missing", ErrDamaged)
 	}
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (l *Log) loadBounds(v View) error {
 		return err
 	}
 	if first != l.last+1 {
-		return fmt.Errorf("%w: truncated to %d, but the log starts at %d", ErrDamaged, l.last, first)
+		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d", ErrDamaged, l.last, first)
 	}
 	l.last = last
 	return nil
@@ -279,7 +279,7 @@ func (l *Log) scan(lo, hi raftcore.Index, f func(value []byte) (bool, error)) er
 	})
 	err = errors.Join(err, fault, v.Close())
 	if err == nil && more && next < hi {
-		err = fmt.Errorf("%w: group %d has entries to %d, but not entry %d", ErrNoEntry, l.group, l.last, next)
+		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrNoEntry, l.group, l.last, next)
 	}
 	return err
 }

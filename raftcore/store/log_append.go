@@ -11,11 +11,11 @@ import (
 
 func (l *Log) entryIndex(key []byte) (raftcore.Index, error) {
 	if len(key) != entryKeyBytes {
-		return 0, fmt.Errorf("%w: key of %d bytes among the entries", ErrDamaged, len(key))
+		return 0, fmt.Errorf("%w: the key of a Raft log entry has an invalid length of %d bytes", ErrDamaged, len(key))
 	}
 	i := binary.BigEndian.Uint64(key[dataKeyBytes:])
 	if i > indexMax {
-		return 0, fmt.Errorf("%w: an entry with index %d", ErrDamaged, i)
+		return 0, fmt.Errorf("%w: a stored Raft log entry has the out-of-range index %d", ErrDamaged, i)
 	}
 	return raftcore.Index(i), nil
 }
@@ -42,7 +42,7 @@ func (l *Log) Append(b *Batch, m *raftpb.Message) {
 func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	first := raftcore.Index(ents[0].GetIndex())
 	if first > l.last+1 || first <= l.state.Applied {
-		panic(fmt.Sprintf("group %d: append at %d, but applied %d and last %d", l.group, first, l.state.Applied, l.last))
+		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave a gap (applied index %d, last index %d)", l.group, first, l.state.Applied, l.last))
 	}
 	if first <= l.last {
 		b.DeleteRange(l.key(first), entriesEnd(l.entryPrefix))
@@ -63,7 +63,7 @@ func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 			b.Require(raftcore.EntryVersion(e.GetData()))
 		}
 		if e.GetIndex() != ents[0].GetIndex()+uint64(i) {
-			panic(fmt.Sprintf("group %d: entry %d follows entry %d in an append", l.group, e.GetIndex(), ents[i-1].GetIndex()))
+			panic(fmt.Sprintf("Raft group %d: appended entries are not consecutive: entry %d follows entry %d", l.group, e.GetIndex(), ents[i-1].GetIndex()))
 		}
 		key := len(buf)
 		buf = entryKey(buf, l.entryPrefix, raftcore.Index(e.GetIndex()))
@@ -79,7 +79,7 @@ func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 func (l *Log) PutState(b *Batch, s State) {
 	old := l.state
 	if s.Applied < old.Applied || s.Applied > l.last || s.Truncated.Index < old.Truncated.Index || s.Truncated.Index > s.Applied {
-		panic(fmt.Sprintf("group %d: state (applied %d, truncated %d) after (applied %d, truncated %d) of a log to %d",
+		panic(fmt.Sprintf("Raft group %d: new applied index %d and truncated index %d are invalid after applied index %d and truncated index %d (last log index %d)",
 			l.group, s.Applied, s.Truncated.Index, old.Applied, old.Truncated.Index, l.last))
 	}
 	if s.Truncated.Index > old.Truncated.Index {

@@ -137,7 +137,7 @@ func (n *Node) loadKnown(v View) error {
 	if err != nil {
 		return err
 	}
-	d := decode("known", value)
+	d := decode("supported version", value)
 	start := d.uvarint()
 	known := Known{raftcore.Version(d.upTo(math.MaxUint32)), int64(d.upTo(math.MaxInt64))}
 	d.bad = d.bad || known.Since == 0
@@ -157,14 +157,14 @@ func (n *Node) loadStarts(v View) error {
 	if err != nil {
 		return err
 	}
-	d := decode("starts", value)
+	d := decode("boot history", value)
 	number := d.uvarint()
 	ids := slices.Collect(slices.Chunk(bytes.Clone(d.bytes()), lineage.IDBytes))
 	if err := d.err(); err != nil {
 		return err
 	}
 	if len(ids) == 0 || !(lineage.Start{ID: ids[0], Earlier: ids[1:]}).Valid() {
-		return fmt.Errorf("%w: starts record", ErrDamaged)
+		return fmt.Errorf("%w: the node's stored history of boot IDs is invalid", ErrDamaged)
 	}
 	if number == n.Start {
 		n.BootID, n.EarlierBootIDs = ids[0], ids[1:]
@@ -196,7 +196,7 @@ func loadFormat(v View) (uint32, error) {
 
 func decodeFormat(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
-		return 0, fmt.Errorf("%w: the format record is not recognized", ErrForeign)
+		return 0, fmt.Errorf("%w: the record that holds the store's format version is not recognized", ErrForeign)
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.VersionKnown) {

@@ -85,7 +85,7 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 func (k *pebbleKV) compact(ctx context.Context, r keyRange) error {
 	err := k.db.Compact(ctx, r.lo, r.hi, false)
 	if err != nil && ctx.Err() == nil {
-		return k.fail("compaction: %w", err)
+		return k.fail("compact the Pebble database: %w", err)
 	}
 	k.counters.Reclaims.Add(1)
 	return err
@@ -147,7 +147,7 @@ func (k *pebbleKV) checkFormat() error {
 	case format != 0:
 		return nil
 	case !empty:
-		return fmt.Errorf("%w: the database has keys but no format record", ErrForeign)
+		return fmt.Errorf("%w: the Pebble database is not empty, but has no multiraftd format version", ErrForeign)
 	}
 	b := new(Batch)
 	putFormat(b, FormatVersion)
@@ -206,11 +206,11 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 		return nil
 	}
 	if err := k.fill(b); err != nil {
-		return k.fail("batch: %w", err)
+		return k.fail("build a Pebble write batch: %w", err)
 	}
 	k.reclaimer.note(b)
 	if err := k.call(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
-		return k.fail("commit: %w", err)
+		return k.fail("commit a Pebble write batch: %w", err)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (k *pebbleKV) add(op Op) error {
 		}
 		return k.batch.DeleteRange(op.Key, op.Value, nil)
 	}
-	return fmt.Errorf("operation of kind %d", op.Kind)
+	return fmt.Errorf("unknown operation type %d in a write batch", op.Kind)
 }
 
 // DiskBytes returns how many bytes the store takes up on its disk; 0 when it is closed or has failed.

@@ -42,7 +42,7 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	onFatal := o.OnFatal
 	o.OnFatal = func(err error) {
 		if k := opened.Load(); k != nil { // else it is on its way: the index returns its failure from each call
-			_ = k.fail("index: %w", err) // recorded there, and told to onFatal
+			_ = k.fail("the journal index failed: %w", err) // recorded there, and told to onFatal
 		}
 	}
 	o.barrier = func() error {
@@ -61,7 +61,7 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		var k *JournaledKV
 		onCut := func(end journal.Position) {
 			if o.Logf != nil {
-				o.Logf("the journal was not closed cleanly: %s is valid up to byte %d, and anything after that is discarded", journal.Name(end.Segment()), end.Offset())
+				o.Logf("the journal was not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.Name(end.Segment()), end.Offset())
 			}
 		}
 		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnCut: onCut}); err == nil {

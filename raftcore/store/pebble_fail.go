@@ -48,7 +48,7 @@ func (k *pebbleKV) stop(format string, args ...any) {
 // backgroundError ends the flush or compaction that has failed, and with it its goroutine: Pebble would try
 // again at once, for ever. The locks are given back, so that readers can close their views.
 func (k *pebbleKV) backgroundError(err error) {
-	_ = k.fail("background error: %w", err) // recorded there
+	_ = k.fail("a Pebble background flush or compaction failed: %w", err) // recorded there
 	runtime.Goexit()
 }
 
@@ -58,7 +58,7 @@ func (k *pebbleKV) call(f func() error) error {
 	run := func() {
 		defer func() {
 			if reason := recover(); reason != nil {
-				done <- k.fail("panic: %v\n%s", reason, debug.Stack())
+				done <- k.fail("panic in a Pebble call: %v\n%s", reason, debug.Stack())
 			}
 		}()
 		done <- f()

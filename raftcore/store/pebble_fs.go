@@ -46,7 +46,7 @@ func (f *logFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
 		return &tableFile{File: file, kv: f.kv}, nil
 	}
 	if err != nil {
-		f.kv.stop("create %s: %w", name, err)
+		f.kv.stop("create write-ahead log file %s: %w", name, err)
 	}
 	return &guardedFile{File: file, kv: f.kv, name: name, log: log, isLog: true}, nil
 }
@@ -59,7 +59,7 @@ type manifestFile struct {
 
 func (f *manifestFile) Write(p []byte) (int, error) {
 	if err := f.kv.barrier(); err != nil {
-		f.kv.stop("journal: %w", err)
+		f.kv.stop("sync the journal before writing the Pebble manifest: %w", err)
 	}
 	f.kv.counters.Written.Add(uint64(len(p)))
 	return f.File.Write(p)

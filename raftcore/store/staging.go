@@ -136,7 +136,7 @@ func splitRecord(data []byte) (suffix, value []byte, n int, err error) {
 func splitBytes(data []byte, bytesMax uint64) (field []byte, n int, err error) {
 	size, n := binary.Uvarint(data)
 	if n < 0 || n > 0 && size > bytesMax {
-		return nil, 0, content("a field of %d bytes, at most %d", size, bytesMax)
+		return nil, 0, content("a key or value in the snapshot has %d bytes, but the limit is %d", size, bytesMax)
 	}
 	if n == 0 || uint64(len(data)-n) < size {
 		return nil, 0, nil
@@ -148,10 +148,10 @@ func splitBytes(data []byte, bytesMax uint64) (field []byte, n int, err error) {
 // record checks one record against those before it and stores it.
 func (s *Staging) record(b *Batch, suffix, value []byte) error {
 	if len(suffix) == 0 || string(suffix) <= string(s.lastKey) {
-		return content("key %x follows key %x", suffix, s.lastKey)
+		return content("snapshot keys are not in ascending order: key %x follows key %x", suffix, s.lastKey)
 	}
 	if (suffix[0] == kindApplied) != (s.lastKey == nil) {
-		return content("key %x: the applied state must be the first record and appear once", suffix)
+		return content("snapshot key %x is misplaced: a snapshot must start with exactly one applied-state record", suffix)
 	}
 	var err error
 	switch suffix[0] {
@@ -179,18 +179,18 @@ func (s *Staging) takeState(suffix, value []byte) error {
 		return content("%v", err)
 	}
 	if len(suffix) != 1 {
-		return content("invalid applied state key %x", suffix)
+		return content("the snapshot's applied-state record has the invalid key %x", suffix)
 	}
 	if at := (raftcore.Position{Index: state.Applied, Term: state.AppliedTerm}); at != s.at {
-		return content("the snapshot is at position %+v, but %+v was announced", at, s.at)
+		return content("the snapshot's data ends at Raft index and term %+v, but the leader announced %+v", at, s.at)
 	}
 	if err := s.conf.Equivalent(state.ConfState); err != nil {
-		return content("the membership differs from the announced membership: %v", err)
+		return content("the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)
 	}
 	for _, ids := range [...][]uint64{state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing()} {
 		for _, id := range ids {
 			if state.Members[raftcore.ReplicaID(id)] == 0 {
-				return content("no node is listed for replica %d", id)
+				return content("the snapshot does not name the node that hosts replica %d", id)
 			}
 		}
 	}
@@ -200,18 +200,18 @@ func (s *Staging) takeState(suffix, value []byte) error {
 
 func (s *Staging) takeEntry(suffix, value []byte) error {
 	if len(suffix) != entryKeyBytes-dataKeyBytes+1 {
-		return content("invalid entry key %x", suffix)
+		return content("a Raft log entry in the snapshot has the invalid key %x", suffix)
 	}
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
 	if i != s.expected || i > s.at.Index {
-		return content("got entry %d, expected entry %d of %d", i, s.expected, s.at.Index)
+		return content("the snapshot contains Raft entry %d, but the next expected index is %d and the last allowed index is %d", i, s.expected, s.at.Index)
 	}
 	_, term, _, err := splitEntryValue(value)
 	if err != nil {
-		return content("entry %d: %v", i, err)
+		return content("cannot decode Raft entry %d in the snapshot: %v", i, err)
 	}
 	if term < s.lastTerm || term > s.at.Term {
-		return content("entry %d has term %d, outside the range %d to %d", i, term, s.lastTerm, s.at.Term)
+		return content("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d", i, term, s.lastTerm, s.at.Term)
 	}
 	s.expected, s.lastTerm = i+1, term
 	return nil
@@ -223,11 +223,11 @@ func (s *Staging) end() error {
 	case len(s.rest) > 0:
 		return content("the snapshot ends in the middle of a record")
 	case s.expected == 0:
-		return content("the snapshot has no applied state")
+		return content("the snapshot is missing the record that holds its applied index and membership")
 	case s.expected != s.at.Index+1:
-		return content("the entries end before index %d, but the applied index is %d", s.expected, s.at.Index)
+		return content("the snapshot is incomplete: Raft entries %d to %d are missing", s.expected, s.at.Index)
 	case s.lastTerm != s.at.Term:
-		return content("the last entry has term %d, but term %d was announced", s.lastTerm, s.at.Term)
+		return content("the last Raft entry in the snapshot has term %d, but the leader announced term %d", s.lastTerm, s.at.Term)
 	}
 	s.complete = true
 	return nil
@@ -244,7 +244,7 @@ func (s *Staging) Position() raftcore.Position { return s.at }
 func (l *Log) activate(b *Batch, at raftcore.Position) {
 	s := l.staging
 	if s == nil || !s.complete || s.at != at || at.Index <= l.state.Applied {
-		panic(fmt.Sprintf("group %d: a snapshot at %+v in an append, but staged is %+v", l.group, at, s))
+		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at %+v: it is outdated, or the received snapshot %+v is incomplete or different", l.group, at, s))
 	}
 	old := dataKey(l.group, l.generation, 0)[:dataKeyBytes-1]
 	identity := StoredGroup{Group: l.group, Replica: l.replica, Generation: l.generation + 1}

@@ -101,7 +101,7 @@ func decodeState(value []byte) (State, error) {
 	if !d.bad && len(d.rest) > 0 {
 		s.Version = raftcore.Version(d.upTo(math.MaxUint32))
 		if s.Version > raftcore.VersionKnown {
-			return State{}, &raftcore.NewerError{What: "the stored state of a Raft group", Has: s.Version}
+			return State{}, &raftcore.NewerError{What: "reading this Raft group's stored state", Has: s.Version}
 		}
 		s.MachineHash = d.uint64()
 		d.bad = d.bad || s.Version < raftcore.Version3 // absent then
@@ -110,7 +110,7 @@ func decodeState(value []byte) (State, error) {
 		return State{}, err
 	}
 	if s.Truncated.Index > s.Applied {
-		return State{}, fmt.Errorf("%w: truncated to %d, applied %d", ErrDamaged, s.Truncated.Index, s.Applied)
+		return State{}, fmt.Errorf("%w: the Raft log was truncated through index %d, which is past the applied index %d", ErrDamaged, s.Truncated.Index, s.Applied)
 	}
 	return s, nil
 }
@@ -152,7 +152,7 @@ func (d *decoder) ids() []uint64 {
 func LoadState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 	value, err := v.Get(dataKey(g, gen, kindApplied))
 	if errors.Is(err, ErrNotFound) {
-		return State{}, fmt.Errorf("%w: group %d has no applied state", ErrDamaged, g)
+		return State{}, fmt.Errorf("%w: the record that holds the applied index of Raft group %d is missing", ErrDamaged, g)
 	}
 	if err != nil {
 		return State{}, err

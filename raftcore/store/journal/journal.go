@@ -101,7 +101,7 @@ func (j *Journal) write(end int64, coldParts int) error {
 	err := j.writeParts(coldParts)
 	clear(j.parts)
 	if err != nil {
-		return j.fail(fmt.Errorf("write %s: %w", Name(j.current.id), err))
+		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.current.id), err))
 	}
 	j.offset = end
 	j.current.bytes.Store(end)
@@ -130,7 +130,7 @@ func (j *Journal) Vouch() error {
 		err = j.written.Sync()
 	}
 	if err != nil {
-		return j.fail(fmt.Errorf("write %s: %w", Name(j.current.id), err))
+		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.current.id), err))
 	}
 	j.vouched, j.zeroed = end, max(j.zeroed, at+headBytes)
 	return nil
@@ -146,7 +146,7 @@ func (j *Journal) Sync() error {
 	}
 	to = j.end.Load() // what came meanwhile is in the same file: begin waits for the lock
 	if err := j.written.Sync(); err != nil {
-		j.broken = fmt.Errorf("fsync %s: %w", Name(Position(to).Segment()), err)
+		j.broken = fmt.Errorf("fsync journal segment %s: %w", Name(Position(to).Segment()), err)
 		return j.broken
 	}
 	j.synced.Store(to)
@@ -194,7 +194,7 @@ func (j *Journal) rotate() error {
 func (j *Journal) begin(id uint32) error {
 	s, err := j.create(id)
 	if err != nil {
-		return j.fail(fmt.Errorf("create %s: %w", Name(id), err))
+		return j.fail(fmt.Errorf("create journal segment %s: %w", Name(id), err))
 	}
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
@@ -219,7 +219,7 @@ func (j *Journal) Inspect(dst []byte, s Span) ([]byte, error) {
 	}
 	err := j.read(dst[at:end], s.At)
 	if err == nil && crc32.Checksum(dst[at:end], castagnoli) != s.Sum {
-		err = fmt.Errorf("%w: the %d bytes from %v on have changed", ErrDamaged, s.Bytes, s.At)
+		err = fmt.Errorf("%w: checksum mismatch in the %d bytes that start at %v", ErrDamaged, s.Bytes, s.At)
 	}
 	if err != nil {
 		return dst[:at], err
@@ -238,7 +238,7 @@ func (j *Journal) read(b []byte, at Position) error {
 	case n == len(b):
 		return nil
 	case err == io.EOF:
-		return fmt.Errorf("%w: %s ends before %v", ErrDamaged, Name(at.Segment()), at+Position(len(b)))
+		return fmt.Errorf("%w: journal segment %s is truncated: the file ends before %v", ErrDamaged, Name(at.Segment()), at+Position(len(b)))
 	}
 	return err
 }

@@ -7,10 +7,10 @@ import (
 )
 
 // ErrDamaged: what was synced is not there any more, or has changed. The wrapping error names the file.
-var ErrDamaged = errors.New("not what was written")
+var ErrDamaged = errors.New("the data on disk differs from what was written")
 
 // ErrForeign: the directory holds something else than segments.
-var ErrForeign = errors.New("not a journal")
+var ErrForeign = errors.New("the directory is not a multiraftd journal")
 
 // Position is a place in the journal: a segment, and an offset in it. Later is greater. The zero Position is before all.
 type Position uint64

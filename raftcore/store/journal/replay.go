@@ -40,7 +40,7 @@ func (j *Journal) replay(from Position, replay func(*Frame) error) (next uint32,
 			continue
 		}
 		if id != next {
-			return 0, fmt.Errorf("%w: %s is missing", ErrDamaged, Name(next))
+			return 0, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, Name(next))
 		}
 		if err := j.replaySegment(max(from, At(id, 0)), i == len(ids)-1, replay); err != nil {
 			return 0, err
@@ -48,7 +48,7 @@ func (j *Journal) replay(from Position, replay func(*Frame) error) (next uint32,
 		next++
 	}
 	if from.Segment() == next {
-		return 0, fmt.Errorf("%w: %s is missing", ErrDamaged, Name(next))
+		return 0, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, Name(next))
 	}
 	return next, nil
 }
@@ -80,9 +80,9 @@ func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) er
 	case err != nil || isSealed:
 		return err
 	case !last:
-		return fmt.Errorf("%w: %s has no valid frame at byte %d, and is followed by another segment", ErrDamaged, Name(s.id), end.Offset())
+		return fmt.Errorf("%w: journal segment %s has invalid data at byte %d, which cannot be an interrupted write because a later segment exists", ErrDamaged, Name(s.id), end.Offset())
 	case known > end:
-		return fmt.Errorf("%w: %s was synced to byte %d, but is valid only to byte %d", ErrDamaged, Name(s.id), known.Offset(), end.Offset())
+		return fmt.Errorf("%w: journal segment %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(s.id), known.Offset(), end.Offset())
 	}
 	if j.onCut != nil {
 		j.onCut(end)
@@ -191,7 +191,7 @@ func (r *reader) known(from Position) (known Position, err error) {
 	case err != nil:
 		return 0, err
 	case end < from:
-		return 0, fmt.Errorf("%w: %s was synced to byte %d, but is valid only to byte %d", ErrDamaged, Name(r.segment), from.Offset(), end.Offset())
+		return 0, fmt.Errorf("%w: journal segment %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(r.segment), from.Offset(), end.Offset())
 	case isSealed:
 		return known, nil
 	}

@@ -58,7 +58,7 @@ func (s *segments) find() ([]uint32, error) {
 		digits, ok := strings.CutSuffix(name, ".seg")
 		id, err := strconv.ParseUint(digits, 10, 32)
 		if !ok || err != nil || Name(uint32(id)) != name {
-			return nil, fmt.Errorf("%w: the directory contains the unexpected file %q", ErrForeign, name)
+			return nil, fmt.Errorf("%w: file %q is not a journal segment", ErrForeign, name)
 		}
 		found := &segment{id: uint32(id)}
 		found.bytes.Store(bytes)
@@ -87,7 +87,7 @@ func (s *segments) open(id uint32) (*segment, error) {
 	defer s.mu.Unlock()
 	found := s.all[id]
 	if found == nil {
-		return nil, fmt.Errorf("%w: %s is gone", ErrDamaged, Name(id))
+		return nil, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, Name(id))
 	}
 	if found.file == nil {
 		if err := s.makeRoom(); err != nil {
