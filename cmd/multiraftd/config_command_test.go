@@ -59,7 +59,7 @@ log-level: loud
 		`unknown environment variable MULTIRAFT_RAKC`,
 		`--node-id (%s:3) "one": want a number`, `--client-addr (%s:4) "127.0.0.1": the address must have the form host:port`, `--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
 		`--election-timeout (%s:7) "1": want a duration`, `--record-bytes-max (%s:8) 9663676416 is out of range`,
-		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": want a size`, `--log-level (%s:12) "loud": want debug`, `--log-format "xml": want text or json`,
+		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": the value must be a size`, `--log-level (%s:12) "loud": want debug`, `--log-format "xml": want text or json`,
 	} {
 		want = "multiraftd: " + strings.ReplaceAll(want, "%s", file)
 		if strings.Count("\n"+stderr, "\n"+want) != 1 {

@@ -297,7 +297,7 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 	var health string
 	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool { // the others heard its refused start
 		health = refusedCtl(ctx, t, c, 10, "cluster", "health")
-		return !strings.Contains(health, "still receives peer traffic from the node")
+		return !strings.Contains(health, "still sends peer traffic to node")
 	})
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
 		t.Fatalf("health says\n%s", health)

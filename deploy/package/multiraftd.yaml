@@ -8,13 +8,13 @@
 # Directory for all of the node's data.
 data-dir: /var/lib/multiraftd/data
 
-# This node's ID number in --bootstrap.
+# ID number of this node, as listed in --bootstrap.
 node-id: 1
 
 # Initial nodes of a new cluster, with their peer addresses: 1=host:port,2=host:port,...
 bootstrap: 1=127.0.0.1:7081
 
-# Peer or client addresses (host:port,...) of members of an existing cluster to join.
+# Join an existing cluster through these nodes: peer or client addresses (host:port,...).
 # join: machine-1.example:7081
 
 # Listen address (host:port) for mrctl, the Go client and other gRPC clients.

@@ -37,7 +37,7 @@ func (w *ward) replicaBackInTime(ctx context.Context) error {
 }
 
 // behindItsWord is what a node logs of such a replica.
-const behindItsWord = "its log is behind what it once acknowledged"
+const behindItsWord = "its log is missing entries that it had acknowledged"
 
 // rollBack kills node 2, whose disk can be frozen, and puts its data back to what they were some acknowledgements ago,
 // of the log and of nothing else. It is not done when that cannot be: another leader of the log does not know

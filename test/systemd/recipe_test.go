@@ -96,7 +96,7 @@ func TestTheSampleConfigurationFoundsNothingBeforeItIsEdited(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("%v, want exit 2", err)
 	}
-	for _, want := range []string{"--node-id is missing", "--advertise-client must name this host", "--advertise-peer must name this host"} {
+	for _, want := range []string{"--node-id is missing", "--advertise-client must be a host:port", "--advertise-peer must be a host:port"} {
 		if !bytes.Contains(out, []byte(want)) {
 			t.Errorf("the output does not contain %q:\n%s", want, out)
 		}
