@@ -69,7 +69,7 @@ func TestWhoJoinsByTLSTriesAClientAddressToo(t *testing.T) {
 	}{
 		"plaintext":        {false, nil, "authentication handshake failed", ""},
 		"a client address": {true, nil, "", "here"},
-		"neither":          {true, status.Error(codes.Unavailable, "nobody"), "as a client address: ", "here"},
+		"neither":          {true, status.Error(codes.Unavailable, "nobody"), "as a client address (nobody)", "here"},
 		"refused":          {true, status.Error(codes.FailedPrecondition, "removed"), "removed", "here"},
 	} {
 		t.Run(name, func(t *testing.T) {

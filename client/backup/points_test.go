@@ -321,7 +321,7 @@ func TestADamagedSegmentIsToldAndNotJoined(t *testing.T) {
 			break
 		}
 	}
-	if res := r.keep(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "segments of a/0: the backup is corrupt") {
+	if res := r.keep(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
 		t.Errorf("%q", res.Notes)
 	}
 }

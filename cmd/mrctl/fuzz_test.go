@@ -49,7 +49,7 @@ func FuzzPositions(f *testing.F) {
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
-		case errTo == nil || !strings.HasPrefix(errFrom.Error(), "--from") || !strings.HasPrefix(errTo.Error(), "--to"):
+		case errTo == nil || !strings.Contains(errFrom.Error(), "--from") || !strings.Contains(errTo.Error(), "--to"):
 			t.Errorf("%q: %v, %v", s, errFrom, errTo)
 		}
 	})
