@@ -244,7 +244,7 @@ func (m *member) tellWait(now time.Time) {
 		m.waits = now
 	case !m.told && now.Sub(m.waits) > silenceToldAfter:
 		m.told = true
-		m.client.cfg.Logger.Info("multiraftd: this consumer has read its assigned partitions and is waiting for another member of the consumer group to release its partitions; if that member has crashed, the wait lasts up to 45 s", "group", m.group)
+		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing; this takes up to 45 s if another member has crashed", "group", m.group)
 	}
 }
 

@@ -29,7 +29,7 @@ var (
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
 	// ErrGap means that a node returned records whose offsets are not contiguous with the records
 	// before them.
-	ErrGap = errors.New("the node returned records with a gap in their offsets")
+	ErrGap = errors.New("the node skipped offsets in a read response; offsets must be consecutive")
 	// ErrLogRewound means that a disaster recovery truncated the partition below the Reader's
 	// offset, so records that were already read may have been lost or replaced. A Reader with
 	// ReadConfig.Follow does not fail; it resumes at the truncation point.
@@ -37,7 +37,7 @@ var (
 	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
 	// NewTopic.FirstOffsets. Either a node of the first release created the topic and ignored the
 	// field, or an earlier request with the same request ID specified other offsets.
-	ErrFirstOffsets = errors.New("the topic exists, but its partitions do not start at the requested offsets")
+	ErrFirstOffsets = errors.New("the topic exists, but its log start offsets differ from those in the create request")
 )
 
 // Reason is the machine-readable cause of an error from a node. Test for a reason with errors.Is,

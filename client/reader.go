@@ -413,7 +413,7 @@ func (r *Reader) reopen(ctx context.Context) error {
 func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
 	asked, to := r.request().GetOffset(), first.GetNextOffset()
 	if to < asked && !r.cfg.Follow {
-		return fmt.Errorf("read %s/%d at offset %d: %w: records from offset %d onward may have been replaced", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
+		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
 	}
 	if to < asked {
 		r.client.cfg.Logger.Warn("multiraftd: a cluster recovery truncated the partition; reading continues at an earlier offset",

@@ -57,13 +57,13 @@ func (c *Counters) plain() []namedCounter {
 		{"transport_controls_folded_total", "Queued control messages that were replaced by a newer message before being sent.", &c.ControlsFolded},
 		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.ReportsSent},
 		{"transport_reports_folded_total", "Queued status reports that were replaced by a newer report before being sent.", &c.ReportsFolded},
-		{"transport_losses_reported_total", "Times that the transport notified a Raft group that an AppendEntries message to a peer may have been lost.", &c.LossesReported},
+		{"transport_losses_reported_total", "Notifications to Raft leaders on this node that an AppendEntries message to a follower may have been lost.", &c.LossesReported},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
 		{"transport_connects_total", "Connections that this node opened to peers, counted after a successful handshake.", &c.Connects},
 		{"transport_connections_lost_total", "Established peer connections that were lost.", &c.ConnectionsLost},
 		{"transport_connect_failures_total", "Failed attempts to connect to a peer.", &c.ConnectFailures},
-		{"transport_rpcs_total", "Unary AppendEntries and RequestVote calls accepted by this node.", &c.RPCs},
+		{"transport_rpcs_total", "AppendEntries and RequestVote requests that this node accepted as separate RPCs instead of in a batch.", &c.RPCs},
 		{"transport_snapshots_sent_total", "Snapshot transfers started by this node.", &c.SnapshotsSent},
 		{"transport_snapshots_broken_total", "Snapshot transfers that ended without a response from the receiver.", &c.SnapshotsBroken},
 		{"transport_snapshots_refused_total", "Snapshots not sent because too many transfers were in progress or the peer's address is unknown.", &c.SnapshotsRefused},
@@ -115,7 +115,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("transport_frame_envelopes", "", "", "Number of Raft messages, excluding heartbeats, batched into one network frame. Frames with a count of 0 are not recorded.", c.FrameEnvelopes.Read())
+	f("transport_frame_envelopes", "", "", "Raft messages per frame (batch of messages) sent to a peer. Heartbeats are not counted, and frames with no other Raft message are skipped.", c.FrameEnvelopes.Read())
 }
 
 // EnvelopesDropped returns how many envelopes and heartbeats met the fate.

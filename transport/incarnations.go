@@ -110,7 +110,7 @@ func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
 		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformed, n, handshakeBytesMax)
 	}
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
-		return fmt.Errorf("%w: earlier_boot_ids must contain at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
+		return fmt.Errorf("%w: the handshake field earlier_boot_ids must contain at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
 	}
 	if h.GetToNode() != s.self.Node {
 		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.Node)
@@ -141,9 +141,9 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 func (id *Identity) checkRecovery(node, recovery uint64) error {
 	switch {
 	case recovery < id.Recovery:
-		return fmt.Errorf("%w: the data directory of node %d predates the disaster recovery", ErrOldDisk, node)
+		return fmt.Errorf("%w: node %d uses a data directory from before the cluster's disaster recovery", ErrOldDisk, node)
 	case recovery > id.Recovery:
-		return fmt.Errorf("%w: peer node %d belongs to the recovered cluster, but this node does not", ErrLaterRecovery, node)
+		return fmt.Errorf("%w: peer node %d has data from after the disaster recovery, but this node has data from before it", ErrLaterRecovery, node)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 	case r.StoreID != "" && claim.store != "" && claim.store != r.StoreID:
 		return nothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.store)
 	case claim.start.Number < r.Start.Number:
-		return nothing, fmt.Errorf("%w: node %d is registered as having started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
+		return nothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
 	case claim.store != "" && !claim.start.Follows(r.Start), claim.start.ForkedFrom(r.Start):
 		return nothing, copied(node, r.Start, claim.start)
 	case r.StoreID == "":
@@ -178,7 +178,7 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 }
 
 func copied(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: the data directory of node %d (start count %d) has no record of the node's last known start (start count %d)", ErrCopiedStore, node, claim.Number, known.Number)
+	return fmt.Errorf("%w: start number %d of node %d used another copy of the data directory; this copy records %d starts, but not that one", ErrCopiedStore, known.Number, node, claim.Number)
 }
 
 func checkSeen(node uint64, seen, claim incarnation) error {
@@ -186,7 +186,7 @@ func checkSeen(node uint64, seen, claim incarnation) error {
 	case claim.store != "" && claim.store != seen.store:
 		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
 	case claim.start.Number < seen.start.Number:
-		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
+		return fmt.Errorf("%w: node %d reported earlier that it had been started %d times, but its data directory now records only %d starts", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):
 		return copied(node, seen.start, claim.start)
 	}

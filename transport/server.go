@@ -89,7 +89,7 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.incarnation.same(h) {
-		return fmt.Errorf("%w: node %d is connected from a process with start count %d", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
+		return fmt.Errorf("%w: the process that is already connected as node %d has start count %d (the number of times the node was started)", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
 	}
 	return se.incarnations.checkHeader(h)
 }

@@ -91,7 +91,7 @@ func (a *Access) check() error {
 	}
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return damaged(manifestName, "user %.80q has an invalid name, has too many SCRAM credentials, or is not listed in name order", u.Name)
+			return damaged(manifestName, "invalid entry for user %.80q: the name is empty or too long, the user has too many SCRAM credentials, or the users are not sorted by name", u.Name)
 		}
 		for _, k := range u.Keys {
 			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {

@@ -81,13 +81,13 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	switch {
 	case err == nil:
 	case installed:
-		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably: %w", t.path, err)
+		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably and could be lost in a crash: %w", t.path, err)
 	default:
 		switch undone := t.discard(ctx); {
 		case undone == nil:
 			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.path)
 		case b.points:
-			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files left by this run", err)
+			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this failed backup wrote", err)
 		default:
 			err = fmt.Errorf("%w; the files that this run wrote to %s could not be removed: %w", err, t.path, undone)
 		}

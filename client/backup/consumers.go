@@ -47,7 +47,7 @@ func (r *restore) resume(ctx context.Context, restored []Restored) error {
 	left := make([]string, len(groups))
 	err = each(ctx, partitionsAtOnce, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumersSince {
-			left[i] = fmt.Sprintf("consumer groups require cluster version %d or later", consumersSince)
+			left[i] = fmt.Sprintf("this cluster does not support consumer groups until it is upgraded to cluster version %d or later", consumersSince)
 			return nil
 		}
 		left[i], err = s.commit(ctx, groups[i])

@@ -125,7 +125,7 @@ func TestConsumersAreLeftOutWhereNobodyWantsThemOrTheClusterHasNone(t *testing.T
 	earlier.cluster.SetPlainOnly(true)
 	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 	earlier.must(err)
-	if !strings.Contains(restored[0].Groups[0].Left, "require cluster version 4") {
+	if !strings.Contains(restored[0].Groups[0].Left, "upgraded to cluster version 4") {
 		t.Errorf("%+v", restored[0])
 	}
 	from.cluster.SetPlainOnly(true)
@@ -162,7 +162,7 @@ func TestWhoHasCommittedWhatIsNotInTheBackupGoesOnWithinIt(t *testing.T) {
 	r.commit("behind", "a", 0, 0)
 	dir := fresh(t)
 	res := r.backup(dir)
-	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in a/0 from offset 1000 to 313") || !strings.Contains(res.Notes[1], "behind in a/0 from offset 0 to 1") {
+	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") || !strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
 		t.Errorf("%q", res.Notes)
 	}
 	to := newRig(t)

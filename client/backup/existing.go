@@ -52,7 +52,7 @@ func (e *existing) compare(ctx context.Context) (rest []recordbatch.Record, err 
 	}
 	e.next = r.Offset()
 	if e.next+e.shift > e.partition.End {
-		return nil, e.foreign(e.next-1, "is past the end of the backup")
+		return nil, e.foreign("the record at offset %d is past the end of the backup", e.next-1)
 	}
 	// Retention may have taken what an earlier restore had appended, down to the last record.
 	err = e.skipTo(ctx, e.next+e.shift, e.next+e.shift)
@@ -65,10 +65,10 @@ func (e *existing) compareOne(ctx context.Context, rec *client.Record) error {
 		return err
 	}
 	if len(e.have) == 0 {
-		return e.foreign(rec.Offset, "is past the end of the backup")
+		return e.foreign("the record at offset %d is past the end of the backup", rec.Offset)
 	}
 	if want := &e.have[0]; !same(want, rec) {
-		return e.foreign(rec.Offset, "differs from the backup")
+		return e.foreign("the record at offset %d differs from the backup", rec.Offset)
 	}
 	e.have = e.have[1:]
 	e.restore.progress.moves.Add(1)
@@ -95,8 +95,8 @@ func (e *existing) skipTo(ctx context.Context, offset, reach int64) error {
 	return nil
 }
 
-func (e *existing) foreign(offset int64, what string) error {
-	return fmt.Errorf("%w: the record at offset %d %s; delete the topic, or restore under another name", ErrForeign, offset, what)
+func (e *existing) foreign(format string, offset int64) error {
+	return fmt.Errorf("%w: %s; delete the topic, or restore under another name", ErrForeign, fmt.Sprintf(format, offset))
 }
 
 // same says whether two records are equal, but for their offsets.

@@ -116,7 +116,7 @@ func fileDamages(t *testing.T) map[string]func(v *victim) {
 		segmentA0 + ": the file has ":         func(v *victim) { v.segment(cut(1)) },
 		"but the manifest specifies 203288":   func(v *victim) { v.segment(func(b []byte) []byte { return append(b, 0) }) },
 		"at byte 0: invalid batch length of ": func(v *victim) { v.segment(flip(8)) },
-		"records starting at offset 1":        func(v *victim) { v.segment(flip(7)) },
+		"records from offset 1":               func(v *victim) { v.segment(flip(7)) },
 		"record batch: malformed: magic":      func(v *victim) { v.segment(flip(16)) },
 		"record batch: checksum":              func(v *victim) { v.segment(flip(17)) },
 		"offset 0: record batch: checksum":    func(v *victim) { v.segment(flip(62)) },
@@ -129,15 +129,15 @@ func fileDamages(t *testing.T) map[string]func(v *victim) {
 		},
 		"manifest specifies ": func(v *victim) { v.segment(func([]byte) []byte { return []byte(tree(v.T, v.dir)["/"+segmentB0]) }) },
 		// The manifest agrees, so it was no accident.
-		"at byte 0: invalid batch length of 2147483659":       func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
-		"at byte 0: invalid batch length of -2147483636":      func(v *victim) { v.sealed(put32(8, 1<<31)) },
-		"at byte 0: invalid batch length of 12 bytes":         func(v *victim) { v.sealed(put32(8, 0)) },
-		"at byte 0: the remaining 5 bytes":                    func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
-		"malformed: record count":                             func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
-		"malformed: attributes":                               func(v *victim) { v.sealed(flip(21)) },
-		"malformed: producer id":                              func(v *victim) { v.sealed(put32(43, 1<<31)) },
-		"malformed: records: the size of record 0 does":       func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
-		"at byte 0 has 1 records starting at offset 512, but": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
+		"at byte 0: invalid batch length of 2147483659":                func(v *victim) { v.sealed(put32(8, 1<<31-1)) },
+		"at byte 0: invalid batch length of -2147483636":               func(v *victim) { v.sealed(put32(8, 1<<31)) },
+		"at byte 0: invalid batch length of 12 bytes":                  func(v *victim) { v.sealed(put32(8, 0)) },
+		"at byte 0: the remaining 5 bytes":                             func(v *victim) { v.sealed(func(b []byte) []byte { return b[:5] }) },
+		"malformed: record count":                                      func(v *victim) { v.sealed(put32(57, 1<<31-1)) },
+		"malformed: attributes":                                        func(v *victim) { v.sealed(flip(21)) },
+		"malformed: producer id":                                       func(v *victim) { v.sealed(put32(43, 1<<31)) },
+		"malformed: records: the size of record 0 does":                func(v *victim) { v.sealed(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
+		"at byte 0 has unexpected offsets (1 records from offset 512)": func(v *victim) { v.sealed(func(b []byte) []byte { b[6] = 2; return b }) },
 	}
 }
 

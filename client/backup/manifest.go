@@ -219,7 +219,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/objectBytesMin {
-		return nil, damaged(manifestName, "the manifest has too many JSON objects (%d) for its size of %d bytes", n, len(b))
+		return nil, damaged(manifestName, "too many JSON objects: the file has %d, more than a valid manifest of %d bytes can contain", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
@@ -381,7 +381,7 @@ func (m *Manifest) choose(names []string) ([]*Topic, error) {
 	for _, name := range dedupe(names) {
 		t, ok := m.topic(name)
 		if !ok {
-			return nil, fmt.Errorf("topic %s is not in the backup; available topics: %s", name, some(m.names()))
+			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s", name, some(m.names()))
 		}
 		chosen = append(chosen, t)
 	}

@@ -120,7 +120,7 @@ func (p *positions) in(t *Topic, copied *Partition) []Position {
 		at := &all[i]
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
-		text := fmt.Sprintf("consumer group %s in %s/%d from offset %d to %d", at.Group, t.Name, copied.Partition, was, at.Offset)
+		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", at.Group, t.Name, copied.Partition, was, at.Offset)
 		switch {
 		case was > at.Offset:
 			p.beyond = append(p.beyond, text)

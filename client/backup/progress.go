@@ -114,11 +114,11 @@ func (p *Progress) watch(ctx context.Context, timeout time.Duration) (context.Co
 				last, still = now, 0
 			}
 		}
-		who := ""
+		err := fmt.Errorf("%w for %v", ErrStalled, 2*timeout)
 		if p.away.Load() > 0 {
-			who = ": the object store is not accepting data"
+			err = fmt.Errorf("%w: the object store is not accepting data", err)
 		}
-		cancel(fmt.Errorf("%w for %v%s", ErrStalled, 2*timeout, who))
+		cancel(err)
 	}()
 	return ctx, func() { cancel(nil); <-ended }
 }

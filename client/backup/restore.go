@@ -192,8 +192,8 @@ func (r *restore) offsetsLost(topics []*Topic) error {
 			}
 		}
 	}
-	return fmt.Errorf("restore: %w: a partition can start above offset 0 only in cluster version %d or later (%s); finalize the cluster upgrade, or use --renumber to renumber the records from offset 0",
-		ErrOffsets, consumersSince, some(late))
+	return fmt.Errorf("restore: %w: restoring a partition that starts above offset 0 (%s) requires cluster version %d or later; finalize the cluster upgrade, or use --renumber to renumber the records from offset 0",
+		ErrOffsets, some(late), consumersSince)
 }
 
 // shift is by how much the offsets of a partition get smaller.
@@ -287,7 +287,7 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	r.progress.moves.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w; delete the topic, or resume the earlier restore; when resuming, use --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
+		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again, or resume the earlier restore: with --renumber if all partitions of the existing topic start at offset 0, otherwise without it", ErrOffsets, err)
 	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
@@ -319,7 +319,7 @@ func (r *restore) settings(t *Topic, replicas uint32) map[string]string {
 func (r *restore) hasSettings(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {
-		err = fmt.Errorf("the cluster created topic %s but ignored its topic configs: %w", name, client.UpgradeIncomplete)
+		err = fmt.Errorf("topic %s was created without its topic configs, because a node runs a build that does not support them: %w", name, client.UpgradeIncomplete)
 	}
 	return err
 }

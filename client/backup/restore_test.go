@@ -368,9 +368,9 @@ func TestNamesAreChecked(t *testing.T) {
 	dir := fresh(t)
 	from.backup(dir)
 	for says, o := range map[string]RestoreOptions{
-		"topic c is not in the backup; available topics: a, b": {Dir: dir, Topics: []string{"c"}},
-		"new name requires exactly one topic":                  {Dir: dir, As: "x"},
-		"is not a valid topic name":                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
+		"topic c is not in the backup; the backup contains these topics: a, b": {Dir: dir, Topics: []string{"c"}},
+		"new name requires exactly one topic":                                  {Dir: dir, As: "x"},
+		"is not a valid topic name":                                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
 	} {
 		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%+v: %v", o, err)

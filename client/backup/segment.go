@@ -192,7 +192,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, damaged(d.name, "invalid batch at byte %d, record offset %d: %v", d.at, d.next, err)
 	}
 	if info.BaseOffset != d.next || int64(info.Count) > d.end-d.next {
-		return nil, recordbatch.Info{}, damaged(d.name, "the batch at byte %d has %d records starting at offset %d, but the rest of the file should hold offsets %d to %d", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
+		return nil, recordbatch.Info{}, damaged(d.name, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
 	}
 	d.at, d.left, d.next = d.at+size, d.left-size, d.next+int64(info.Count)
 	return b, info, nil

@@ -38,12 +38,12 @@ func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes
 		before, after = m, nil
 	}
 	if after == nil { // all that is there was stored before
-		return before, []string{fmt.Sprintf("the last backup was made at %s, so records stored between then and %s cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
+		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
 	u := &cutting{archive: a, at: t, unsure: map[string]bool{}}
 	view, err = u.between(ctx, before, after)
 	if len(u.unsure) > 0 {
-		notes = append(notes, fmt.Sprintf("the backup does not record when the records of these topics were appended, so the restore selected records by their timestamps instead: %s", some(sortedKeys(u.unsure))))
+		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", some(sortedKeys(u.unsure))))
 	}
 	return view, notes, err
 }
@@ -122,7 +122,7 @@ func (u *cutting) cutAll(ctx context.Context, view *Manifest) error {
 			todo = append(todo, one{t, &t.Partitions[j]})
 		}
 	}
-	u.progress.begin("finding each partition's offset at the requested time", 0, len(todo))
+	u.progress.begin("finding the offset to restore each partition up to", 0, len(todo))
 	return each(ctx, partitionsAtOnce, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.partitionDone()
 		p := todo[i].part

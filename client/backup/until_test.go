@@ -103,7 +103,7 @@ func TestWhereNobodyKnowsWhenRecordsWereStoredTheirOwnTimeIsTaken(t *testing.T) 
 	from.must(err)
 	to := newRig(t)
 	_, notes := to.restoreFrom(p, morning.Add(4*time.Minute))
-	if n := len(to.records("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "by their timestamps instead: a") {
+	if n := len(to.records("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
 		t.Errorf("%d records, %q", n, notes)
 	}
 }
@@ -135,7 +135,7 @@ func TestATimeAfterTheLastBackupIsSaid(t *testing.T) {
 	r.keep(p, 3)
 	to := newRig(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
-	if len(notes) != 1 || !strings.Contains(notes[0], "records stored between then and") {
+	if len(notes) != 1 || !strings.Contains(notes[0], "records written after that backup cannot be restored") {
 		t.Errorf("%q", notes)
 	}
 	to.wantSame("a", 0, r, "a")

@@ -127,14 +127,14 @@ func checkFrame(b []byte) error {
 	}
 	// The other bits: log append time (a producer may not set it), transactional, control, reserved.
 	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^compressionMask != 0 || a > compressionCodecMax {
-		return malformed("attributes", "unsupported batch attributes %#x: only a known compression codec may be set", a)
+		return malformed("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
 	}
 	return nil
 }
 
 func (i *Info) check(size int) error {
 	if i.Count < 1 || int32(i.Count-1) != i.LastOffsetDelta {
-		return malformed("record count", "the batch header declares %d records, which is invalid for a last offset delta of %d", i.Count, i.LastOffsetDelta)
+		return malformed("record count", "the batch header has record count %d and last offset delta %d; the count must be positive and equal the delta plus 1", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
 		return malformed("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)

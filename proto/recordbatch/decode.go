@@ -33,7 +33,7 @@ func Validate(b []byte, lim Limits) (Info, error) {
 			return Info{}, err
 		}
 		if size > lim.RecordBytesMax {
-			return Info{}, fmt.Errorf("%w: record %d has %d bytes, the limit is %d", ErrRecordTooLarge, i, size, lim.RecordBytesMax)
+			return Info{}, fmt.Errorf("%w: record %d of the batch has %d bytes, but the limit is %d", ErrRecordTooLarge, i, size, lim.RecordBytesMax)
 		}
 	}
 	return info, r.checkEnd()

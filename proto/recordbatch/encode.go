@@ -48,14 +48,14 @@ func checkEncode(p Producer, count int) error {
 		return malformed("record count", "cannot encode a batch of %d records", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformed("producer", "invalid combination of producer ID %d, epoch %d and base sequence %d", p.ID, p.Epoch, p.Sequence)
+		return malformed("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be non-negative unless the producer ID is -1", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }
 
 func checkSize(bytesMax int) error {
 	if bytesMax > math.MaxInt32 {
-		return fmt.Errorf("%w: the batch may need %d bytes, but the format allows at most %d", ErrBatchTooLarge, bytesMax, math.MaxInt32)
+		return fmt.Errorf("%w: the encoded batch could take up to %d bytes, but the record batch format allows at most %d", ErrBatchTooLarge, bytesMax, math.MaxInt32)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 type TooManyElementsError struct{ Bytes, ElementsMax int }
 
 func (e *TooManyElementsError) Error() string {
-	return fmt.Sprintf("too many elements in the protobuf message: a message of %d bytes may hold at most %d elements", e.Bytes, e.ElementsMax)
+	return fmt.Sprintf("too many elements in the protobuf message: a message of %d bytes may hold at most %d nested messages and repeated strings", e.Bytes, e.ElementsMax)
 }
 
 func checkElements(b []byte, d protoreflect.MessageDescriptor) error {

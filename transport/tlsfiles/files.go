@@ -203,7 +203,7 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 		m := new(material)
 		if chain := c.readPair(m, f); len(f.all) == 0 {
 			if c.valid(chain[0], f) && !usable(chain[0], x509.ExtKeyUsageClientAuth) {
-				f.add("cert", p.Cert, "the certificate is not valid for client authentication")
+				f.add("cert", p.Cert, "the certificate is not valid for client authentication; its extended key usage must include clientAuth")
 			}
 		}
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.pair, nil }

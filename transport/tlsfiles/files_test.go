@@ -97,7 +97,7 @@ func TestWhatCannotBeUsedIsNamedWithItsSettingAndFile(t *testing.T) {
 		"a large one":      {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": the file is larger than"}},
 		"another's key":    {change(func(p *tlsfiles.Paths) { p.Key = d.file("old.key") }), []string{"--peer-tls-key " + d.file("old.key") + ": the private key does not match the certificate in " + d.file("good.crt")}},
 		"expired":          {d.paths("old"), []string{"--peer-tls-cert " + d.file("old.crt") + ": the certificate expired at "}},
-		"of another CA":    {change(func(p *tlsfiles.Paths) { *p = other.paths("foreign"); p.CA = d.file("ca.crt") }), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca " + d.file("ca.crt")}},
+		"of another CA":    {change(func(p *tlsfiles.Paths) { *p = other.paths("foreign"); p.CA = d.file("ca.crt") }), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca (file " + d.file("ca.crt")}},
 		"a client's":       {d.paths("client"), []string{"client.crt: the certificate has no subject alternative name", "client.crt: the certificate is not valid for server authentication"}},
 		"all that is good": {d.paths("good"), nil},
 		"none":             {tlsfiles.Paths{}, nil},

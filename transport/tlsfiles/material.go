@@ -43,7 +43,7 @@ func (c *Config) read() (*material, []string) {
 		f.missing("key", "a certificate was given without its private key")
 	}
 	if c.CA == "" && c.Mutual {
-		f.missing("ca", "nodes need the CA to verify each other's certificates")
+		f.missing("ca", "a CA certificate is required so that nodes can verify each other's certificates")
 	}
 	if len(f.all) > 0 {
 		return nil, f.all
@@ -119,7 +119,7 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 		bad("the certificate has no subject alternative name; add the host name or IP address used to connect to this node")
 	}
 	if !usable(leaf, x509.ExtKeyUsageServerAuth) {
-		bad("the certificate is not valid for server authentication")
+		bad("the certificate is not valid for server authentication; its extended key usage must include serverAuth")
 	}
 	if roots != nil && !usable(leaf, x509.ExtKeyUsageClientAuth) {
 		bad("the certificate is not valid for client authentication, which nodes need to connect to each other")
@@ -131,7 +131,7 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 		return
 	}
 	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: pool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		bad("the certificate does not chain to a CA in --%s-ca %s: %v", c.Name, c.CA, err)
+		bad("the certificate does not chain to a CA in --%s-ca (file %s): %v", c.Name, c.CA, err)
 	}
 }
 
@@ -176,7 +176,7 @@ func verifyNode(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	}
 }
 
-var errNoNode = errors.New("not a node certificate: the certificate must be valid for both server and client authentication")
+var errNoNode = errors.New("not a node certificate: a peer's certificate must allow both serverAuth and clientAuth in its extended key usage")
 
 func usable(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)

@@ -50,13 +50,13 @@ func parse(b []byte) (certs []*x509.Certificate, err error) {
 // instead says what a file has in place of what was wanted, where that can be told.
 func instead(b []byte) string {
 	if all := blocks(b); len(all) > 0 {
-		return ", only a PEM block of type " + all[0].Type
+		return "; found a PEM block of type " + all[0].Type
 	}
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
-		return ", only a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
+		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
 	case len(b) > 0 && b[0] == 0x30: // an ASN.1 sequence
-		return ", only binary data such as DER or PKCS #12 (convert it with openssl x509 or openssl pkcs12)"
+		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 or openssl pkcs12)"
 	}
 	return ""
 }

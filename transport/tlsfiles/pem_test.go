@@ -68,9 +68,9 @@ func TestAKeyThatCannotBeUsedIsCalledWhatItIs(t *testing.T) {
 		"encrypted":         {as("ENCRYPTED PRIVATE KEY"), "encrypted private keys are not supported"},
 		"encrypted, of old": {string(pem.EncodeToMemory(legacy)), "encrypted private keys are not supported"},
 		"for SSH":           {as("OPENSSH PRIVATE KEY"), "the file contains an SSH key"},
-		"a certificate":     {string(d.read("n.crt")), "the file contains no private key, only a PEM block of type CERTIFICATE"},
-		"binary":            {string(block.Bytes), "the file contains no private key, only binary data"},
-		"indented":          {"  " + strings.ReplaceAll(string(d.read("n.key")), "\n", "\n  "), "the file contains no private key, only a malformed PEM block"},
+		"a certificate":     {string(d.read("n.crt")), "the file contains no private key; found a PEM block of type CERTIFICATE"},
+		"binary":            {string(block.Bytes), "the file contains no private key; found binary data"},
+		"indented":          {"  " + strings.ReplaceAll(string(d.read("n.key")), "\n", "\n  "), "the file contains no private key; found a malformed PEM block"},
 		"empty":             {"", "the file contains no private key; expected a PEM block"},
 	} {
 		p := d.paths("n")
