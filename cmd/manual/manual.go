@@ -13,7 +13,7 @@ import (
 // Main is the whole of a program that is built with the tag: it writes into the directory that it is given, and exits.
 func Main(root *cobra.Command) {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: PROGRAM DIR (a build with the \"manual\" tag only writes man pages and shell completions to DIR)")
+		fmt.Fprintln(os.Stderr, "this binary was built with the \"manual\" tag to generate man pages and shell completions; pass the output directory as its only argument")
 		os.Exit(2)
 	}
 	if err := Write(root, os.Args[1]); err != nil {

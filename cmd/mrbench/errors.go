@@ -22,7 +22,7 @@ var (
 	// errInterrupted: a signal ended the run early. What it did until then has been reported.
 	errInterrupted = errors.New("the benchmark was interrupted")
 	// errDone ends reading once enough has been read.
-	errDone = errors.New("no more records need to be read")
+	errDone = errors.New("the benchmark has read enough records")
 )
 
 // usageError is a command line that makes no sense.

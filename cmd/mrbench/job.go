@@ -113,7 +113,7 @@ func (j *job) grown(ctx context.Context) ([]bounds, error) {
 		return nil, err
 	}
 	if now.partitions != j.topic.partitions {
-		return nil, fmt.Errorf("the partition count of the topic changed from %d to %d during the run", j.topic.partitions, now.partitions)
+		return nil, fmt.Errorf("the topic's partition count changed from %d to %d during the benchmark, which mrbench does not support", j.topic.partitions, now.partitions)
 	}
 	ranges := make([]bounds, now.partitions)
 	for p := range ranges {
@@ -210,7 +210,7 @@ func (j *job) judgeRead(t *tally, ended bool) error {
 	v.Missing, v.Doubled = max(v.Acknowledged, read)-read, max(v.Acknowledged, read)-v.Acknowledged
 	j.report.Verify = v
 	if v.failed() {
-		return fmt.Errorf("%w: the topic has %d records, but %d were read", errVerify, v.Acknowledged, read)
+		return fmt.Errorf("%w: the topic has %d records, but mrbench read %d", errVerify, v.Acknowledged, read)
 	}
 	return nil
 }

@@ -63,10 +63,10 @@ func (o *options) bind(f *pflag.FlagSet) {
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
 	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed commands only)")
-	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions for --create; an existing topic must have this many partitions, unless the value is 0")
+	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions for --create; if the topic already exists, mrbench fails unless the topic has this many partitions (0 skips the check)")
 	f.Uint32Var(&o.replicas, "replicas", 3, "replication factor for --create")
 	f.Uint64Var(&o.records, "records", 0, "stop after this many records, across all clients")
-	typed.DurationVar(f, &o.duration, "duration", 0, "stop after this time (default 10s for the append and mixed commands, unless --records or --until-eof is set)")
+	typed.DurationVar(f, &o.duration, "duration", 0, "how long to run the benchmark; without --records or --until-eof, the append and mixed commands run for 10s by default")
 	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed commands only)")
 	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
 	f.IntVar(&o.clients, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
@@ -138,7 +138,7 @@ func (o *options) open() (*client.Client, error) {
 	}
 	password, err := o.login.Password()
 	if err == nil && password == "" && o.login.User != "" {
-		err = errors.New("--user needs --password-file, or MULTIRAFT_PASSWORD in the environment")
+		err = errors.New("--user needs a password: use --password-file or set MULTIRAFT_PASSWORD")
 	}
 	if err != nil {
 		return nil, usage(err)

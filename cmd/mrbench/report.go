@@ -155,15 +155,15 @@ func (v *verdict) text(w io.Writer) {
 	if v.failed() {
 		result = "FAILED"
 	}
-	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered", result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered)
-	fmt.Fprintf(w, "; %d unacknowledged but stored, %d from other producers\n", v.Refused, v.Foreign)
+	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered; %d records stored but not acknowledged, %d records from other producers\n",
+		result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered, v.Refused, v.Foreign)
 }
 
 func stopsText(w io.Writer, s *load.Stops) {
 	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.All.Millis)
 	if len(s.Partitions) > 0 {
 		p := s.Partitions[0]
-		fmt.Fprintf(w, "; longest stall of a single partition: %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
+		fmt.Fprintf(w, "; the longest time without an acknowledgment from a single partition was %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

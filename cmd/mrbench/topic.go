@@ -64,7 +64,7 @@ func look(ctx context.Context, c *client.Client, topic string) (*topicInfo, erro
 	t := &topicInfo{partitions: len(desc.GetPartitions())}
 	for _, p := range desc.GetPartitions() {
 		if p.GetHighWatermark() < 0 {
-			return nil, fmt.Errorf("topic %s: the end offset of partition %d is unknown", topic, p.GetPartition())
+			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d", topic, p.GetPartition())
 		}
 		t.replicas = len(p.GetReplicas())
 		t.bounds = append(t.bounds, bounds{max(p.GetLogStart(), 0), p.GetHighWatermark()})

@@ -69,7 +69,7 @@ func (c *checker) check(partition int, r *client.Record) {
 	}
 	if last := &c.last[partition][id]; seq+1 < *last {
 		c.v.Reordered++
-		c.v.example("record %d of client %d is out of order: it is stored at offset %d of partition %d, after the client's later record %d", seq, id, r.Offset, partition, *last-1)
+		c.v.example("records of client %d are out of order: record %d is stored after record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
 	} else {
 		*last = seq + 1
 	}
@@ -123,7 +123,7 @@ func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
 	for seq := o.Appended; seq < 64*uint64(len(c.seen[o.Client])); seq++ {
 		if c.has(o.Client, seq) {
 			c.v.Changed++
-			c.v.example("record %d of client %d is stored but was never sent", seq, o.Client)
+			c.v.example("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
 		}
 	}
 }

@@ -193,8 +193,8 @@ func newACLRemove(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
 		Short: "Remove an ACL",
-		Long: `Remove the allow and deny ACLs that match the arguments. To remove only the allow ACL or
-only the deny ACL, put "allow" or "deny" before PRINCIPAL.
+		Long: `Remove the ACLs that match the arguments, whether they allow or deny the operation. To
+remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny ...".
 
 ` + aboutRules,
 		Example: examples(
@@ -284,7 +284,7 @@ evaluates the ACLs even when authorization is disabled.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address (default: ignore ACLs that are limited to one address)")
+	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address; without this flag, the check ignores ACLs that apply only to a specific IP address")
 	return cmd
 }
 

@@ -42,9 +42,9 @@ type appendOptions struct {
 	hasKey       bool
 }
 
-const appendHelp = `Produce each line of stdin as one record. Records are stored exactly once, and in order
-within each partition. The command succeeds when every record is fsynced on a majority
-of its partition's replicas.
+const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
+partition keeps the input order. The command succeeds once every record has been fsynced
+by a majority of replicas.
 
 A newline ends a record and is not stored. An empty line is an empty record, and a last
 line without a newline is also a record. All other bytes are stored unchanged. mrctl
@@ -55,8 +55,8 @@ the text as UTF-8, and strips the byte-order mark and any carriage return at the
 a line.
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
-key (murmur2, as in Kafka). Records without a key go to each partition in turn, one
-batch at a time.`
+key (murmur2, as in Kafka). Records without a key are sent in batches, round-robin
+across the partitions.`
 
 func newAppend(o *options) *cobra.Command {
 	a := &appendOptions{options: o}
@@ -87,10 +87,10 @@ func newAppend(o *options) *cobra.Command {
 	f.Float64Var(&a.rate, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
-	f.BoolVar(&a.receipt, "receipt", false, "for each acknowledged batch, print its partition, first offset, record count, Raft term, Raft index and the number of replicas that fsynced it")
+	f.BoolVar(&a.receipt, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
 	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", tracesMax))
 	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
-	typed.Besides(cmd, "records are read from stdin, as in mrctl append TOPIC < FILE")
+	typed.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
 

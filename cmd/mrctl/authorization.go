@@ -20,8 +20,9 @@ With authorization enabled, a request is denied unless an ACL allows it. Enablin
 disabling authorization takes effect immediately, even on open connections. Before you
 enable authorization, create users and ACLs, and check them with "mrctl acl explain".
 
-To prevent a lockout, the cluster enables authorization only if every node can
-authenticate to the other nodes and you have permission to disable authorization again.`,
+To prevent a lockout, the cluster checks two conditions before it enables authorization.
+Every node must be able to authenticate to the other nodes, and you must have permission
+to disable authorization again.`,
 		Example:   examples("mrctl --user admin --password-file admin.password cluster authorization on"),
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"on", "off"},

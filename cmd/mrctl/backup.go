@@ -26,13 +26,12 @@ const backupHelp = `Back up topics with their records and settings, the committe
 groups, and users with their ACLs. The destination is a directory or an S3-compatible
 object store. The cluster stays online during the backup.
 
---keep 48 adds the new records to an existing backup and keeps the last 48 backups as
-restore points. --every 1h runs a backup every hour until you stop the command, and
-retries a backup that fails.
+With --keep N, each run copies only the new records and adds a restore point (a time
+that you can restore to); mrctl keeps the last N restore points. With --every 1h, mrctl
+runs a backup every hour, and retries failed backups, until you stop the command.
 
-Without --keep or --every, the destination must be empty or not exist yet. The exception
-is --incremental, which adds only the new records to an earlier backup of the same
-cluster.
+--incremental adds only the new records to an earlier backup of the same cluster. Unless
+you pass --incremental, --keep or --every, the destination must be new or empty.
 
 Records that arrive in a partition after mrctl starts copying that partition are not
 included. If a backup fails or is interrupted, mrctl removes the partial files and
@@ -179,7 +178,7 @@ func printBackup(o *options, cmd *cobra.Command, dir string, res *backup.Result)
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d, oldest from %s\n", v.Points, stamp(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.Points, stamp(res.Manifest.Points[0].Ended))
 	}
 	return o.print(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")

@@ -39,7 +39,7 @@ func (k *keeper) run(ctx context.Context) error {
 	}
 	for {
 		if k.wait(ctx, next); ctx.Err() != nil {
-			k.say("scheduled backups stopped; the completed backups in %s are kept", k.where)
+			k.say("stopped running scheduled backups; the completed backups remain in %s", k.where)
 			return nil
 		}
 		began := k.now()
@@ -94,7 +94,7 @@ func (k *keeper) once(ctx context.Context) error {
 	for _, t := range v.Topics {
 		records, bytes = records+t.NewRecords, bytes+t.NewBytes
 	}
-	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d, oldest from %s\n", stamp(v.Ended), records, float64(bytes)/1e6,
+	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n", stamp(v.Ended), records, float64(bytes)/1e6,
 		v.Seconds, v.Points, stamp(res.Manifest.Points[0].Ended))
 	return err
 }

@@ -31,8 +31,9 @@ func newConsumerReset(o *options) *cobra.Command {
 partition. The consumer group must have no members, so stop its consumers first.
 
 The reset applies immediately, and mrctl prints the previous and the new offsets. To
-undo a reset, pass the previous offset to --to. If --to is a time, or a duration such as
-15m (15 minutes ago), the consumer group resumes at the first record since that time.`,
+undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
+resumes at the first record at or after TIME. A duration, such as --to 15m, means that
+long ago.`,
 		Example: examples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",

@@ -10,17 +10,17 @@ import (
 
 // foreignFlags are what the tools of Kafka and Redpanda call what is here another flag, or an argument.
 var foreignFlags = map[string]struct{ flag, say string }{
-	"bootstrap-server":   {"addr", "--addr"},
-	"broker-list":        {"addr", "--addr"},
-	"brokers":            {"addr", "--addr"},
-	"topic":              {"", "the topic name as an argument"},
-	"replica-assignment": {"", "mrctl partition move"},
-	"from-beginning":     {"from", "--from earliest"},
-	"offset":             {"from", "--from"},
-	"max-messages":       {"max", "--max"},
-	"num":                {"max", "--max"},
-	"config":             {"retention", "--retention or --retention-bytes; to change other topic settings, use Kafka's admin tools"},
-	"topic-config":       {"retention", "--retention or --retention-bytes; to change other topic settings, use Kafka's admin tools"},
+	"bootstrap-server":   {"addr", "use --addr"},
+	"broker-list":        {"addr", "use --addr"},
+	"brokers":            {"addr", "use --addr"},
+	"topic":              {"", "pass the topic name as a positional argument"},
+	"replica-assignment": {"", "use mrctl partition move"},
+	"from-beginning":     {"from", "use --from earliest"},
+	"offset":             {"from", "use --from"},
+	"max-messages":       {"max", "use --max"},
+	"num":                {"max", "use --max"},
+	"config":             {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
+	"topic-config":       {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
 }
 
 // foreign adds to the complaint about an unknown flag what it is called here, if it is one of another system's.
@@ -33,7 +33,7 @@ func foreign(cmd *cobra.Command, err error) error {
 	if !known || here.flag != "" && cmd.Flags().Lookup(here.flag) == nil {
 		return err
 	}
-	return told{fmt.Errorf("%w; use %s", err, here.say)}
+	return told{fmt.Errorf("%w; %s", err, here.say)}
 }
 
 // told is an error that needs no more words. It hides what it wraps from those who would add some.

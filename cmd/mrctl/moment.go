@@ -27,7 +27,7 @@ func parseMoment(s string, here *time.Location) (time.Time, error) {
 			continue
 		}
 		if name, offset := t.Zone(); offset == 0 && name != "" && name != "UTC" && name != "GMT" {
-			return time.Time{}, fmt.Errorf("ambiguous time zone %s in %q: use an offset such as +02:00, or Z for UTC", name, s)
+			return time.Time{}, fmt.Errorf("ambiguous time zone %s in %q: use a UTC offset such as +02:00, or Z for UTC", name, s)
 		}
 		return t, nil
 	}

@@ -87,7 +87,7 @@ func (o *options) followWith(cmd *cobra.Command, c *client.Client, what string, 
 			return nil
 		}
 		if time.Since(changed) > o.timeout {
-			return fmt.Errorf("%s: stopped waiting after no progress for %v (last status: %s); the operation continues in the cluster, so rerun the command to keep watching", what, o.timeout, last)
+			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster; rerun the command to keep watching", what, o.timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():
@@ -161,7 +161,7 @@ func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	}
 	s := fmt.Sprintf("%d replicas and %d leaders left to move off the node", r.GetReplicasLeft(), r.GetLeadersLeft())
 	if r.GetVotes() {
-		s += ", still a voter in the metadata Raft group"
+		s += ", and the node is still a voter in the metadata Raft group"
 	}
 	if r.GetStuck() != "" {
 		s += "; " + r.GetStuck() + "; try: " + r.GetTry()
@@ -176,9 +176,9 @@ func newNodeRemove(o *options) *cobra.Command {
 		Short: "Permanently remove a node from the cluster",
 		Long: `Permanently remove a node from the cluster.
 
-Drain the node first with "mrctl node drain": the cluster refuses to remove a node that
-still has replicas or is a voter in the metadata Raft group. If the node is permanently
-lost and cannot be drained, use --force.`,
+Before you remove a node, drain it with "mrctl node drain". Removal fails while the node
+still hosts replicas or is a voter in the Raft group that stores the cluster metadata.
+If the node is permanently lost and cannot be drained, use --force.`,
 		Example: examples(
 			"mrctl node remove 3",
 			"mrctl node remove 3 --force",

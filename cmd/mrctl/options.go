@@ -52,7 +52,7 @@ func (o *options) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
 	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to expect in the nodes' certificates, instead of the host in --addr; enables TLS, using the system CAs unless --tls-ca is set (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(flags)
-	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; append, read, backup and restore time out only after this long without progress")
+	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; for the append, read, backup and restore commands, the maximum time without progress")
 	flags.StringVarP(&o.output, "output", "o", "text", "output `format`: text or json")
 }
 
@@ -126,11 +126,11 @@ func (o *options) tellLogin(ctx context.Context, c *client.Client) {
 func (o *options) askedWhom(cmd *cobra.Command) string {
 	switch {
 	case cmd.Flags().Changed("addr"):
-		return "the unreachable node addresses came from --addr"
+		return "check the node addresses that you passed with --addr"
 	case os.Getenv(addrEnv) != "":
-		return "the unreachable node addresses came from the environment variable " + addrEnv + "; use --addr to override them"
+		return "check the node addresses in the environment variable " + addrEnv + ", or override them with --addr"
 	}
-	return "the default node addresses were used; to connect to other nodes, use --addr or set " + addrEnv
+	return "tried the default node addresses; to connect to different addresses, use --addr or set " + addrEnv
 }
 
 // logger says on stderr what the client has to say while it waits.

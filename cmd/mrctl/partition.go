@@ -216,7 +216,7 @@ func moveText(r *multiraftv1.MovePartitionResponse) string {
 		return s
 	}
 	if len(r.GetLearners()) > 0 {
-		s += fmt.Sprintf(", copying data to new replicas on nodes %v", r.GetLearners())
+		s += fmt.Sprintf(", new replicas are catching up on nodes %v", r.GetLearners())
 	}
 	if r.GetWaits() != "" {
 		s += ", waiting for " + r.GetWaits()

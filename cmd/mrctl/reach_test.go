@@ -10,7 +10,7 @@ func TestWhoIsNotReachedIsNamedWithWhereTheAddressesComeFrom(t *testing.T) {
 	c := start(t, 1)
 	c.cluster.StopNode(1)
 	r := c.run(nil, "topic", "list", "--timeout", "100ms")
-	if r.code != exitUnreachable || !strings.Contains(r.stderr, "no node is reachable: "+c.cluster.Addrs()[0]+": connection refused") || !strings.Contains(r.stderr, "the unreachable node addresses came from --addr") {
+	if r.code != exitUnreachable || !strings.Contains(r.stderr, "no node is reachable: "+c.cluster.Addrs()[0]+": connection refused") || !strings.Contains(r.stderr, "check the node addresses that you passed with --addr") {
 		t.Errorf("%+v", r)
 	}
 }

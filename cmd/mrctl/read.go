@@ -44,14 +44,14 @@ value of every record, one partition after another, and exits at the end of the 
 
 --from sets where to start reading in each partition:
 
-  start, earliest   the oldest retained record
-  end, latest       the end of the partition, so only new records are printed
-  1200              an offset
-  @TIME             the first record at or after a time, such as @2026-01-31T12:00:00Z
-  15m               the first record of the last 15 minutes (any duration works)
+  start, earliest   Start at the oldest retained record.
+  end, latest       Start at the end of the partition, and print only new records.
+  OFFSET            Start at this offset, such as 1200.
+  @TIME             Start at this time, such as @2026-01-31T12:00:00Z.
+  DURATION          Start this long ago, such as 15m for 15 minutes ago.
 
-When --from is an offset, mrctl skips partitions that end before that offset. With
---follow, mrctl instead waits for each partition to reach the --from offset.
+If a partition has not reached the --from offset yet, mrctl skips that partition. With
+--follow, mrctl waits for the partition to reach the offset.
 
 With --group, mrctl joins a consumer group, resumes from the committed offsets, and
 commits the offsets of the records that it prints. In a consumer group, --from applies
@@ -82,7 +82,7 @@ func newRead(o *options) *cobra.Command {
 	f := cmd.Flags()
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
 	f.StringVar(&r.from, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
-	f.StringVar(&r.to, "to", "end", "stop reading before this `offset`; end (or latest) means each partition's end offset when the command starts")
+	f.StringVar(&r.to, "to", "end", "stop reading at this `offset` (exclusive); with \"end\" or \"latest\", stop at the end offset that each partition had when the command started")
 	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
 	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
@@ -164,7 +164,7 @@ func parseTo(s string) (client.Position, error) {
 	if canonicalPosition(s) == "end" {
 		return client.End(), nil
 	}
-	return parseOffset("--to", s, "end (or latest) or an offset")
+	return parseOffset("--to", s, `an offset, "end" or "latest"`)
 }
 
 func parseOffset(flag, s, want string) (client.Position, error) {

@@ -73,9 +73,9 @@ func newBackupRehearse(o *options, at *placeFlags) *cobra.Command {
 compares all restored records and committed offsets with the backup, reports how long
 the restore took, and then removes the temporary cluster. No other cluster is contacted.
 
-The test restore needs the multiraftd binary, next to mrctl or on the PATH. The system's
-temporary directory, or --work-dir if set, must have free space equal to the size of the
-backup.`,
+The multiraftd binary must be in the same directory as mrctl or on the PATH. The
+temporary cluster needs as much free disk space as the size of the backup. Its data goes
+to the system's temporary directory unless you set --work-dir.`,
 		Example: examples(
 			"mrctl backup rehearse /var/backups/multiraftd",
 			"mrctl backup rehearse s3://backups/prod --topic orders --work-dir /mnt/scratch",
@@ -84,7 +84,7 @@ backup.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.until, "until", "", "restore only the data stored before this `TIME`, as in mrctl restore")
+	f.StringVar(&r.until, "until", "", "test a point-in-time restore: restore only the records that the cluster stored before this `TIME`")
 	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.binary, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
 	f.StringVar(&r.dir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
@@ -237,7 +237,7 @@ func startRehearsal(ctx context.Context, binary, dir string) (*rehearsalCluster,
 		started <- err
 		if err == nil {
 			r.err = cmd.Wait()
-			lost(errors.New("the temporary cluster for the test restore exited"))
+			lost(errors.New("the temporary multiraftd process for the test restore exited"))
 		}
 		close(r.ended)
 	}()

@@ -19,17 +19,18 @@ settings, and appends each record exactly once, with its original key, value, he
 timestamp and offset.
 
 mrctl also restores the committed offsets of consumer groups. mrctl skips a consumer
-group that has members, or that has already committed different offsets in this cluster.
-Users and ACLs are restored only if the cluster has no users or ACLs yet; see --users.
+group if it has members in the target cluster, or already has committed offsets there
+that differ from the backup. By default, users and ACLs are restored only if the target
+cluster has none; --users overrides this.
 
---until TIME restores only the data that was stored before TIME, including topics
-that were deleted later. Write TIME as 2026-12-24T10:00:00Z, or in local time as
-"2026-12-24 10:00".
+--until TIME does a point-in-time restore: mrctl restores only the data that the cluster
+stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
+2026-12-24T10:00:00Z, or in local time as "2026-12-24 10:00".
 
-mrctl verifies the whole backup before it changes anything. The restore fails if a topic
-already exists, unless an earlier restore of the same backup created the topic. To
-resume an interrupted restore, rerun the command: mrctl compares the restored records
-with the backup and appends the missing ones.`
+mrctl verifies the whole backup before it changes anything. The topics to restore must
+not exist in the cluster yet, except when you resume an interrupted restore of the same
+backup. To resume, rerun the command: mrctl compares the restored records with the
+backup and appends the missing records.`
 
 func newRestore(o *options) *cobra.Command {
 	r := backup.RestoreOptions{}
@@ -87,13 +88,13 @@ func newRestore(o *options) *cobra.Command {
 	f := cmd.Flags()
 	at.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
-	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores the missing ones and \"none\" skips them all; by default they are restored only without --topic, and only into a cluster that has no users or ACLs")
+	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores those missing from the cluster, \"none\" restores none (default: \"none\" if you pass --topic or the cluster already has users or ACLs, otherwise \"add\")")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	bindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
 	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
-	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the cluster cannot create partitions with a nonzero start offset")
+	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the target cluster's version is too old to keep the original offsets")
 	return cmd
 }
 
@@ -142,7 +143,7 @@ func sayUnfinished(out io.Writer, restored []backup.Restored) {
 			names += " (possibly created)"
 		}
 	}
-	fmt.Fprintf(out, "the restore is incomplete. Rerun the command to resume, or undo the restore by deleting its topics with mrctl topic delete. Topics created:%s\n", names)
+	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. To undo it, delete the topics that it created with mrctl topic delete. Topics created:%s\n", names)
 }
 
 func printRestored(o *options, cmd *cobra.Command, restored []backup.Restored) error {

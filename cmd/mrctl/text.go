@@ -60,7 +60,7 @@ func (r *textReader) begin() io.Reader {
 }
 
 // errNoText says what to do about input that is not the text that --input says it is.
-var errNoText = errors.New("input is neither UTF-8 nor UTF-16 with a byte-order mark; convert it first, for example with iconv -f WINDOWS-1252 -t UTF-8")
+var errNoText = errors.New("input must be UTF-8 text, or UTF-16 text that starts with a byte-order mark; convert the input first, for example with iconv -f WINDOWS-1252 -t UTF-8")
 
 // line returns a line without the CR before its end.
 func (r *textReader) line(line []byte) ([]byte, error) {

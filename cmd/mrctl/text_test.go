@@ -48,7 +48,7 @@ func TestWhatIsNoTextIsRefusedAsTextWithItsLine(t *testing.T) {
 		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": inUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
-		if r.code != exitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input is neither UTF-8") {
+		if r.code != exitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}

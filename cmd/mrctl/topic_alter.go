@@ -43,18 +43,18 @@ type alteration struct {
 const topicAlterHelp = `Change a topic's retention, partition count or replication factor. Settings that you
 omit are unchanged.
 
-Lowering a retention limit immediately and permanently deletes the records beyond the
-new limit from all replicas, without a confirmation prompt. If you raise a retention
-limit, no more records are deleted under the old limit after the command returns.
+If you lower a retention limit, all replicas immediately and permanently delete the
+records beyond the new limit; mrctl does not ask for confirmation. If you raise a
+retention limit, the old limit stops applying by the time the command returns.
 
 The partition count can only increase. Adding partitions changes which partition a key
-maps to, so new records with a key are not ordered relative to older records with that
-key. Producers start using the new partitions within a minute.
+maps to, so per-key ordering is not preserved across the change. Producers start using
+the new partitions within a minute.
 
 With --replicas, the cluster adds or removes replicas a few partitions at a time, and
-mrctl waits until every partition has the requested number of replicas. If a move left
-a partition with too many or too few replicas, pass the topic's current replication
-factor to --replicas to correct the partition.`
+mrctl waits until every partition has the requested number of replicas. To fix a
+partition that has the wrong number of replicas after "mrctl partition move", set
+--replicas to the topic's current replication factor.`
 
 func newTopicAlter(o *options) *cobra.Command {
 	var keep retentionFlags

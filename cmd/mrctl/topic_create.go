@@ -84,7 +84,7 @@ func createWithDefaultReplicas(ctx context.Context, c *client.Client, create fun
 	}
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("too few nodes for the default replication factor of %d; set a lower one with --replicas, because mrctl cannot count the nodes: %w", topicdefaults.Replicas, err)
+		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d, so set a lower one with --replicas; mrctl could not choose one because the cluster status request failed: %w", topicdefaults.Replicas, err)
 	}
 	nodes := uint32(len(status.GetNodes()))
 	if nodes >= topicdefaults.Replicas {

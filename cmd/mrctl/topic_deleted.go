@@ -40,7 +40,7 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 1) == (id != 0):
-				return usage(errors.New("topic delete needs either a topic name or, to purge an already deleted topic, --id with --now"))
+				return usage(errors.New("topic delete needs either a topic name or --id; use --id with --now to purge an already deleted topic"))
 			case id != 0 && !now:
 				return usage(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
 			}
@@ -94,15 +94,15 @@ func newTopicUndelete(o *options) *cobra.Command {
 		Use:   "undelete NAME [--as NEW]",
 		Short: "Restore a deleted topic with its records and committed offsets",
 		Long: `Restore a deleted topic with its records, its settings and the committed offsets of its
-consumer groups. The topic keeps its ID, so clients that still hold the ID resume where
-they stopped.
+consumer groups. The topic keeps its topic ID, so clients that were using the topic
+before the deletion can resume where they stopped.
 
 If several deleted topics had the same name, the most recently deleted one is restored.
 To restore an older one, find its ID with "mrctl topic list --deleted" and pass --id.
 
 Use --as to restore the topic under a different name. --as is required if a new topic
-has taken the old name. If you have permission to create ACLs, --as also copies the ACLs
-for the old name to the new name.`,
+has taken the old name. With --as, the topic's ACLs are also copied to the new name,
+provided that you have permission to create ACLs.`,
 		Example: examples(
 			"mrctl topic undelete orders",
 			"mrctl topic undelete orders --as orders.old",
@@ -128,7 +128,7 @@ func (o *options) undelete(cmd *cobra.Command, u client.Undelete) error {
 			return err
 		}
 		if n := t.GetRulesLeft(); n > 0 {
-			fmt.Fprintf(o.stderr, "mrctl: %d ACLs for the topic's old name were not copied to %s; a user with the alter permission on the cluster can add them with mrctl acl\n", n, t.GetName())
+			fmt.Fprintf(o.stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; to add them, run mrctl acl as a user with the alter permission on the cluster\n", n, t.GetName())
 		}
 		v := struct {
 			Name  string `json:"name"`

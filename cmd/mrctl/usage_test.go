@@ -17,12 +17,12 @@ func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
 		"consume t --from-beginning": "unknown flag: --from-beginning; use --from earliest",
 		"topic create x --partition 3 --replicas 1": "unknown flag: --partition: did you mean --partitions?",
 		"topic consume t":         "did you mean mrctl read?",
-		"topic create --topic x":  "unknown flag: --topic; use the topic name as an argument",
+		"topic create --topic x":  "unknown flag: --topic; pass the topic name as a positional argument",
 		"read x --from-beginning": "unknown flag: --from-beginning; use --from earliest",
 		"read x --from yesterday": `invalid --from value "yesterday": want start (or earliest), end (or latest), an offset, a time`,
 		"group describe billing":  "for a consumer group, run: mrctl consumer describe billing",
 		"partition move t 0":      "needs --to",
-		"append t file.txt":       `unexpected argument "file.txt": mrctl append takes only TOPIC; records are read from stdin, as in mrctl append TOPIC < FILE`,
+		"append t file.txt":       `unexpected argument "file.txt": mrctl append takes only TOPIC; to produce records from a file, redirect stdin: mrctl append TOPIC < FILE`,
 		"append":                  "mrctl append needs TOPIC",
 	} {
 		r := c.run(strings.NewReader(""), strings.Fields(line)...)

@@ -39,7 +39,7 @@ type newPassword struct {
 const passwordFlag = "password-file"
 
 func (p *newPassword) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; your own password file goes before the subcommand, as in mrctl --password-file FILE user ...")
+	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; to pass your own login password, put another --password-file directly after mrctl")
 	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
 	cmd.MarkFlagsMutuallyExclusive(passwordFlag, "generate")
 }
@@ -109,9 +109,9 @@ mrctl prompts for the new password unless you pass --password-file, --generate o
 --certificate. Only salted SCRAM credentials are sent to the cluster, not the new
 password.
 
-A --password-file flag placed after the words "user create" sets the new user's
-password. To authenticate yourself, put --user and your own --password-file before the
-words "user create".`,
+The meaning of --password-file depends on its position. Before "user create", the file
+holds your own login password (for --user). After "user create", the file holds the new
+user's password.`,
 		Example: examples(
 			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
 			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
@@ -174,9 +174,9 @@ func newUserPassword(o *options) *cobra.Command {
 		Short: "Change a user's password",
 		Long: `Change a user's password. Changing your own password requires no ACL.
 
-Within seconds of a password change, clients that used the old password must
-authenticate again. To avoid an outage, give the new password to your applications
-first, or switch them to a second user while you change the password.`,
+Sessions that authenticated with the old password end within seconds of the change. To
+avoid an outage, create a second user and switch your applications to that user before
+you change the password.`,
 		Example: examples(
 			"mrctl user password billing",
 			"mrctl user password billing --generate > billing.password",

@@ -107,8 +107,9 @@ Each node enforces a quota separately, on the combined traffic of all the user's
 clients. Clients that exceed the quota are throttled. If you omit --append or --read,
 that quota is unchanged.
 
---all selects the default quota. The default quota applies to each user that has no
-individual quota. All unauthenticated clients share one default quota.`,
+Use --all to show or change the default quota, which applies to each user that has no
+individual quota. Unauthenticated clients count together as one user with the default
+quota.`,
 		Example: examples(
 			"mrctl user quota billing",
 			"mrctl user quota billing --append 10MB/s --read unlimited",
@@ -120,7 +121,7 @@ individual quota. All unauthenticated clients share one default quota.`,
 			case ofAll == (len(args) == 1):
 				return usage(errors.New("user quota needs either a user name or --all"))
 			case ofAll && (typed.appends == asAll || typed.reads == asAll):
-				return usage(errors.New("--all sets the default quota, so --append and --read cannot be \"" + asAll + "\": use a rate such as 10MB/s, or " + unlimited))
+				return usage(errors.New("the default quota (--all) cannot itself be set to \"" + asAll + "\"; set --append or --read to a rate such as 10MB/s, or to " + unlimited))
 			}
 			if err := typed.change(new(multiraftv1.UserQuota)); err != nil {
 				return err
@@ -128,8 +129,8 @@ individual quota. All unauthenticated clients share one default quota.`,
 			return o.quota(cmd, strings.Join(args, ""), typed)
 		},
 	}
-	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: a `rate` in bytes per second such as 10MB/s, \""+unlimited+"\", or \""+asAll+"\" to use the default quota")
-	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: a `rate` in bytes per second such as 10MB/s, \""+unlimited+"\", or \""+asAll+"\" to use the default quota")
+	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+unlimited+"\" removes the limit, and \""+asAll+"\" applies the default quota")
+	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+unlimited+"\" removes the limit, and \""+asAll+"\" applies the default quota")
 	cmd.Flags().BoolVar(&ofAll, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }

@@ -22,7 +22,7 @@ type Login struct {
 // Bind adds the flags.
 func (l *Login) Bind(f *pflag.FlagSet) {
 	f.StringVar(&l.User, "user", os.Getenv(userEnv), "user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
-	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password of --user (environment "+passwordFileEnv+"); alternatively, set "+passwordEnv+" to the password itself")
+	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password for --user (environment "+passwordFileEnv+"); you can instead put the password in the environment variable "+passwordEnv)
 }
 
 // Password returns the user's password; empty = nobody has said it, or nobody logs in. The one in the environment is that of the user there.
