@@ -21,7 +21,7 @@ timestamp and offset.
 mrctl also restores the committed offsets of consumer groups. mrctl skips a consumer
 group if it has members in the target cluster, or already has committed offsets there
 that differ from the backup. By default, users and ACLs are restored only if the target
-cluster has none; --users overrides this.
+cluster has no ACLs and at most one user; --users overrides this.
 
 --until TIME does a point-in-time restore: mrctl restores only the data that the cluster
 stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
@@ -88,7 +88,7 @@ func newRestore(o *options) *cobra.Command {
 	f := cmd.Flags()
 	at.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
-	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores those missing from the cluster, \"none\" restores none (default: \"none\" if you pass --topic or the cluster already has users or ACLs, otherwise \"add\")")
+	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores those missing from the cluster, \"none\" restores none (default: \"none\" if you pass --topic or the cluster already has ACLs or more than one user, otherwise \"add\")")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	bindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
