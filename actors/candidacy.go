@@ -134,7 +134,7 @@ func (c *candidacy) nodeGone(n raftcore.NodeID, after int) {
 	}
 	if err := c.core.ForgetLeader(); err != nil {
 		if !errors.Is(err, raftcore.ErrQuarantine) {
-			c.cfg.Logger.Warn("follower cannot stop following a Raft leader whose node has exited", "group", c.cfg.Group, "err", err)
+			c.cfg.Logger.Warn("Raft leader's process has exited, but this follower cannot start an early election", "group", c.cfg.Group, "err", err)
 		}
 		return
 	}

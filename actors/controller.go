@@ -328,7 +328,7 @@ func (c *controller) decided(m *decided) {
 	c.pending = max(0, c.pending-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
-		c.cfg.Logger.Info("controller's metadata command failed or its outcome is unknown", "command", m.command.String(), "err", m.result.Err)
+		c.cfg.Logger.Info("controller could not confirm that its change to the cluster metadata was applied", "command", m.command.String(), "err", m.result.Err)
 	case m.result.Outcome.Verdict == raftcore.Refused:
 		c.cfg.Logger.Warn("controller's metadata command was rejected", "command", m.command.String(), "err", err)
 	}

@@ -98,7 +98,7 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 		d    *measure.Durations
 	}{{"queue", &c.StageQueue}, {"fsync", &c.StageFsync}, {"commit", &c.StageCommit}, {"apply", &c.StageApply}} {
 		f("append_stage_duration_seconds", "stage", s.name, "Append latency on the leader, by stage: queue (from accepting the append to proposing it to Raft), "+
-			"fsync (from the proposal to the leader's fsync), commit (from the proposal to fsync on a majority), apply (from the commit to the result).", s.d.Read())
+			"fsync (from the proposal to the leader's fsync), commit (from the proposal to fsync on a majority), apply (from the commit until the entry is applied).", s.d.Read())
 	}
 	f("replica_entry_appends", "", "", "Number of client appends and internal commands batched into each Raft log entry.", c.EntryAppends.Read())
 	f("replica_replication_duration_seconds", "", "", "Time from sending Raft entries to a follower until the follower has fsynced them. Only one message per follower is timed at a time.", c.Replication.Read())
@@ -142,12 +142,12 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_stall_handovers_total", "", "", "Leadership transfers that this node started because its disk was stalled (no fsync completed within an election timeout).", c.StallHandovers.Load())
 	f("replica_truncations_proposed_total", "", "", "Log truncations that leaders on this node proposed to enforce retention.", c.Truncations.Load())
 	f("replica_entries_repaired_total", "", "", "Corrupt log entries on this node that were replaced with a copy from another node.", c.EntriesRepaired.Load())
-	f("replica_log_discards_total", "", "", "Times a replica on this node discarded the oldest entries of its Raft log.", c.Discards.Load())
+	f("replica_log_discards_total", "", "", "Raft log compactions: times a replica on this node discarded the oldest entries of its Raft log.", c.Discards.Load())
 	f("replica_appends_short_of_space_total", "", "", "Raft append messages that followers on this node did not store because the disk was nearly full.", c.AppendsShort.Load())
 	f("controller_commands_total", "", "", "Commands that the controller on this node proposed to the metadata Raft group.", c.ControllerCommands.Load())
 	f("controller_transfers_total", "", "", "Leadership transfers requested by the controller on this node.", c.ControllerTransfers.Load())
-	f("log_commits_total", "", "", "Batches of Raft log writes that this node wrote to its store, with or without an fsync.", c.Commits.Load())
-	f("log_syncs_total", "", "", "Batches of Raft log writes that this node wrote to its store with an fsync.", c.Syncs.Load())
-	f("log_synced_appends_total", "", "", "Raft log appends that this node wrote with an fsync, across all Raft groups.", c.SyncedAppends.Load())
+	f("log_commits_total", "", "", "Write batches stored in the Raft logs on this node, with or without an fsync. One batch combines the writes of many Raft groups.", c.Commits.Load())
+	f("log_syncs_total", "", "", "Fsyncs requested for Raft log writes on this node. One fsync covers a batch of writes from many Raft groups.", c.Syncs.Load())
+	f("log_synced_appends_total", "", "", "Raft log writes by replicas on this node that required an fsync. A write can hold many entries, and many writes can share one fsync.", c.SyncedAppends.Load())
 	f("log_write_failures_total", "", "", "Raft log writes that failed on this node. The node stops after the first failure.", c.WriteFailures.Load())
 }

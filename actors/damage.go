@@ -40,7 +40,7 @@ func (m *member) noteDamage(err error) {
 	if generation, known := damage.Generation(); known && generation != m.log.Generation() {
 		return // in the data of a replaced replica, or of a snapshot that is not installed
 	}
-	m.cfg.Logger.Error("replica is corrupt; the replica keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
+	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.unsound = damage
 }
 

@@ -30,9 +30,9 @@ var (
 	// ErrSnapshotCancelled: the leader that announced it does not want it sent any more.
 	ErrSnapshotCancelled = errors.New("the snapshot transfer was canceled")
 	// ErrNoSnapshots: this node sends none, or does not know where to.
-	ErrNoSnapshots = errors.New("cannot send the snapshot: the follower's node is unknown, or this node has no snapshot sender")
+	ErrNoSnapshots = errors.New("cannot send the snapshot: the leader does not know which node hosts the follower, or snapshot transfer is not configured")
 	// ErrSnapshotTooOld: what the store shows does not contain the member that it is for. A later one will.
-	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader's stored state does not list the follower as a member of the Raft group")
+	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader has not yet stored the membership change that adds the follower to the Raft group")
 )
 
 // How the receiving of one may end without an answer.
@@ -94,7 +94,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, err
 	}
 	if s.content.Replica != s.from {
-		return nil, fmt.Errorf("%w: the sending replica was replaced by replica %d", ErrSnapshotCancelled, s.content.Replica)
+		return nil, fmt.Errorf("%w: the replica that was sending the snapshot has been replaced by replica %d on the same node", ErrSnapshotCancelled, s.content.Replica)
 	}
 	if s.content.State.Members[s.to] == 0 {
 		return nil, ErrSnapshotTooOld

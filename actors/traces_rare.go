@@ -16,7 +16,7 @@ import (
 
 var (
 	errNoAnswer   = errors.New("no response to the vote request before the election ended")
-	errLeaderGone = errors.New("leadership changed; the new leader continues the operation")
+	errLeaderGone = errors.New("leadership changed during the replica move; the new leader continues the move")
 )
 
 // rareTraces are those that are under way; nil = none, or not sampled.

@@ -111,7 +111,7 @@ func (c *Config) Validate() error {
 	fault(len(c.Members) == 0 && c.Applied != 0, "the replica has applied entries, but the list of Raft group members is empty")
 	fault(c.EntryBytesMax < 0, "the maximum entry size must not be negative")
 	l := c.Limits.withDefaults()
-	fault(l.InFlightBytesMax < l.AppendBytesMax, "InFlightBytesMax must be at least AppendBytesMax")
+	fault(l.InFlightBytesMax < l.AppendBytesMax, "the limit on unacknowledged bytes (InFlightBytesMax) must be at least the size limit of one append message (AppendBytesMax)")
 	return errors.Join(faults...)
 }
 

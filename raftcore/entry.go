@@ -88,7 +88,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	}
 	number, n := uvarint(data[1:])
 	if n <= 0 || number < uint64(Version3) || number > math.MaxUint32 {
-		return 0, nil, fmt.Errorf("%w: the entry has an invalid cluster version", ErrUndecodable)
+		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
 	}
 	if Version(number) > VersionKnown {
 		return 0, nil, &NewerError{"decoding this Raft log entry", Version(number)}

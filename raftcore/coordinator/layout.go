@@ -62,7 +62,7 @@ func (m *Machine) loadGroup(key, value []byte) error {
 		return err
 	}
 	if g.GetGroup() != string(key) || !validGroup(g.GetGroup()) {
-		return fmt.Errorf("%w: the stored record of consumer group %q has an invalid ID or key", ErrCorrupt, g.GetGroup())
+		return fmt.Errorf("%w: the stored record of consumer group %q has an invalid group ID or is stored under the wrong key", ErrCorrupt, g.GetGroup())
 	}
 	m.group(g.GetGroup()).generation = g
 	return nil
@@ -94,7 +94,7 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 	}
 	group := string(key[2 : len(key)-len(c.GetId())])
 	if g := m.groups[group]; g == nil || !g.generation.GetBalanced() || c.GetId() == "" || !slices.Equal(consumerKey(nil, group, c.GetId())[1:], key) {
-		return fmt.Errorf("%w: the stored record of consumer %q does not match its key or its consumer group", ErrCorrupt, c.GetId())
+		return fmt.Errorf("%w: consumer %q is stored under an invalid key, or its consumer group is missing or uses the classic protocol", ErrCorrupt, c.GetId())
 	}
 	m.groups[group].consumers[c.GetId()] = c
 	return nil

@@ -72,7 +72,7 @@ func ValidateRule(r *metav1.Rule) error {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
 		return invalid("kind", "ACL resource type %d is not topic, group or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
-		return invalid("operation", "ACL operation %d does not apply to a %s resource", r.GetOperation(), rule.Kind)
+		return invalid("operation", "the ACL operation with code %d does not apply to resource type %s", r.GetOperation(), rule.Kind)
 	case rule.Name == "" || len(rule.Name) > rights.NameBytesMax:
 		return invalid("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), rights.NameBytesMax)
 	case rule.Kind == rights.Cluster && (rule.Name != rights.ClusterName || rule.Prefixed):
@@ -91,7 +91,7 @@ func (m *loader) loadAccess(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
-		return corrupt("the stored header record for users and ACLs is invalid (revision %d, next ID %d, key %d)", a.GetRevision(), a.GetNextId(), ids)
+		return corrupt("the stored revision (%d) and next ID (%d) of the users and ACLs must both be nonzero, and their database key must contain no IDs (found %d)", a.GetRevision(), a.GetNextId(), ids)
 	}
 	m.state.access = &Access{settings: a, rules: new(rights.Rules)}
 	return nil
@@ -105,7 +105,7 @@ func (m *loader) loadUser(ids []uint64, value []byte) error {
 	a := m.state.access
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
-		return corrupt("the stored record of user %d (key %d) is invalid: %v", u.GetUserId(), ids, err)
+		return corrupt("the stored record of user %d is invalid (IDs in its database key: %d): %v", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
 	return nil
@@ -118,7 +118,7 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 	}
 	_, twice := m.ruleIDs[RuleOf(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
-		return corrupt("the stored record of ACL %d (key %d) is invalid: %v", r.GetRuleId(), ids, err)
+		return corrupt("the stored record of ACL %d is invalid (IDs in its database key: %d): %v", r.GetRuleId(), ids, err)
 	}
 	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
 	return nil

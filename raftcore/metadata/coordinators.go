@@ -44,7 +44,7 @@ func (s *State) coordinatorCopies() (n int) {
 // createCoordinators makes them, once.
 func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if by < raftcore.Version4 {
-		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators", by))
+		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", by))
 	}
 	if m.state.coordinators != nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinators}
@@ -81,7 +81,7 @@ func (m *loader) loadCoordinators(ids []uint64, value []byte) error {
 		return err
 	}
 	if n := len(t.GetPartitions()); len(ids) > 0 || t.GetTopicId() != 0 || n == 0 || n > PartitionsMax {
-		return corrupt("the stored list of consumer group coordinators is invalid (%d coordinators, key %d, topic ID %d)", n, ids, t.GetTopicId())
+		return corrupt("the stored list of consumer group coordinators is invalid (coordinator count: %d, IDs in its database key: %d, topic ID: %d)", n, ids, t.GetTopicId())
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

@@ -44,7 +44,7 @@ type topicCommands struct {
 // alter the rest, so it stands in no entry that they read. Fewer than there are may be asked for however few nodes take new ones.
 func (m *topicCommands) mayHave(t *metav1.Topic, replicas uint32, by raftcore.Version) error {
 	if by < raftcore.Version3 {
-		return invalid("replicas", "cluster version %d does not support changing the replication factor", by)
+		return invalid("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), replicas); err != nil {
 		return err

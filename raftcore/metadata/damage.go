@@ -14,7 +14,7 @@ import (
 // node has two replicas by these records, of which only the new one runs.
 func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, by raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if by < raftcore.Version4 {
-		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node", by))
+		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", by))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {

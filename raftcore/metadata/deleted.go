@@ -283,7 +283,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 	}
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("the stored record of deleted topic %d (key %d) is invalid", t.GetTopicId(), ids)
+		return corrupt("the stored record of deleted topic %d is invalid (IDs in its database key: %d)", t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
@@ -300,7 +300,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 func (m *loader) loadSettings(ids []uint64, value []byte) error {
 	m.state.settings = new(metav1.ClusterSettings)
 	if len(ids) > 0 {
-		return corrupt("the stored cluster settings (key %d) are invalid", ids)
+		return corrupt("the database key of the cluster settings has the unexpected suffix %d", ids)
 	}
 	return decode(value, m.state.settings)
 }

@@ -28,7 +28,7 @@ var (
 	// ErrNodeInUse: the node has replicas or votes in the metadata group. See NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
 	// ErrVotersUnknown: the voters of the metadata group are not recorded yet.
-	ErrVotersUnknown = errors.New("metadata: the voters of the metadata Raft group are not recorded yet")
+	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
 	// ErrUnknownGroup: no partition has that group.
 	ErrUnknownGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic: no topic of that id was ever created.
@@ -89,7 +89,7 @@ func (e *NodeInUseError) Error() string {
 		what += " and is a voter in the metadata Raft group"
 	}
 	if e.Deleted != "" {
-		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s: run mrctl topic delete %[1]s --now to delete that topic permanently", e.Deleted)
+		what += fmt.Sprintf("; deleted topic %[1]s cannot be undeleted without this node, so first delete the topic permanently: mrctl topic delete %[1]s --now", e.Deleted)
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }

@@ -73,7 +73,7 @@ func ValidateNode(n *metav1.Node) error {
 	case n.GetNodeId() == 0:
 		return invalid("node_id", "a node cannot register with ID 0")
 	case n.GetStartNumber() == 0:
-		return invalid("start_number", "a node cannot register with a start count of 0")
+		return invalid("start_number", "a node must register with a start count (the number of times it has started) of at least 1")
 	}
 	return ValidateStore(n)
 }
@@ -81,10 +81,10 @@ func ValidateNode(n *metav1.Node) error {
 // ValidateStarts checks the boot ids of a registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalid("boot_id", "the node's boot ID is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
+		return invalid("boot_id", "the node's boot ID (a random ID for each start) is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !startOf(n, earlier).Valid() {
-		return invalid("earlier_boot_ids", "a node may list at most %d earlier boot IDs, and each must be %d bytes long", lineage.EarlierMax, lineage.IDBytes)
+		return invalid("earlier_boot_ids", "a node's registration may list the IDs of at most %d earlier starts, and each ID must be %d bytes long", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
@@ -92,13 +92,13 @@ func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 // ValidateStore checks what a node knows of itself before it has an id.
 func ValidateStore(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
-		return invalid("store_id", "a node cannot register with an empty store ID")
+		return invalid("store_id", "a node cannot register with an empty data directory ID")
 	}
 	for _, f := range []struct{ name, value string }{
 		{"store_id", n.GetStoreId()}, {"client_addr", n.GetClientAddr()}, {"peer_addr", n.GetPeerAddr()}, {"rack", n.GetRack()},
 	} {
 		if len(f.value) > NodeFieldBytesMax {
-			return invalid(f.name, "this field of the node's registration is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
+			return invalid(f.name, "cannot register the node: the value is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
 		}
 	}
 	return nil

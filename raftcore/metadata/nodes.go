@@ -56,11 +56,11 @@ func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) erro
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
 		// The id recorded is not told: who knows it can register as this node.
-		return fmt.Errorf("%w: node %d sent store ID %s, which differs from its registered store ID", ErrStoreChanged, id, n.GetStoreId())
+		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: the data directory of node %d has a start count of %d, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
 	case !startOf(n, earlier).Follows(startOf(known, nil)):
-		return fmt.Errorf("%w: the cluster recorded a start of node %d (start count %d) that is missing from the history of this data directory (start count %d)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: node %d ran from another copy of this data directory (start count %d in that copy, %d in this one)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 		return bad == nil
 	})
 	if err != nil {
-		return fmt.Errorf("metadata: scan the stored records of type %d: %w", space, err)
+		return fmt.Errorf("metadata: cannot read the stored cluster metadata (record type %d): %w", space, err)
 	}
 	return bad
 }
@@ -113,7 +113,7 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("the stored record of node %d (key %d) is invalid: %v", n.GetNodeId(), ids, err)
+		return corrupt("the stored record of node %d is invalid (IDs in its database key: %d): %v", n.GetNodeId(), ids, err)
 	} // start number 0: joined, and not started since
 	m.state.nodes = append(m.state.nodes, n)
 	m.hosts.put(n)
@@ -127,7 +127,7 @@ func (m *loader) loadRemoved(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("the stored record of removed node %d (key %d) is invalid", n.GetNodeId(), ids)
+		return corrupt("the record of removed node %d is stored under the wrong database key, %d", n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
 		return corrupt("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
@@ -143,7 +143,7 @@ func (m *loader) loadVoters(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("the stored voter list of the metadata Raft group (key %d) is invalid", ids)
+		return corrupt("the database key of the metadata Raft group's voter list has the unexpected suffix %d", ids)
 	}
 	if len(m.state.voters.GetNodeIds()) == 0 {
 		return corrupt("the metadata Raft group has no voters")
@@ -161,7 +161,7 @@ func (m *loader) loadPartition(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corrupt("the stored replica assignment of Raft group %d (key %d) is invalid", p.GetGroupId(), ids)
+		return corrupt("the replica assignment of Raft group %d is stored under the wrong database key, %d", p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
@@ -184,7 +184,7 @@ func (m *loader) loadRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("the stored order to delete replica %d of Raft group %d from node %d (key %d) is invalid", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corrupt("the pending removal of replica %d of Raft group %d from node %d is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
@@ -220,13 +220,13 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("the stored record of topic %d (key %d) is invalid: %v", t.GetTopicId(), ids, err)
+		return corrupt("the stored record of topic %d is invalid (IDs in its database key: %d): %v", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := inRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
-		return corrupt("topic %d with %d partitions has invalid starting offsets %d: %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
+		return corrupt("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
@@ -248,7 +248,7 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 		return corrupt("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corrupt("the Raft group ID of partition 0 of topic %d is out of order: expected %d or higher", t.GetTopicId(), lowest.Group)
+		return corrupt("partition 0 of topic %d must have a Raft group ID of at least %d, because these IDs increase with the topic ID", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {

@@ -31,7 +31,7 @@ func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Ver
 	}
 	if by >= raftcore.Version8 { // earlier builds ignore the field
 		if c.GetFirstId() > firstProducerIDMax {
-			return refused(invalid("first_id", "the first producer ID is %d, but must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
+			return refused(invalid("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
 		}
 		a.Producer = max(a.Producer, c.GetFirstId())
 	}

@@ -190,7 +190,7 @@ func (m *placementCommands) groupSettled(c *metav1.GroupSettled, b *store.Batch)
 	case p == nil:
 		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
-		return refused(invalid("target_id", "%d is not the ID of a replica move of this Raft group; the latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
+		return refused(invalid("target_id", "unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}

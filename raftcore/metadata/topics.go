@@ -104,7 +104,7 @@ func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Versi
 
 func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcore.Version) error {
 	if by < raftcore.Version4 {
-		return invalid("partitions", "cluster version %d does not support adding partitions", by)
+		return invalid("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	have := len(t.GetPartitions())
 	if int(partitions) < have {

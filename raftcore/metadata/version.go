@@ -50,9 +50,9 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > by:
-		return refused(invalid("version", "cannot raise the cluster version to %d: the command is in a Raft log entry written for the older version %d", v, by))
+		return refused(invalid("version", "cannot raise the cluster version to %d: the command was written to the Raft log in the format of the older version %d", v, by))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
-		return refused(invalid("first_topic_id", "the first topic ID is %d, but must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
+		return refused(invalid("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}

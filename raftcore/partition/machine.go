@@ -60,7 +60,7 @@ func (m *Machine) checkFirstRow(v store.View) error {
 		return err
 	}
 	if first.startBytes != m.bounds.startBytes || first.index <= m.bounds.discarded {
-		return corrupt("the offset index starts at Raft entry %d (byte position %d), but the partition state requires a start after entry %d (byte position %d)",
+		return corrupt("the offset index does not match the start of the log: the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
 			first.index, first.startBytes, m.bounds.discarded, m.bounds.startBytes)
 	}
 	return nil

@@ -175,7 +175,7 @@ func rowBytes(rows []row, b *bounds) int {
 // addRow adds the batches of one entry.
 func (f *filler) addRow(r *row) error {
 	if f.chunk.Next < r.first || f.chunk.Next >= r.end() || r.end() > f.chunk.HighWatermark {
-		return corrupt("the offset index returned a row for offsets [%d, %d), which is not valid for a read at offset %d", r.first, r.end(), f.chunk.Next)
+		return corrupt("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d", r.first, r.end(), f.chunk.Next)
 	}
 	at, data, err := f.src(r.index)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotSummedUp: the answer depends on records from before Version4, whose times nobody has looked at. See SumUp.
-var ErrNotSummedUp = errors.New("partition: cannot search by timestamp yet: records from before cluster version 4 are not in the time index yet")
+var ErrNotSummedUp = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
 
 // Timed is a record by its own time, which its client gave it.
 type Timed struct {

@@ -23,9 +23,9 @@ var (
 	// ErrNoMetadata: no disk that is left has ever had the metadata.
 	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
 	// ErrStranger: the node is no member by what is left of the metadata: it had joined too late, or was removed.
-	ErrStranger = errors.New("the node is not a member according to the surviving cluster metadata and cannot be recovered")
+	ErrStranger = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
 	// ErrTerms: there is no higher term that Kafka's clients could tell from the others.
-	ErrTerms = errors.New("cannot run disaster recovery again: the new Raft term would exceed the maximum Kafka leader epoch")
+	ErrTerms = errors.New("cannot run disaster recovery again: recovery raises the Raft term, and the new term would be too large for a Kafka leader epoch")
 )
 
 // Plan is how the cluster goes on.
@@ -125,7 +125,7 @@ func (d *decider) check() error {
 		case r.Cluster != first.Cluster:
 			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
 		case r.Recovery != first.Recovery:
-			return fmt.Errorf("%w: node %d has recovery number %s, but node %d has %s: the node with the lower number missed an earlier disaster recovery, so treat that node as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
+			return fmt.Errorf("%w: node %d last took part in disaster recovery number %s, but node %d in number %s: the node with the lower number missed a recovery, so treat that node as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrReports, r.Node)
 		}

@@ -23,7 +23,7 @@ type Counters struct {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the store's log file.", c.Fsync.Read())
+	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the files that hold this node's Raft logs.", c.Fsync.Read())
 }
 
 // Each calls f for each counter. Names have no prefix; label and value are empty.
@@ -38,9 +38,9 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		{"store_committed_bytes_total", "Bytes of keys and values committed to the store.", &c.CommittedBytes},
 		{"store_commit_failures_total", "Write batches that the store failed to commit.", &c.CommitFailures},
 		{"store_views_total", "Point-in-time read snapshots opened on the key-value store.", &c.Views},
-		{"store_write_stalls_total", "Write stalls: times the store delayed writes.", &c.WriteStalls},
+		{"store_write_stalls_total", "Times the embedded key-value database (Pebble) paused writes until its flushes or compactions caught up.", &c.WriteStalls},
 		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.Reclaims},
-		{"store_written_bytes_total", "Bytes written to the store's files, including data that the store rewrites.", &c.Written},
+		{"store_written_bytes_total", "Bytes that this node's storage engine wrote to disk, including data rewritten by compaction.", &c.Written},
 	} {
 		f(m.name, "", "", m.help, m.v.Load())
 	}

@@ -132,7 +132,7 @@ func (p *pointerBatch) decode(f *journal.Frame) error {
 		}
 	}
 	if err := d.err(); err != nil || len(values) > 0 {
-		return fmt.Errorf("%w: cannot decode the journal write batch that ends at %v", ErrDamaged, f.End)
+		return fmt.Errorf("%w: cannot decode the write batch that ends at %v in the Raft log files", ErrDamaged, f.End)
 	}
 	p.position(f.End)
 	return nil
@@ -181,7 +181,7 @@ func IndexedPosition(index KV) (journal.Position, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%w: the stored journal replay position is %d bytes long instead of 8", ErrDamaged, len(value))
+		return 0, fmt.Errorf("%w: the stored position from which to replay the Raft log files at startup is %d bytes long instead of 8", ErrDamaged, len(value))
 	}
 	return journal.Position(binary.BigEndian.Uint64(value)), nil
 }

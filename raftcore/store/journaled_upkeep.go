@@ -221,7 +221,7 @@ func (k *JournaledKV) forwardSome(live []movable) (n, copied int, err error) {
 		err = v.copyTo(b, live[n])
 	}
 	if err := closed(v, err); err != nil {
-		return n, 0, k.fail("copy live data out of an old journal segment: %w", err)
+		return n, 0, k.fail("cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)
 	}
 	if len(b.Ops()) == 0 {
 		return n, 0, nil

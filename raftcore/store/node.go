@@ -164,7 +164,7 @@ func (n *Node) loadStarts(v View) error {
 		return err
 	}
 	if len(ids) == 0 || !(lineage.Start{ID: ids[0], Earlier: ids[1:]}).Valid() {
-		return fmt.Errorf("%w: the node's stored history of boot IDs is invalid", ErrDamaged)
+		return fmt.Errorf("%w: the stored history of this node's starts (boot IDs) is invalid", ErrDamaged)
 	}
 	if number == n.Start {
 		n.BootID, n.EarlierBootIDs = ids[0], ids[1:]

@@ -61,7 +61,7 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		var k *JournaledKV
 		onCut := func(end journal.Position) {
 			if o.Logf != nil {
-				o.Logf("the journal was not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.Name(end.Segment()), end.Offset())
+				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.Name(end.Segment()), end.Offset())
 			}
 		}
 		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnCut: onCut}); err == nil {

@@ -48,7 +48,7 @@ func (k *pebbleKV) stop(format string, args ...any) {
 // backgroundError ends the flush or compaction that has failed, and with it its goroutine: Pebble would try
 // again at once, for ever. The locks are given back, so that readers can close their views.
 func (k *pebbleKV) backgroundError(err error) {
-	_ = k.fail("a Pebble background flush or compaction failed: %w", err) // recorded there
+	_ = k.fail("a background flush or compaction of the key-value database failed: %w", err) // recorded there
 	runtime.Goexit()
 }
 

@@ -152,7 +152,7 @@ func (m *movingKV) move() error {
 	}
 	k, err := openJournaledPebble(m.o)
 	if err != nil {
-		return fmt.Errorf("%w: cannot migrate the store to the journal format: %w", ErrFailed, err)
+		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w", ErrFailed, err)
 	}
 	k.OnDamage(m.onDamage)
 	m.now = k

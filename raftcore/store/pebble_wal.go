@@ -190,7 +190,7 @@ func (s *walScan) verdict() error {
 	var faults []error
 	for log, name := range s.names {
 		if s.synced[log] > s.valid[log] {
-			faults = append(faults, fmt.Errorf("%w: write-ahead log file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.synced[log], s.valid[log]))
+			faults = append(faults, fmt.Errorf("%w: the key-value database's write-ahead log file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.synced[log], s.valid[log]))
 		}
 	}
 	return errors.Join(faults...)

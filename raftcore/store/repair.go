@@ -74,7 +74,7 @@ func IntactEntries(v View, g raftcore.GroupID, i raftcore.Index) (entries []*raf
 			return entries, err
 		}
 		if len(first) < dataKeyBytes {
-			return entries, fmt.Errorf("%w: a key of %d bytes is too short for the data of Raft group %d", ErrDamaged, len(first), g)
+			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d", ErrDamaged, len(first), g)
 		}
 		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationByte:]), i}
 		switch e, err := readEntry(v, ref); {

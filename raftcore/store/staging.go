@@ -151,7 +151,7 @@ func (s *Staging) record(b *Batch, suffix, value []byte) error {
 		return content("snapshot keys are not in ascending order: key %x follows key %x", suffix, s.lastKey)
 	}
 	if (suffix[0] == kindApplied) != (s.lastKey == nil) {
-		return content("snapshot key %x is misplaced: a snapshot must start with exactly one applied-state record", suffix)
+		return content("snapshot key %x is misplaced: the record that holds the applied index and membership must come first, and only once", suffix)
 	}
 	var err error
 	switch suffix[0] {
@@ -179,10 +179,10 @@ func (s *Staging) takeState(suffix, value []byte) error {
 		return content("%v", err)
 	}
 	if len(suffix) != 1 {
-		return content("the snapshot's applied-state record has the invalid key %x", suffix)
+		return content("the snapshot record that holds the applied index and membership has the invalid key %x", suffix)
 	}
 	if at := (raftcore.Position{Index: state.Applied, Term: state.AppliedTerm}); at != s.at {
-		return content("the snapshot's data ends at Raft index and term %+v, but the leader announced %+v", at, s.at)
+		return content("the snapshot's last applied Raft entry is %+v, but the leader announced %+v", at, s.at)
 	}
 	if err := s.conf.Equivalent(state.ConfState); err != nil {
 		return content("the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)

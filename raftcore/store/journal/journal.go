@@ -238,7 +238,7 @@ func (j *Journal) read(b []byte, at Position) error {
 	case n == len(b):
 		return nil
 	case err == io.EOF:
-		return fmt.Errorf("%w: journal segment %s is truncated: the file ends before %v", ErrDamaged, Name(at.Segment()), at+Position(len(b)))
+		return fmt.Errorf("%w: Raft log segment file %s is truncated: it ends before %v", ErrDamaged, Name(at.Segment()), at+Position(len(b)))
 	}
 	return err
 }

@@ -77,7 +77,7 @@ func (m *Memory) Flip(name string, at int64, bit uint8) error {
 	defer m.mu.Unlock()
 	f := m.files[name]
 	if f == nil || at >= int64(len(f.data)) {
-		return fmt.Errorf("cannot flip a bit: file %s is missing or has no byte at position %d", name, at)
+		return fmt.Errorf("cannot simulate corruption: file %s is missing or has no byte at position %d", name, at)
 	}
 	f.data[at] ^= 1 << bit
 	if at < int64(len(f.synced)) {

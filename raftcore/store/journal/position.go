@@ -10,7 +10,7 @@ import (
 var ErrDamaged = errors.New("the data on disk differs from what was written")
 
 // ErrForeign: the directory holds something else than segments.
-var ErrForeign = errors.New("the directory is not a multiraftd journal")
+var ErrForeign = errors.New("the journal directory must contain only Raft log segment files")
 
 // Position is a place in the journal: a segment, and an offset in it. Later is greater. The zero Position is before all.
 type Position uint64

@@ -80,9 +80,9 @@ func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) er
 	case err != nil || isSealed:
 		return err
 	case !last:
-		return fmt.Errorf("%w: journal segment %s has invalid data at byte %d, which cannot be an interrupted write because a later segment exists", ErrDamaged, Name(s.id), end.Offset())
+		return fmt.Errorf("%w: Raft log segment file %s is corrupt at byte %d (a later segment exists, so this is not an interrupted write)", ErrDamaged, Name(s.id), end.Offset())
 	case known > end:
-		return fmt.Errorf("%w: journal segment %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(s.id), known.Offset(), end.Offset())
+		return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(s.id), known.Offset(), end.Offset())
 	}
 	if j.onCut != nil {
 		j.onCut(end)
@@ -191,7 +191,7 @@ func (r *reader) known(from Position) (known Position, err error) {
 	case err != nil:
 		return 0, err
 	case end < from:
-		return 0, fmt.Errorf("%w: journal segment %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(r.segment), from.Offset(), end.Offset())
+		return 0, fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, Name(r.segment), from.Offset(), end.Offset())
 	case isSealed:
 		return known, nil
 	}
