@@ -44,7 +44,7 @@ func (c *Config) validateAccess(bad func(string, ...any)) {
 	}
 	if len(c.Bootstrap) > 1 && (!c.ClientTLS.Set() || c.ClientTLS.CA == "") {
 		bad("--authorization on requires --client-tls-cert, --client-tls-key and --client-tls-ca in a multi-node cluster, " +
-			"because nodes authenticate to each other with certificates (create them with mrctl cert node DIR ID HOST)")
+			"because nodes authenticate to each other with certificates. To create a node's certificate, run mrctl cert node DIR ID HOST")
 	}
 }
 
@@ -123,7 +123,7 @@ func (n *Node) foundAccess(ctx context.Context) {
 		}
 		if n.core.Version() >= raftcore.Version5 && n.registered(n.core.Table().Meta) {
 			if err := n.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
-				n.cfg.Logger.Warn("cannot create the cluster's first user", "err", err)
+				n.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}
 		}
 		select {

@@ -108,7 +108,7 @@ func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
 		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty: "+
-			"node %d cannot rejoin without its data, because it may have acknowledged writes that it no longer has. "+
+			"this node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
 			"Restore the data directory of node %d, or replace the node: run mrctl node remove %d --force, "+
 			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
 	}
@@ -127,14 +127,14 @@ func (f *founder) found(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (wait
 	for _, id := range sortedIDs(f.peers) {
 		if uuid := answers[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
-				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap are bootstrapping two different clusters, %s and %s: choose one cluster to keep, and empty the data directories of the nodes in the other", next.Cluster, uuid)}
+				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: choose one cluster to keep, and empty the data directories of the nodes that have the other ID", next.Cluster, uuid)}
 			}
 			next.Cluster = uuid
 		}
 	}
 	if next.Cluster == "" {
 		if lowest := sortedIDs(f.peers); len(lowest) > 0 && lowest[0] < f.self.NodeID {
-			return fmt.Sprintf("node %d has not generated the cluster ID yet", lowest[0]), nil
+			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet", lowest[0]), nil
 		}
 		next.Cluster = f.uuid()
 	}
@@ -148,7 +148,7 @@ func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiti
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
 	for _, id := range sortedIDs(f.peers) {
 		if answers[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
-			return fmt.Sprintf("node %d has not stored the cluster ID yet", id), nil
+			return fmt.Sprintf("node %d has not stored the cluster ID yet, which every node in --bootstrap must do before the cluster starts", id), nil
 		}
 		members[raftcore.ReplicaID(id)] = id
 		version = min(version, raftcore.Version(answers[id].GetVersion()))

@@ -10,7 +10,7 @@ import (
 
 // ErrStoreInUse is returned by [Node.Close] when a read or write is still blocked on a failed
 // store.
-var ErrStoreInUse = errors.New("cannot close the node's storage: it is still in use")
+var ErrStoreInUse = errors.New("cannot close the node's storage: a disk read or write has not finished")
 
 // Close stops the node's services, connections, actors and store, in that order. Requests in
 // progress end, and the node no longer uses Config.KV afterward. Close does not transfer
@@ -45,7 +45,7 @@ func (n *Node) close() error {
 		case err := <-ended:
 			errs = append(errs, err)
 		case <-time.After(failedCloseTimeout):
-			errs = append(errs, fmt.Errorf("%w after %v: a read or write is blocked on the failed storage", ErrStoreInUse, failedCloseTimeout))
+			errs = append(errs, fmt.Errorf("%w after %v; the operation is blocked on storage that has failed", ErrStoreInUse, failedCloseTimeout))
 		}
 		n.stopTracing()
 		return errors.Join(append(errs, n.closeListeners())...)

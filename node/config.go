@@ -215,7 +215,7 @@ func (c *Config) Validate() error {
 		bad("--election-timeout %v is out of range: %v to %v", t, electionTimeoutMin, electionTimeoutMax)
 	}
 	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionMin || t > consumerSessionMax) {
-		bad("ConsumerSessionTimeout %v is out of range: %v to %v", t, consumerSessionMin, consumerSessionMax)
+		bad("Config.ConsumerSessionTimeout %v is out of range: %v to %v", t, consumerSessionMin, consumerSessionMax)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > recordBytesMaxLimit {
 		bad("--record-bytes-max %d is out of range: 1 to %d bytes", n, recordBytesMaxLimit)

@@ -90,7 +90,7 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	fmt.Fprintf(t, "mailbox\t%d messages, quiet: %s, disk stalled: %s\n", st.GetMailboxMessages(), yes(st.GetQuiet()), yes(st.GetStalled()))
 	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on %v, joint: %s\n", st.GetVoters(), st.GetLearners(), yes(st.GetJoint()))
 	if d == nil {
-		fmt.Fprintln(t, "\nthe replica did not respond: showing its last published status")
+		fmt.Fprintln(t, "\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
 	}
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", orDash(d.GetVote()), d.GetGeneration())

@@ -32,7 +32,7 @@ func checkExcluded(dir string) error {
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
-	return &DataError{fmt.Sprintf("the cluster was recovered without this data directory (%s contains the marker file %s), so this node cannot rejoin. "+
+	return &DataError{fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded it: data directory %s contains the marker file %s. "+
 		"Start a replacement with --join on an empty data directory", dir, excludedFile)}
 }
 

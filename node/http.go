@@ -74,7 +74,7 @@ func (h *host) api() http.Handler {
 	return h.apiHandler
 }
 
-var errOpening = errors.New("the node is still opening its store; after a crash, the node must first replay its write-ahead log")
+var errOpening = errors.New("the node is still opening its store (the data on disk); after a crash, this includes replaying the write-ahead log")
 
 func answer(w http.ResponseWriter, err error) {
 	if err != nil {

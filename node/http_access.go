@@ -211,7 +211,7 @@ func (p *pages) near(r *http.Request, who access.Caller) error {
 	}
 	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // Validate has seen it
 	if !isLoopback(strings.Trim(host, "[]")) && host != own {
-		return fmt.Errorf("the Host header %.100q is not allowed: use localhost, enable authorization, or start the node with --http-open", host)
+		return fmt.Errorf("the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, enable authorization, or start the node with --http-open", host)
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func (p *pages) only(may func(context.Context) error, page http.HandlerFunc) htt
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !p.started.Load() && p.cfg.Authorization:
-			http.Error(w, "the node cannot authorize requests yet: it is still opening its store or has not joined a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "the node cannot authorize requests yet: it is still starting or has not joined a cluster", http.StatusServiceUnavailable)
 			return
 		case !p.started.Load() || !p.gate.On():
 			page(w, r)

@@ -131,14 +131,14 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 		}, nil
 	}
 	if self.NodeID == 0 && len(cfg.Join) == 0 { // EMPTY, with a store id: it had begun to join
-		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: set --join to the addresses of members of that cluster"}}
+		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: restart it with --join set to the addresses of nodes in the cluster"}}
 	}
 	if cfg.ID != 0 && self.NodeID != 0 && cfg.ID != self.NodeID {
 		return store.Node{}, &DataError{fmt.Sprintf("this data directory belongs to node %d, not to node %d: start with --node-id %d, or correct --data-dir", self.NodeID, cfg.ID, self.NodeID)}
 	}
 	if set != "" && set != self.Bootstrap {
 		return store.Node{}, &DataError{fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, or without --bootstrap. "+
-			"If most nodes have changed address, list their new peer addresses in --join", self.Bootstrap, set)}
+			"If most nodes have changed address, omit --bootstrap and list their new peer addresses in --join", self.Bootstrap, set)}
 	}
 	return self, nil
 }

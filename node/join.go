@@ -82,7 +82,7 @@ func (j *joiner) ask(ctx context.Context, addr string) (*multiraftv1.JoinNodeRes
 	cancel()
 	switch {
 	case err == nil && answer.GetState() != raftv1.StoreState_STORE_STATE_FORMED:
-		return nil, errors.New("the node at this address is not a member of a cluster yet")
+		return nil, errors.New("the node at this --join address is not a member of a cluster yet")
 	case err == nil && answer.GetClientAddr() != "":
 		addr = answer.GetClientAddr()
 	case err != nil && status.Code(err) != codes.Unimplemented && !j.secure:
@@ -94,7 +94,7 @@ func (j *joiner) ask(ctx context.Context, addr string) (*multiraftv1.JoinNodeRes
 	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.refused(joinErr) != nil {
 		return resp, joinErr
 	}
-	return nil, status.Errorf(codes.Unavailable, "cannot join through this address, either as a peer address (%s) or as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
+	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: connecting to it as a peer address failed (%s), and so did connecting to it as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
 }
 
 // refused says which answers are final.

@@ -119,7 +119,7 @@ func (n *Node) awaitKafka(ctx context.Context) bool {
 		}
 		if known, behind := meta.KnownByAll(); !told && v < raftcore.Version4 && len(meta.Nodes()) > 0 {
 			told = true
-			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version is raised: upgrade all nodes, then run mrctl cluster finalize",
+			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
 				"version", v, "needs", raftcore.Version4, "known_by_all", known, "earlier_builds", behind)
 		}
 		select {

@@ -225,7 +225,7 @@ func (n *Node) tellOpening() (opened func()) {
 			case <-ctx.Done():
 				return
 			case <-t.C:
-				n.cfg.Logger.Info("still opening the store: replaying the write-ahead log", "data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
+				n.cfg.Logger.Info("still opening the store: the storage engine is replaying its write-ahead log", "data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
 			}
 		}
 	})

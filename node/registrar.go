@@ -79,7 +79,7 @@ func (r *registration) unready() error {
 		return errors.New("this node's replica of the metadata Raft group has not started")
 	}
 	if !hearsLeader(h.Board.Load(), r.core.Liveness()) {
-		return errors.New("this node knows no leader of the metadata Raft group")
+		return errors.New("no leader of the metadata Raft group is in contact with this node")
 	}
 	if !r.registered(t.Meta) {
 		return errors.New("this node is not registered in the cluster metadata yet")
@@ -100,7 +100,7 @@ func (r *registration) unready() error {
 		return errors.New("this node has not confirmed with the metadata leader that its ACLs are up to date")
 	}
 	if r.foundsAccess() {
-		return errors.New("the cluster's first user has not been created yet")
+		return errors.New("the new cluster is still setting up authorization and its initial user (--user)")
 	}
 	return nil
 }
@@ -193,8 +193,7 @@ func (r *registration) register(ctx context.Context) {
 func (r *registration) refused(err error) error {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.NotFound: // it was removed, or this is not its store, or an old copy
-		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d: run mrctl node remove %d --force (unless it is already removed), "+
-			"then start it with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
+		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d: run mrctl node remove %d --force if the cluster still lists it. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}
@@ -218,7 +217,7 @@ func (r *registration) seek(ctx context.Context) {
 		}
 		if known && from != addr && r.nodeAt(ctx, from) != id {
 			found[id] = moved{from, addr}
-			r.cfg.Logger.Debug("found a node at a new peer address", "node", id, "from", from, "to", addr)
+			r.cfg.Logger.Debug("another node's peer address has changed: found the node at an address from --join", "node", id, "from", from, "to", addr)
 		}
 	}
 	r.moved, r.sought = found, time.Now()
@@ -263,12 +262,12 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 		return err
 	}
 	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
-		return status.Errorf(codes.Unavailable, "cannot register through node %d at %s: that node is not in this cluster or has no client address", answer.GetNodeId(), addr)
+		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", answer.GetNodeId(), addr)
 	}
 	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "cannot register through node %d: its client address %s belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d, %s, belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
 		}
 		return err
 	})

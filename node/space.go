@@ -79,7 +79,7 @@ type spaceWatch struct {
 func (w *spaceWatch) look() {
 	if err := w.act(); err != nil && err.Error() != w.fault {
 		w.fault = err.Error()
-		w.log.Warn("cannot check free disk space, or cannot create or delete the file that reserves emergency space", "err", err)
+		w.log.Warn("disk space monitoring failed for the data directory", "err", err)
 	}
 }
 
@@ -101,7 +101,7 @@ func (w *spaceWatch) act() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: deleting the reserve file to release emergency space", "bytes", marks.reserve)
+		w.log.Warn("disk is nearly full: deleting the reserve file, a placeholder that the node keeps so that it can free space in an emergency", "bytes", marks.reserve)
 	case w.rest > 0:
 		w.rest--
 	case level == actors.SpaceEnough && free >= marks.enough()+marks.reserve:
@@ -110,7 +110,7 @@ func (w *spaceWatch) act() error {
 			if left := os.Remove(w.reserve()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
-			return fmt.Errorf("cannot create the file that reserves emergency disk space: %w", err)
+			return fmt.Errorf("cannot create the reserve file, a placeholder that the node deletes to free space when the disk is nearly full: %w", err)
 		}
 	}
 	return err

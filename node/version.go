@@ -27,7 +27,7 @@ func (r *registration) raise(v raftcore.Version) error {
 		}
 	}
 	r.peers.RequireVersion(uint32(v))
-	r.cfg.Logger.Info("cluster version raised on this node: older builds can no longer open its data directory", "version", v)
+	r.cfg.Logger.Info("this node now uses a higher cluster version: multiraftd releases that predate that version can no longer open its data directory", "version", v)
 	return nil
 }
 

@@ -30,7 +30,7 @@ A node reads its settings at startup. The node refuses to start if the configura
 
 - Sizes are a number of bytes with an optional unit: '4MiB', '500MB', '1000'.
 - Durations need a unit: '500ms', '90m', '7d'.
-- Lists are separated by commas. The configuration file also accepts YAML lists.
+- List values are separated by commas. In the configuration file, you can write a list value as a YAML list instead.
 - A '~' at the start of a path stands for the home directory.
 
 ## Validation

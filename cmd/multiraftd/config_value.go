@@ -37,7 +37,7 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
 		return n.Value, ""
 	case n.Kind == yaml.ScalarNode:
-		return "", "want one value for the setting, but found none; write \"\" for an empty value"
+		return "", "the setting has no value; write \"\" to set it to the empty string"
 	case !list:
 		return "", "want one value, not a YAML list or mapping"
 	case n.Kind == yaml.MappingNode:

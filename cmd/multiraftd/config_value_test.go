@@ -25,7 +25,7 @@ func TestAListInTheFileMayBeAYAMLList(t *testing.T) {
 		}
 	}
 	for written, want := range map[string]string{
-		"\n  - a:1\n  - b:2": "", "[a:1, [b:2]]": "join: invalid list element: want one value, not a YAML list", "\n  - a:1\n  -": "invalid list element: want one value for the setting, but found none",
+		"\n  - a:1\n  - b:2": "", "[a:1, [b:2]]": "join: invalid list element: want one value, not a YAML list", "\n  - a:1\n  -": "invalid list element: the setting has no value",
 		"&x [*x]": "join",
 	} {
 		cfg, err := settings{file: []byte("data-dir: d\nclient-addr: 127.0.0.1:0\npeer-addr: 127.0.0.1:0\njoin: " + written + "\n")}.load(t)

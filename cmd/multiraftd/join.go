@@ -23,14 +23,15 @@ const (
 func joinCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join < FILE",
-		Short: "Join this machine's node to a cluster, using a join file from multiraftd open",
-		Long: "Join the node that the .deb or .rpm package installed on this machine to an existing cluster.\n" +
-			"The command reads a join file from standard input. Create that file by running multiraftd open\n" +
-			"on the cluster's first machine. The join file contains a private key.\n\n" +
-			"If this node already has data, the command renames the data directory to DIR-before-join.\n" +
-			"Nothing is deleted.",
+		Short: "Add the node installed on this machine to an existing cluster",
+		Long: "Add this machine's node, installed from the .deb or .rpm package, to an existing cluster.\n" +
+			"The command reads a join file from standard input. A join file holds the cluster's address and\n" +
+			"the new node's TLS certificate and private key. To create the file, run multiraftd open on the\n" +
+			"machine where the cluster was created.\n\n" +
+			"If this node already has data, the command adds the suffix \"-before-join\" to the name of its\n" +
+			"data directory. Nothing is deleted.",
 		Args: cobra.NoArgs,
-		Example: `  # On machine-2.example, with the join file copied from the first machine:
+		Example: `  # On machine-2.example, with the join file copied from machine-1.example:
   multiraftd join < machine-2.example`,
 	}
 	file := bindMachine(cmd)
@@ -52,14 +53,14 @@ func readInvitation(r io.Reader) (to invitation, err error) {
 	decoder := json.NewDecoder(io.LimitReader(r, invitationBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.Join == "" {
-		return to, usageFault("standard input is not a join file created by multiraftd open")
+		return to, usageFault("standard input is not a join file created by multiraftd open: run that command on the machine where the cluster was created, and pass the file that it writes")
 	}
 	return to, nil
 }
 
 func (m *machine) join(ctx context.Context, to invitation) error {
 	if m.isOpen() {
-		return usageFault("cannot join a cluster: this machine's node is already open to other machines at %s, and multiraftd join works only on a node that accepts just local connections", m.settings.String("advertise-peer"))
+		return usageFault("cannot join a cluster: this node already advertises the peer address %s to other machines; multiraftd join requires a node that is still configured for local connections only", m.settings.String("advertise-peer"))
 	}
 	if err := reach(ctx, to.Join); err != nil {
 		return err

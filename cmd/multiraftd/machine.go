@@ -105,7 +105,7 @@ func (m *machine) covers(host string) error {
 		return err
 	}
 	if err := pair.Leaf.VerifyHostname(host); err != nil {
-		return fmt.Errorf("%s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.at("tls", "node.crt"), err)
+		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.at("tls", "node.crt"), err)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (m *machine) stop(ctx context.Context) error {
 	}
 	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
 	if err != nil {
-		return fmt.Errorf("the node has to be stopped first: it appears to be running, because its client address cannot be bound: %w", err)
+		return fmt.Errorf("stop the node on this machine first: it appears to be running, because its client address is unavailable: %w", err)
 	}
 	return listener.Close()
 }

@@ -20,12 +20,13 @@ var hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]*$`)
 func openCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "open HOST [OTHER...]",
-		Short: "Make this machine's node reachable over TLS, and prepare other machines to join it",
+		Short: "Let other machines connect to this node over TLS and join its cluster",
 		Long: "Make this machine's node reachable from other machines. A node installed from the .deb or .rpm\n" +
 			"package accepts only local connections until you run this command.\n\n" +
-			"HOST is the name or IP address that other machines use to reach this machine. Each OTHER is a\n" +
-			"machine that has the package installed and will join the cluster. For each OTHER, the command\n" +
-			"writes a join file and prints the command that joins the machine.\n\n" +
+			"HOST is the name or IP address that other machines use to reach this machine. Each OTHER is the\n" +
+			"host name of a machine to add to the cluster. For each of those machines, the command writes a\n" +
+			"join file, which holds the cluster's address and a TLS certificate. It then prints the\n" +
+			"multiraftd join command to run for that machine.\n\n" +
 			"The command creates a CA and a node certificate, updates the configuration file and restarts the\n" +
 			"node. To use your own CA, first put tls/ca.crt, tls/node.crt and tls/node.key in the directory\n" +
 			"of the configuration file.",
@@ -58,7 +59,7 @@ func (m *machine) open(ctx context.Context, host string, others []string) error 
 		return err
 	}
 	if m.isOpen() && m.settings.String("advertise-peer") != address {
-		return usageFault("this machine's node is already open to other machines at %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
+		return usageFault("this node already advertises the peer address %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
 	}
 	ca, err := m.authority()
 	if err != nil {
@@ -157,14 +158,14 @@ func (m *machine) invite(ca *issue.Authority, other, address string) error {
 // explain says what to type next.
 func (m *machine) explain(host string, others []string) error {
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(m.out, "The node on %s is open to other machines. To add a machine, run: multiraftd open %s NAME\n", host, host)
+		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: multiraftd open %s NAME\n", host, host)
 		return err
 	}
-	fmt.Fprintf(m.out, "The node on %s is open to other machines. Install the multiraftd package on each machine that will join, then run on this machine:\n\n", host)
+	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
 	for _, other := range others {
 		fmt.Fprintf(m.out, "    %s\n", m.joinLine(other))
 	}
-	_, err := fmt.Fprint(m.out, "\nThen raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
+	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err
 }
 

@@ -65,7 +65,7 @@ func TestOpenRefusesWhatItCouldNotPrintOrHasNotMade(t *testing.T) {
 	_, err := entered(t, "", "open", "--config", file, "machine-1.example")
 	must(t, err)
 	_, err = entered(t, "", "open", "--config", file, "machine-2.example")
-	refused(t, err, "already open to other machines at machine-1.example:7081")
+	refused(t, err, "already advertises the peer address machine-1.example:7081")
 }
 
 func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
@@ -102,7 +102,7 @@ func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
 		t.Error("what the node had stored by itself is not aside")
 	}
 	_, err = entered(t, string(invitation), "join", "--config", second)
-	refused(t, err, "already open to other machines")
+	refused(t, err, "already advertises the peer address")
 }
 
 func TestOpenTakesTheCertificatesOfSomebodyElsesCAAndInvitesWithout(t *testing.T) {

@@ -41,7 +41,7 @@ func recoverCommand() *cobra.Command {
 			"nodes first, then run the command on each surviving data directory.\n\n" +
 			"Without --apply, the command changes nothing. It lists the affected partitions and prints the\n" +
 			"next command to run. With --apply, the most recent surviving replica of each affected partition\n" +
-			"becomes its only replica. Acknowledged records that are on no surviving disk are lost.\n\n" +
+			"becomes its only replica. Records that only the lost disks held are gone, even if acknowledged.\n\n" +
 			"Do not use this command if a majority of every partition's replicas is still readable. Start\n" +
 			"those nodes instead, and no data is lost.",
 		Args: cobra.NoArgs,
@@ -55,7 +55,7 @@ func recoverCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.report, "report", "", "write a report of this node's replicas to `file`, for use with --reports on the other surviving nodes")
 	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
-	cmd.Flags().BoolVar(&o.apply, "apply", false, "apply the recovery to this node's data directory, after saving a copy of the data")
+	cmd.Flags().BoolVar(&o.apply, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
 	typed.Require(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := typed.Paths(&o.dataDir, &o.report); err != nil {
@@ -159,7 +159,7 @@ func (r *recoverer) gather() (all []*recovery.Report, err error) {
 			return nil, err
 		}
 		if string(again) != string(said) {
-			return nil, &node.DataError{Reason: fmt.Sprintf("%s is an outdated report of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.own.Node)}
+			return nil, &node.DataError{Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.own.Node)}
 		}
 	}
 	return all, nil

@@ -71,7 +71,7 @@ func (r *recoverer) silent(ctx context.Context, n recovery.Node) error {
 	if answer, err := transport.Probe(ctx, n.Peer, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
 		return nil
 	}
-	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. Stop that node first. If its disk is intact, you may not need a recovery: start the node on this machine instead", n.ID, n.Peer)}
+	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. Stop that node first. If that node's disk is intact, the cluster may not need a recovery: leave that node running and start this node normally", n.ID, n.Peer)}
 }
 
 // contacts are where the other nodes are that are left.
@@ -110,10 +110,10 @@ func (r *recoverer) tellGroups() {
 		g := &r.plan.Groups[i]
 		where, sure, end, lost := fmt.Sprintf("node %d", g.Node), "-", "-", "-"
 		if g.Empty {
-			where = fmt.Sprintf("none; an empty replica will start on node %d", g.Node)
+			where = fmt.Sprintf("no replica survives; node %d will start an empty one", g.Node)
 		}
 		if g.Damaged != 0 {
-			where = fmt.Sprintf("corrupt on node %d; an empty replica will start on node %d", g.Damaged, g.Node)
+			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will start an empty one", g.Damaged, g.Node)
 		}
 		if g.Topic != 0 {
 			sure, end = fmt.Sprint(g.Sure), fmt.Sprint(g.End)
@@ -131,9 +131,9 @@ func (r *recoverer) tellGroups() {
 	if len(gone) > 0 {
 		without = " without " + nodes(gone)
 	}
-	fmt.Fprintf(r.out, "\nThe table shows how %d Raft groups would be recovered%s. %s\n", len(r.plan.Groups), without, leftAlone(r.plan.Sound))
+	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply would recover%s. %s\n", len(r.plan.Groups), without, leftAlone(r.plan.Sound))
 	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, and NEXT OFFSET is that replica's log end offset.\n"+
-		"The ALL IS THERE BELOW column shows an offset. Records below that offset are intact; acknowledged records at or above it may be lost.\n"+
+		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. Acknowledged records at or above that offset may be lost.\n"+
 		"The SURELY LOST column lists the offsets that are known to be lost. A \"-\" in that column does not rule out a loss.\n\n")
 }
 
@@ -156,13 +156,13 @@ func (r *recoverer) tellBack() {
 
 // tellMissing says what to type for either answer to what became of the nodes without a report.
 func (r *recoverer) tellMissing() {
-	fmt.Fprintf(r.out, "There is no report from %s. For each of these nodes that still has a readable disk, stop the node, run this command on its machine, and copy the report file here:\n\n", nodes(r.plan.Missing))
+	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. If such a node still has a readable disk, stop the node and copy its report to this machine. To write the report, run on that node's machine:\n\n", nodes(r.plan.Missing))
 	var files []string
 	for _, n := range r.plan.Missing {
 		files = append(files, reportName(n.ID))
 		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", reportName(n.ID))
 	}
-	fmt.Fprintf(r.out, "\nThen run this command on this machine, listing only the reports that you have:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
+	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
 		quoted(r.dataDir), reportName(r.own.Node), strings.Join(append(r.reportsAt(r.own.Node), files...), ","))
 	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks and will never be started again, run on this machine:\n\n    %s\n",
 		r.line(quoted(r.dataDir), r.own.Node, append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)))
@@ -173,7 +173,7 @@ func (r *recoverer) tellApplied() {
 	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.plan.Number, r.own.Node, r.copied)
 	for _, n := range r.plan.Left {
 		if n.ID != r.own.Node {
-			fmt.Fprintf(r.out, "Run this command on the machine of node %d, unless you already have. Check that its output shows the same recovery ID, %s:\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
+			fmt.Fprintf(r.out, "If you have not yet applied the recovery on the machine of node %d, run the following command there. Its output must show the same recovery ID, %s:\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
 		}
 	}
 	var join string
@@ -188,7 +188,7 @@ func (r *recoverer) tellApplied() {
 	if len(r.plan.Lost) == 0 { // they were removed before
 		return
 	}
-	fmt.Fprintf(r.out, "Once the surviving nodes are running, the cluster accepts writes again. For each lost node, start a replacement on an empty data directory. The cluster copies replicas to the replacement automatically:\n\n"+
+	fmt.Fprintf(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. For each lost node, start a replacement on an empty data directory:\n\n"+
 		"    multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --join %s\n\n", join)
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", nodes(r.plan.Lost))
 }

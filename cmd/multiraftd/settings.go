@@ -47,7 +47,7 @@ var allSettings = []setting{
 			"and `/debug`. If `client-tls-cert` is set, the HTTP address accepts both TLS and " +
 			"plaintext.\n\nWhen [authorization](acls.md) is enabled, ACLs apply to every path except " +
 			"`/livez` and `/readyz`. When authorization is disabled, any host that can reach the " +
-			"address can read metrics, profiles and topic names."},
+			"address can read metrics, Go pprof profiles and topic names."},
 	{name: "advertise-client",
 		usage: "address that gRPC clients use to reach this node, if it differs from --client-addr",
 		about: "Set `advertise-client` when the node is behind NAT or is reached by a DNS name. By " +
@@ -84,8 +84,8 @@ var allSettings = []setting{
 		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. If the data " +
 			"directory is empty, `join` also cannot be combined with `node-id`, because the cluster " +
 			"assigns the ID.\n\nIf most nodes of a cluster change address at the same time, list " +
-			"their new peer addresses in `join` so that the nodes can find each other. Client " +
-			"addresses do not work for this purpose."},
+			"their new peer addresses in `join` so that the nodes can find each other. Nodes that " +
+			"have changed address cannot be found through their client addresses."},
 	{name: "replace-after", value: "5m0s",
 		usage: "how long a node can be down before its replicas move to other nodes; 0 means never",
 		about: "A shorter time restores the replication factor sooner, but makes it more likely that a " +
@@ -114,14 +114,15 @@ var allSettings = []setting{
 			"network bandwidth for clients."},
 	{name: "client-connections-max", value: "0",
 		usage: "maximum connections to --client-addr; 0 derives the limit from memory and the open file limit",
-		about: "If the value is 0, the node allows one connection per MiB of memory, but no more than " +
-			"half of the open file limit. This default reserves an eighth of the memory for " +
-			"connections, at 128 KiB each. A node refuses to start if `client-connections-max` " +
-			"exceeds half of the open file limit. One remote address, such as a gateway or load " +
-			"balancer, can use at most three quarters of the connection limit.\n\nWhen the connection " +
-			"limit is reached, the node still accepts 64 extra connections for `AdminService` " +
-			"requests, so that `mrctl` keeps working. Another 64 extra connections are reserved for " +
-			"other nodes. The connection limit also applies to each Kafka listener separately."},
+		about: "If the value is 0, the connection limit is the node's memory in MiB or half of the open " +
+			"file limit, whichever is lower. Each connection is budgeted at 128 KiB, so the default " +
+			"limit allows connections to use an eighth of the node's memory. A node refuses to start " +
+			"if `client-connections-max` exceeds half of the open file limit. A single client host, " +
+			"such as a gateway or load balancer, can use at most three quarters of the connection " +
+			"limit.\n\nWhen the connection limit is reached, the node still accepts 64 extra " +
+			"connections for admin requests, so that `mrctl` keeps working. The node also accepts 64 " +
+			"connections above the limit from other nodes of the cluster. The connection limit also " +
+			"applies to each Kafka listener separately."},
 	{name: "memory", value: "auto",
 		usage: "memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit",
 		about: "The limit covers the whole process and must be at least 256MiB. With a limit below 4 " +
@@ -131,7 +132,7 @@ var allSettings = []setting{
 			"overrides the heap limit that the node derives from this setting. See " +
 			"[Deployment](deploy.md)."},
 	{name: "on-storage-failure", value: "exit",
-		usage: "action after a storage failure: exit, or stay (stop the node but keep the process running)",
+		usage: "what the process does after a storage failure: exit, or stay (keep running without serving clients)",
 		about: "With `exit`, a storage failure ends the process with exit code 4. After a storage " +
 			"failure, check the node's disk before you restart the node.\n\nUse `stay` under a " +
 			"supervisor that always restarts an exited process, such as Kubernetes. With `stay`, the " +
@@ -160,10 +161,11 @@ var allSettings = []setting{
 		usage: "PEM certificate file for --client-addr; empty means plaintext",
 		about: "This setting requires `client-tls-key`. The file contains the node's certificate " +
 			"followed by any intermediate certificates. The node presents this certificate to " +
-			"clients. The node also uses it as a client certificate when connecting to the client " +
-			"address of another node. Connections use TLS 1.3. Enable client TLS on all nodes or on " +
-			"none.\n\nYou can replace a certificate without a restart, because the node checks its " +
-			"certificate, key and CA files for changes at each TLS handshake. See [TLS](tls.md)."},
+			"clients. When this node connects to another node's `client-addr`, it presents the same " +
+			"certificate as its client certificate. Connections use TLS 1.3. Enable client TLS on all " +
+			"nodes or on none.\n\nYou can replace a certificate without a restart, because the node " +
+			"checks its certificate, key and CA files for changes at each TLS handshake. See " +
+			"[TLS](tls.md)."},
 	{name: "client-tls-key", path: true,
 		usage: "PEM private key file for --client-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
@@ -177,33 +179,34 @@ var allSettings = []setting{
 		about: "This setting requires `peer-tls-key` and `peer-tls-ca`. Nodes connect to each other with " +
 			"mutual TLS 1.3 and verify host names. The certificate must be valid for both server and " +
 			"client authentication. A URI subject alternative name such as `multiraftd://node/3` " +
-			"binds the certificate to node 3. Any node can use a certificate that has no " +
-			"`multiraftd://node/` URI."},
+			"binds the certificate to node 3. A certificate without a `multiraftd://node/` URI is not " +
+			"bound to a node ID, so any node can use it."},
 	{name: "peer-tls-key", path: true,
 		usage: "PEM private key file for --peer-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
 	{name: "peer-tls-ca", path: true,
 		usage: "PEM file with the CAs that sign node certificates",
-		about: "Control which certificates these CAs issue. If a certificate is valid for both server " +
-			"and client authentication, its holder can act as a node."},
+		about: "Restrict who can obtain certificates from the CAs in `peer-tls-ca`. The holder of such a " +
+			"certificate can act as a cluster node if the certificate is valid for both server and " +
+			"client authentication."},
 	{name: "authorization", value: "off",
 		usage: "whether a new cluster enforces ACLs: on or off",
 		about: "With `on`, a new cluster starts with authorization enabled and denies requests that no " +
 			"ACL allows. If you set `authorization` to `on`, you must also set `admins`. If " +
 			"`bootstrap` lists more than one node, `on` also requires `client-tls-cert`, " +
-			"`client-tls-key` and `client-tls-ca`.\n\nIn an existing cluster, a node started with " +
-			"`--authorization on` enforces ACLs even if authorization is disabled cluster-wide. To " +
-			"enable authorization on all nodes, run `mrctl cluster authorization on`. See " +
-			"[ACLs](acls.md)."},
+			"`client-tls-key` and `client-tls-ca`.\n\nIf an existing cluster has authorization " +
+			"disabled, `--authorization on` makes only this node enforce ACLs. To enable " +
+			"authorization on all nodes, run `mrctl cluster authorization on`. See [ACLs](acls.md)."},
 	{name: "admins", list: true,
 		usage: "super users, which bypass ACLs: User:NAME,...",
 		about: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
 			"name of a client certificate. Use the same list on all nodes."},
 	{name: "user",
-		usage: "user name for joining a cluster that has authorization enabled; a new cluster started with --authorization on creates this user",
-		about: "A joining node authenticates with this user name and its password until the node has a " +
-			"TLS certificate that contains its node ID. Both `multiraftd` and `mrctl` read the user " +
-			"name from the `MULTIRAFT_USER` environment variable."},
+		usage: "user that this node logs in as to join a cluster with authorization enabled, or the first user to create in a new cluster",
+		about: "A new cluster creates this user only if it is started with `--authorization on`. A node " +
+			"that joins a cluster logs in with `user` and the password. The node stops using the " +
+			"password once it has a TLS certificate that contains its node ID. Both `multiraftd` and " +
+			"`mrctl` read the user name from the `MULTIRAFT_USER` environment variable."},
 	{name: "password-file", path: true,
 		usage: "`file` that contains the password for --user",
 		about: "The file contains the password on a single line. Without a password file, the node reads " +
@@ -220,8 +223,9 @@ var allSettings = []setting{
 			"enabled, because ACLs then control HTTP access. See [Web console](console.md)."},
 	{name: "metrics-open", value: "false", isSet: true,
 		usage: "serve /metrics without authentication",
-		about: "The setting matters only when authorization is enabled. Metrics contain the names of " +
-			"topics and consumer groups."},
+		about: "`metrics-open` has no effect while authorization is disabled. With `metrics-open`, " +
+			"unauthenticated clients can see the names of topics and consumer groups in metric " +
+			"labels."},
 	{name: "oauth-keys", path: true,
 		usage: "file or https URL of the JSON Web Key Set (JWKS) used to verify OAuth tokens; empty disables OAuth",
 		about: "When `oauth-keys` is set, Kafka clients can authenticate with SASL/OAUTHBEARER. The " +
@@ -247,8 +251,8 @@ var allSettings = []setting{
 	{name: "insecure", value: "false", isSet: true,
 		usage: "allow a non-loopback --peer-addr without authentication or encryption",
 		about: "Use `insecure` only on a trusted network, because any host that can reach the peer " +
-			"address can impersonate a node. A node that uses peer TLS needs `insecure` only while " +
-			"`tls-optional` is set."},
+			"address can impersonate a node. With peer TLS enabled, you need `insecure` only while " +
+			"`tls-optional` is set, because the peer address then also accepts plaintext."},
 }
 
 func defineStartFlags(f *pflag.FlagSet) {

@@ -23,8 +23,8 @@ func startCommand() *cobra.Command {
 			"A node with an empty data directory needs either --bootstrap, to create a new cluster with the\n" +
 			"listed nodes, or --join, to join an existing cluster. A node that already has data restarts with\n" +
 			"or without these flags.\n\n" +
-			"To change a node's address, restart it without --bootstrap. If most nodes change address at the\n" +
-			"same time, also list the new peer addresses in --join.\n\n" +
+			"To change a node's address, restart the node with the new address and without --bootstrap. If\n" +
+			"most nodes change address at the same time, also list the new peer addresses in --join.\n\n" +
 			"Every flag can also be set as an environment variable (MULTIRAFT_DATA_DIR for --data-dir) or in\n" +
 			"the YAML file given by --config (data-dir: ...). Flags override environment variables, which\n" +
 			"override the file.",

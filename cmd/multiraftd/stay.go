@@ -27,7 +27,7 @@ func (e effective) staysDown() (bool, error) {
 // stay keeps the process of a node whose storage has failed, until ctx ends: whoever runs containers would start it again, on
 // a disk that has lost a write. Probes hear that it lives and is not ready.
 func stay(ctx context.Context, addr string, failure *node.StorageError, logger *slog.Logger) {
-	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process keeps running to prevent an automatic restart", "err", failure)
+	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process stays alive (--on-storage-failure stay) so that its supervisor does not restart the node", "err", failure)
 	if addr != "" {
 		lis, err := net.Listen("tcp", addr)
 		if err == nil {

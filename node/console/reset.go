@@ -47,7 +47,7 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		return nil, err
 	}
 	if to.kind == atNewest {
-		return nil, usageError("the offset or time to reset to is missing: " + placesSay +
+		return nil, usageError("cannot reset the consumer group's offsets without a target: " + placesSay +
 			", or shift the offsets by a number of records (+100, -100)")
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, resetTimeout)
@@ -113,7 +113,7 @@ func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*sh
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
 		if _, err := fmt.Sscanf(to, "%d:%d", &o.Partition, &o.Offset); err != nil {
-			return nil, usageError(fmt.Sprintf("invalid reset target %.40q: expected PARTITION:OFFSET", to))
+			return nil, usageError(fmt.Sprintf("cannot reset the consumer group's offsets: the target %.40q must have the form PARTITION:OFFSET", to))
 		}
 		req.Offsets = append(req.Offsets, o)
 	}

@@ -67,7 +67,7 @@ func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want reading) {
 
 func checkFollowed(t *multiraftv1.DescribeResponse, partitions int) error {
 	if partitions > followedMax {
-		return status.Errorf(codes.InvalidArgument, "cannot follow topic %s: the topic has %d partitions, but one request can follow "+
+		return status.Errorf(codes.InvalidArgument, "cannot stream topic %s: the topic has %d partitions, but one request can stream "+
 			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, followedMax)
 	}
 	return nil
@@ -211,7 +211,7 @@ func placesAfter(id string, want reading) ([]place, error) {
 	places := make([]place, len(want.partitions))
 	parts := strings.Split(id, ",")
 	if len(parts) > len(places) {
-		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the request reads only %d", len(parts), len(places))
+		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the request selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
 	}
 	for i := range places {
 		switch {

@@ -50,7 +50,7 @@ func few(turns chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
 			serve(w, r)
 		default:
 			w.Header().Set("Retry-After", "1")
-			Reject(w, r, fmt.Sprintf("too many concurrent HTTP requests of this type on this node (limit %d); retry later", cap(turns)), http.StatusTooManyRequests)
+			Reject(w, r, fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later", r.Method, cap(turns)), http.StatusTooManyRequests)
 		}
 	}
 }
