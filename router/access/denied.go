@@ -31,13 +31,14 @@ func (d *Denied) Error() string {
 		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.By)
 	case d.Who == metadata.PrincipalOf(Nobody):
 		// Clients, including released ones, match "who has not logged in" to add advice.
-		return what + ": no ACL allows this for a user who has not logged in"
+		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Who, d.Operation, d.On)
 	case d.On.Name == "":
-		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %[2]s %[3]s:NAME", d.Who, d.Operation, d.On.Kind, quoted(d.Who))
+		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
+			d.Who, d.Operation, d.On.Kind, quoted(d.Who), d.Operation, d.On.Kind)
 	}
 	line := fmt.Sprintf("mrctl acl allow %s %s %s", quoted(d.Who), d.Operation, quoted(d.On.String()))
 	if d.Operation == rights.Describe && d.On.Kind == rights.Topic {
-		line += " (read and write also imply describe)"
+		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line
 }

@@ -27,14 +27,14 @@ func (c *QuotaCounters) note(use Use, bytes int, wait time.Duration) {
 // Each calls f for every counter.
 func (c *QuotaCounters) Each(f func(name, label, value, help string, v uint64)) {
 	for use := range uses {
-		f("quota_slowed_bytes_total", "use", use.String(), "Record batch bytes that were throttled by a user quota.", c.slowed[use].Load())
+		f("quota_slowed_bytes_total", "use", use.String(), "Bytes of record batches that were delayed because their user exceeded a quota.", c.slowed[use].Load())
 	}
 }
 
 // EachHistogram calls f for every histogram.
 func (c *QuotaCounters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
 	for use := range uses {
-		f("quota_wait_duration_seconds", "use", use.String(), "Time for which a user quota delayed a record batch or a response.", c.waits[use].Read())
+		f("quota_wait_duration_seconds", "use", use.String(), "Throttle time: how long a record batch or a response was delayed because its user exceeded a quota.", c.waits[use].Read())
 	}
 }
 

@@ -151,7 +151,7 @@ func (s *accessService) ExplainAccess(_ context.Context, req *multiraftv1.Explai
 	r := metadata.RuleOf(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
-		return nil, badField("principal", "cannot check permissions for the wildcard %s; specify a single user", r.Principal)
+		return nil, badField("principal", "cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
 	d, admin := s.cfg.Gate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.Gate.On()}
@@ -204,14 +204,14 @@ func (s *accessService) found(ctx context.Context, h *dispatch.Hosted, first *mu
 // mayAuthorize keeps a cluster from locking out its own nodes, or whoever asks for it.
 func (s *accessService) mayAuthorize(ctx context.Context) error {
 	if unproven := s.unproven(ctx); len(unproven) > 0 {
-		return fail(refusal.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes; each node needs --client-tls-ca and its own node certificate (mrctl cert node DIR ID HOST)", unproven)
+		return fail(refusal.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unproven)
 	}
 	who, outside := access.Of(ctx)
 	if !outside || who.Node != 0 {
 		return nil
 	}
 	if d, _ := s.cfg.Gate.Explain(who, rights.Alter, rights.TheCluster); !d.Allowed {
-		return fail(refusal.NotAllowed, "cannot enable authorization: %s would not be allowed to disable it again; log in as a user who is listed in --admins on every node or has the alter permission on the cluster (use mrctl --user or --tls-cert)", who.Principal())
+		return fail(refusal.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in with mrctl --user or --tls-cert as an administrator: a user who has the alter permission on the cluster, or is listed in --admins on every node", who.Principal())
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 func (s *accessService) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
 	return manage(ctx, s, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
-			return nil, badField("keys", "the request changes nothing; set new SCRAM credentials (keys) or a quota")
+			return nil, badField("keys", "the AlterUser request changes nothing; set the keys field (new SCRAM credentials) or the quota field")
 		}
 		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
 		return &multiraftv1.AlterUserResponse{}, err

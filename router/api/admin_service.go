@@ -233,7 +233,7 @@ func checkKafkaAddrs(addrs []string) error {
 	}
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
-			return badField("kafka_addrs", "an address of %d bytes exceeds the limit of %d bytes", len(a), metadata.NodeFieldBytesMax)
+			return badField("kafka_addrs", "a Kafka address is %d bytes long, which exceeds the limit of %d bytes", len(a), metadata.NodeFieldBytesMax)
 		}
 	}
 	return nil
@@ -246,7 +246,7 @@ func (s *statusService) NodeStatus(ctx context.Context, req *multiraftv1.NodeSta
 	}
 	defer s.exit()
 	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
-		return nil, badField("group_ids", "%d Raft group IDs exceed the limit of %d", n, metadata.GroupsMax)
+		return nil, badField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.GroupsMax)
 	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
 		return nil, badField("detail", "a detailed status request must list 1 to %d Raft groups in group_ids, but lists %d", detailedGroupsMax, n)
 	}

@@ -40,7 +40,7 @@ type nodeConn struct {
 	conn   *grpc.ClientConn
 }
 
-var errConnsClosed = errors.New("this node's connections to other nodes are closed")
+var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
 
 func newConns(certs *tlsfiles.Files, proven func() bool) *conns {
 	return &conns{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, proven: proven}

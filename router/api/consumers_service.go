@@ -34,7 +34,7 @@ func (s *consumerService) ListConsumerGroups(ctx context.Context, req *multiraft
 	case len(all) == 0:
 		return nil, errNoCoordinators()
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
-		return nil, badField("coordinator", "the index must be less than %d, the number of consumer group coordinators", len(all))
+		return nil, badField("coordinator", "the coordinator index is out of range: the cluster has %d consumer group coordinators, numbered from 0", len(all))
 	case req.Coordinator != nil:
 		return s.listed(ctx, req.GetCoordinator(), req.GetByTopic())
 	}

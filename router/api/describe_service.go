@@ -62,7 +62,7 @@ func (s *recordService) unconfirmed(err error) error {
 	}
 	f := s.explain(err)
 	if f.reason == refusal.NotLeader || f.reason == refusal.ReplicaFailed {
-		return fail(refusal.NoLeader, "cannot get the end offset of a partition from its leader: %s", f.message)
+		return fail(refusal.NoLeader, "cannot get the log end offset from the partition leader: %s", f.message)
 	}
 	return f
 }

@@ -17,7 +17,7 @@ func (c *census) unproven() []*multiraftv1.HealthReason {
 		}
 		nodes.add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
 			"authorization is enabled, but the node's --client-tls-cert certificate does not contain its node ID, so the other nodes reject requests that the node forwards",
-			fmt.Sprintf("issue a node certificate: mrctl cert node DIR %d HOST. Copy the new files over the node's --client-tls-cert and --client-tls-key files; no restart is needed", id))
+			fmt.Sprintf("issue a certificate for the node from the CA in directory DIR: mrctl cert node DIR %d HOST. Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
 	}
 	return nodes.all()
 }

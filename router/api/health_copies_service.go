@@ -20,7 +20,7 @@ const (
 	replicasAltered = "changing a topic's replication factor"
 	settingsKept    = "setting Kafka topic configs"
 	partitionsAdded = "adding partitions to a topic"
-	beginningKept   = "creating a topic with a nonzero start offset"
+	beginningKept   = "creating a topic whose offsets do not start at 0"
 	deletedKept     = "keeping and undeleting deleted topics"
 	usersKept       = "managing users and ACLs"
 )
@@ -96,7 +96,7 @@ func (c *census) fewTry(g *groupState, most int) string {
 	case len(free) < missing:
 		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", g.topic, c.someAddr(0))
 	case g.placed.Moving || g.placed.Copies() == want:
-		return "wait: the controller is placing the missing replicas"
+		return "wait while the controller creates the missing replicas"
 	case !c.mayResize():
 		return fmt.Sprintf("mrctl partition move %s %d --to %s", g.topic, g.partition, commas(append(slices.Clone(g.voters), free[:missing]...)))
 	}
@@ -137,7 +137,7 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 func (c *census) votesTry() string {
 	for _, n := range c.nodes {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. If you still want to remove the draining node, add a new node instead", n.GetNodeId())
+			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node to take over as a voter from the draining node", n.GetNodeId())
 		}
 	}
 	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", c.someAddr(0))

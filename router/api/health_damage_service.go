@@ -41,7 +41,7 @@ func (c *census) damagedTry(g *groupState, st *multiraftv1.ReplicaStatus) string
 	case g.leader == 0:
 		return "start the nodes that are not alive, so that the corrupt replica can be repaired from their replicas"
 	case max(c.meta.Version(), c.raised) < raftcore.Version4:
-		return "to have corrupt replicas rebuilt automatically, upgrade all nodes and run mrctl cluster finalize. To replace the replica by hand: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	}

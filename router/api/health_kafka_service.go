@@ -25,10 +25,10 @@ func (c *census) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
 		}
 		list, why := &idle, "the node leads no partitions now, but if it becomes the leader of a partition, Kafka clients cannot reach that partition"
 		if led := c.ledBy(n); led > 0 {
-			list, why = &leading, fmt.Sprintf("Kafka clients connect directly to leaders, so they cannot reach %d partitions or consumer group coordinators that this node leads", led)
+			list, why = &leading, fmt.Sprintf("Kafka clients connect directly to leaders, so they cannot reach %d Raft groups (partitions or consumer group coordinators) that this node leads", led)
 		}
 		list.add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
-			fmt.Sprintf("restart the node with --kafka-addr (another node uses %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
+			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
 	}
 	return leading.all(), idle.all()
 }

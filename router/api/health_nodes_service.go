@@ -46,7 +46,7 @@ func (c *census) minority() []*multiraftv1.HealthReason {
 		}
 	}
 	alone.add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
-		fmt.Sprintf("the metadata Raft group's voters are nodes %v, but this node reaches only nodes %v, so this health report may be wrong about the other nodes", c.votes(), c.reached(c.votes())),
+		fmt.Sprintf("the metadata Raft group's voters are nodes %v, but node %d can reach only nodes %v. This health report comes from node %d, so it may be wrong about the other nodes", c.votes(), c.self, c.reached(c.votes()), c.self),
 		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
 	return alone.all()
 }
@@ -68,7 +68,7 @@ func (c *census) nodeReasons() []*multiraftv1.HealthReason {
 		}
 		if by := heard[id]; by != 0 {
 			nodes.add(fmt.Sprintf("node %d does not respond on its client address", id),
-				fmt.Sprintf("the node still sends peer traffic to node %d, but does not respond to requests on its client address %s", by, n.GetClientAddr()),
+				fmt.Sprintf("node %d still sends peer traffic to node %d, but does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
 				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}
@@ -77,7 +77,7 @@ func (c *census) nodeReasons() []*multiraftv1.HealthReason {
 			try = "start the node if it is not running"
 		}
 		nodes.add(fmt.Sprintf("node %d is not alive", id),
-			fmt.Sprintf("the node has sent no recent heartbeats or does not respond at %s", n.GetClientAddr()), try)
+			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)", id, n.GetClientAddr()), try)
 	}
 	return nodes.all()
 }
@@ -102,7 +102,7 @@ func (c *census) linkReasons() []*multiraftv1.HealthReason {
 	var links reasonList
 	for _, l := range cut {
 		links.add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
-			fmt.Sprintf("both nodes are running, but messages between them do not arrive at nodes %v", deaf[l]),
+			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", deaf[l]),
 			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
 	return links.all()

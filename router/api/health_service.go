@@ -54,7 +54,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.add(fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
-				"start the node. If the node is already starting or was just removed from the cluster, wait a moment")
+				"wait a moment if the node is starting or was just removed from the cluster. Otherwise, start the node")
 		}
 	}
 	for _, g := range c.groups {
@@ -68,7 +68,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 			continue
 		}
 		if g.leader == 0 {
-			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader, and a leader election requires a majority of nodes %v (%s)", g.members, c.deadOf(g.members)),
+			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader. Electing a leader requires a majority of nodes %v, and %s", g.members, c.deadOf(g.members)),
 				"start the nodes that are not alive. If all nodes are running, wait for the leader election")
 		}
 		for _, n := range g.differ {
@@ -76,7 +76,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 				"the replica and the leader applied the same log entries but have different state, so one of them is wrong", c.differTry(&g, n))
 		}
 		if len(g.missing) > 0 {
-			missing.add(g.what+" is under-replicated", fmt.Sprintf("no replica is running on nodes %v; the Raft group's members are nodes %v", g.missing, g.members),
+			missing.add(g.what+" is under-replicated", fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v", g.members, g.missing),
 				c.missingTry(&g))
 		}
 	}
@@ -90,11 +90,12 @@ func (g *groupState) lostTry() string {
 	if g.placed.Coordinates() {
 		return goOn
 	}
-	left := "none of the partition's records can be exported"
+	left := "export what you need from the topic's other partitions; this partition has no records left to export"
 	if start, end := g.fullest.GetLogStart(), g.fullest.GetHighWatermark(); end > start {
-		left = fmt.Sprintf("export the partition's remaining records: mrctl read %s --partition %d --to %d", g.topic, g.partition, end)
+		left = fmt.Sprintf("export the partition's remaining records: mrctl read %s --partition %d --to %d. Also export what you need from the topic's other partitions", g.topic, g.partition, end)
 	}
-	return fmt.Sprintf("%s. If you cannot stop the cluster, %s. Export what you need from the topic's other partitions, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", goOn, left, g.topic)
+	return goOn + ". If you cannot stop the cluster, " + left + ". " +
+		fmt.Sprintf("After the export, delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
 }
 
 // anew is what to type to have another node in the place of one.
@@ -121,7 +122,7 @@ func (c *census) deadOf(members []raftcore.NodeID) string {
 		}
 	}
 	if len(dead) == 0 {
-		return "all of them respond"
+		return "all of these nodes respond"
 	}
 	return fmt.Sprintf("nodes %v do not respond", dead)
 }
@@ -134,12 +135,12 @@ func (c *census) failedTry(g *groupState, n raftcore.NodeID) string {
 		if len(c.nodes) < 2 {
 			return restart
 		}
-		return fmt.Sprintf("%s. If the replica fails again, stop the node and replace it: %s", restart, c.anew(n))
+		return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, stop the node and replace it: %s", n, c.anew(n))
 	}
 	if len(g.members) < 2 {
 		return restart
 	}
-	return fmt.Sprintf("%s. If the replica fails again, replace it: %s", restart, moveAwayAndBack(g, n))
+	return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, replace it: %s", n, moveAwayAndBack(g, n))
 }
 
 // moveAwayAndBack gives a node a new replica in the place of the one that it has.

@@ -143,8 +143,8 @@ func TestHealthSaysHowFarALostPartitionCanBeRead(t *testing.T) {
 	}{
 		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7}, {NodeId: 2, HighWatermark: 9}, {NodeId: 3, HighWatermark: 11, Failure: "x"}},
 			"export the partition's remaining records: mrctl read t --partition 4 --to 9. "},
-		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "none of the partition's records can be exported. "},
-		{nil, "none of the partition's records can be exported. "},
+		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "this partition has no records left to export. "},
+		{nil, "this partition has no records left to export. "},
 	} {
 		g := judge(groupState{topic: "t", partition: 4}, c.replicas)
 		if got := g.lostTry(); !strings.Contains(got, c.want) {

@@ -45,9 +45,8 @@ func differing(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Replic
 
 // differTry is how to have one state again: that of the leader.
 func (c *census) differTry(g *groupState, n raftcore.NodeID) string {
-	keep := fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. ", n, g.leader)
 	if g.topic == "" {
-		return keep + "Then stop the node that has diverged and replace it: " + c.anew(n)
+		return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s", n, g.leader, n, c.anew(n))
 	}
-	return keep + "Then replace the replica: " + moveAwayAndBack(g, n)
+	return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s", n, g.leader, moveAwayAndBack(g, n))
 }

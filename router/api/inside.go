@@ -26,13 +26,13 @@ type inside struct{ s *Services }
 var servicesInside = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc}
 
 func unknownInside(method string) error {
-	return status.Errorf(codes.Unimplemented, "method %s is not available for in-process calls", method)
+	return status.Errorf(codes.Unimplemented, "gRPC method %s cannot be called through the node's in-process connection", method)
 }
 
 // named refuses a context that says for nobody: the node itself may everything.
 func named(ctx context.Context) error {
 	if _, ok := access.Of(ctx); !ok {
-		return status.Error(codes.Internal, "in-process call has no caller identity in its context")
+		return status.Error(codes.Internal, "internal error: cannot authorize an in-process gRPC call because its context does not identify the user")
 	}
 	return nil
 }

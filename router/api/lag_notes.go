@@ -95,32 +95,34 @@ func (b *behind) note(to *reasonList) {
 	g := b.of
 	group, age, topic, member := g.GetGroup(), lagText(b.age), b.topic, b.member.GetMemberId()
 	program := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "the consumer"), cmp.Or(hostOf(b.member), "its host"))
-	lacks := fmt.Sprintf("the lag is %d records on %s", b.records, b.where())
+	withLag := func(cause string) string {
+		return fmt.Sprintf("the lag is %d records on %s, and %s", b.records, b.where(), cause)
+	}
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		why, try := "the consumer group has no members", fmt.Sprintf("restart the consumers, or delete the consumer group if it is no longer needed: mrctl consumer delete %s", group)
 		if n := len(g.GetMembers()); n > 0 {
 			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
-		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), lacks+", and "+why, try)
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), withLag(why), try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching", group, age, topic, member),
-			lacks+", and the member sends heartbeats but no fetch requests",
+			withLag("the consumer sends heartbeats but no fetch requests"),
 			fmt.Sprintf("check whether %s is stuck on a record or has paused the partition, then restart that consumer", program))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets", group, age, topic, member),
-			lacks+", and the member fetches but does not commit offsets; if the member stops, the next consumer will read the same records again",
+			withLag("the consumer fetches records but does not commit offsets; if it stops, the next consumer will read the same records again"),
 			fmt.Sprintf("make %s commit offsets after processing (enable.auto.commit or an explicit commit). If the consumer is already set up to commit, check its log for a record that fails repeatedly", program))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
-			fmt.Sprintf("%s, and %d members joined the consumer group within a few minutes, each staying less than a minute", lacks, arrivalsMax),
+			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", arrivalsMax)),
 			fmt.Sprintf("check the application and system logs of %s for crashes or out-of-memory kills. A consumer is also removed from its consumer group if it takes too long to process a record", program))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
-		why := ", and records arrive faster than the member consumes them, so it will not catch up"
+		why := "records arrive faster than the consumer reads them, so it will not catch up"
 		if b.catchesUp > 0 {
-			why = fmt.Sprintf(", and at the current rate the member will catch up in %s", lagText(b.catchesUp))
+			why = fmt.Sprintf("at the current rate the consumer will catch up in %s", lagText(b.catchesUp))
 		}
-		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow", group, age, topic, member), lacks+why, b.hurry(program))
+		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow", group, age, topic, member), withLag(why), b.hurry(program))
 	}
 }
 

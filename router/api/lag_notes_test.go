@@ -46,7 +46,7 @@ func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
 		lagging(3, noMember, 50*time.Hour, 0, 0))
 	if len(notes) != 2 || notes[1].What != "consumer group billing is 2d2h behind on topic orders: no consumer is reading" ||
 		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
-		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the member will catch up in 3h0m" ||
+		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3h0m" ||
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
 		t.Errorf("%q", notes)
 	}

@@ -220,8 +220,10 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 	case refusal.RecordTooLarge:
 		f.message += "; this node accepts records of at most " + bytesOf(lim.RecordBytesMax)
 	case refusal.BatchTooLarge:
-		if f.message += "; this node accepts batches of at most " + bytesOf(lim.BatchBytesMax); lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.message += " for this topic, as set by the topic's " + settings.MaxMessageBytes
+		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
+			f.message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + bytesOf(lim.BatchBytesMax)
+		} else {
+			f.message += "; this node accepts batches of at most " + bytesOf(lim.BatchBytesMax)
 		}
 	}
 	return f
@@ -229,7 +231,7 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 
 func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) {
 	if len(list) == 0 {
-		return nil, badField("records", "at least one record is required")
+		return nil, badField("records", "the append request must contain at least one record")
 	}
 	records := make([]recordbatch.Record, len(list))
 	for i, r := range list {

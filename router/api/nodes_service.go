@@ -79,7 +79,7 @@ func (s *nodeService) recordVoters(ctx context.Context, h *dispatch.Hosted) erro
 	}
 	st := h.Board.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
-		return fail(refusal.NoLeader, "the members of the metadata Raft group are not known yet")
+		return fail(refusal.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
 	_, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
 		GroupId: uint64(raftcore.MetadataGroup), Voters: numbers(st.Voters)}}})

@@ -103,7 +103,7 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 		}
 	case *multiraftv1.ReadRequest_Position:
 		if p := from.Position; p != multiraftv1.Position_POSITION_START && p != multiraftv1.Position_POSITION_END {
-			return badField("position", "a read must start at POSITION_START or POSITION_END, not %v", p)
+			return badField("position", "the read request's position must be POSITION_START or POSITION_END, not %v", p)
 		}
 	case *multiraftv1.ReadRequest_TimestampMs:
 	default:
@@ -113,7 +113,7 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 		return nil
 	}
 	if req.GetFollow() {
-		return badField("to_offset", "a read that sets follow cannot have an end offset")
+		return badField("to_offset", "a read request cannot set both follow (keep reading new records) and to_offset")
 	}
 	if req.GetToOffset() < 0 {
 		return badField("to_offset", "%d is negative", req.GetToOffset())

@@ -31,7 +31,7 @@ func (s *topicService) renewSettings(ctx context.Context, topic *metav1.Topic) e
 	}) {
 		return nil
 	}
-	return fail(refusal.NoLeader, "the retention of topic %s was changed, but no leader has confirmed the change for %s; until the change is confirmed, those partitions may still delete records under the previous retention",
+	return fail(refusal.NoLeader, "the retention of topic %s was changed, but no leader has confirmed the change for %s. Until a partition's leader confirms the change, the previous retention may still delete records from that partition",
 		topic.GetName(), partitionList(left))
 }
 

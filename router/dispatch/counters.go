@@ -44,17 +44,17 @@ func (c *Counters) Now() int64 {
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
 	f("append_duration_seconds", "", "", "Latency of streamed gRPC appends and Kafka produce batches, from when this node accepts the append until it acknowledges it. Includes appends forwarded to another node.", c.Append.Read())
 	f("log_read_duration_seconds", "", "", "Time to read one chunk of records from storage.", c.Read.Read())
-	f("log_read_end_duration_seconds", "", "", "Time for the partition leaders on this node to confirm their leadership and return their log end offsets.", c.ReadEnd.Read())
+	f("log_read_end_duration_seconds", "", "", "Latency of looking up log end offsets on this node, including the time to confirm Raft leadership.", c.ReadEnd.Read())
 }
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("router_messages_unknown_group_total", "", "", "Times that another node sent messages for a Raft group that has no replica on this node.", c.UnknownGroup.Load())
-	f("router_peer_group_unknown_total", "", "", "Times that another node responded that it has no replica of the Raft group that this node addressed.", c.PeerGroupUnknown.Load())
+	f("router_peer_group_unknown_total", "", "", "Times that this node sent Raft messages to another node, and that node responded that it has no replica of the Raft group.", c.PeerGroupUnknown.Load())
 	f("router_peer_replica_failed_total", "", "", "Times that another node reported that one of its replicas had failed.", c.PeerReplicaFailed.Load())
 	f("router_replicas_failed_total", "", "", "Replicas on this node that were stopped because an internal consistency check failed.", c.ReplicasFailed.Load())
 	f("router_replicas_damaged_total", "", "", "Replicas on this node that were permanently stopped because their stored data is corrupt.", c.ReplicasDamaged.Load())
-	f("router_replicas_deleted_total", "", "", "Replicas deleted from this node after a change in the cluster metadata.", c.ReplicasDeleted.Load())
+	f("router_replicas_deleted_total", "", "", "Replicas that this node deleted because the cluster metadata no longer assigns them to it.", c.ReplicasDeleted.Load())
 	f("router_appends_admitted_total", "", "", "Appends that this node accepted and passed to one of its replicas.", c.AppendsAdmitted.Load())
 	for r := range refusal.Count {
 		f("router_appends_failed_total", "reason", r.Label(), "Appends for which this node returned an error.", c.AppendsRefused[r].Load())

@@ -227,7 +227,7 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 		}
 		ctx.Stop(h.PID)
 	default:
-		b.cfg.Replica.Logger.Error("cannot delete replica: the replica that the cluster metadata marks for deletion does not match the replica on this node", "group", order.Group, "replica", order.Replica, "here", here)
+		b.cfg.Replica.Logger.Error("replica not deleted: the cluster metadata requests the deletion of a replica that does not match the one on this node", "group", order.Group, "replica", order.Replica, "here", here)
 	}
 }
 

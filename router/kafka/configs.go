@@ -76,7 +76,7 @@ func noResource(kind kmsg.ConfigResourceType) error {
 // isHere says whether a node is this one: of its settings no other one knows.
 func (c *conn) isHere(name string) error {
 	if id, err := strconv.ParseUint(name, 10, 32); err != nil || id != c.Seam.Node() {
-		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("broker %d cannot describe the configuration of broker %.40q: send the request to that broker", c.Seam.Node(), name)}
+		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("broker %d cannot describe the configuration of broker %.40q: send the request to the broker that you want to describe", c.Seam.Node(), name)}
 	}
 	return nil
 }

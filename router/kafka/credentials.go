@@ -122,7 +122,7 @@ func (k *keyChange) remove(user string, mechanism int8) {
 func (k *keyChange) put(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
 	m := scramMechanisms[u.Mechanism]
 	if m.Valid() && len(u.SaltedPassword) != m.KeyBytes() {
-		k.fail(kerr.UnacceptableCredential, "a salted password for %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
+		k.fail(kerr.UnacceptableCredential, "a salted password for SASL mechanism %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
 		return
 	}
 	if u.Iterations < scram.Iterations || u.Iterations > scram.IterationsMax {

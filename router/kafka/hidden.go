@@ -12,7 +12,7 @@ import (
 )
 
 // errReadsHidden is for groups that are described as a whole or not at all, as in Kafka.
-var errReadsHidden = errors.New("the consumer group reads topics that you are not authorized to describe")
+var errReadsHidden = errors.New("cannot describe the consumer group: it reads topics that you are not authorized to describe")
 
 // readsHidden says whether a group to which the coordinator assigns reads, or wants to read, a topic that who asks may not know.
 func (c *conn) readsHidden(ctx context.Context, d coordinator.Description) bool {

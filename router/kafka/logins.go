@@ -14,7 +14,7 @@ import (
 const loginsInterval = time.Second
 
 var (
-	errPasswordChanged = errors.New("the user's password changed, or the user was deleted")
+	errPasswordChanged = errors.New("the connection's login is no longer valid: the user's password changed, or the user was deleted")
 	errTokenExpired    = errors.New("the client's OAuth token expired")
 )
 

@@ -79,7 +79,7 @@ func (s *Server) Serve(lis net.Listener, door int) error {
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{Connections: s.ConnectionsMax, ConnectionsPerHost: s.ConnectionsMax, ConnectionRate: connectionsPerSecond,
 			Offences: offencesMax, OffenceRate: offencesPerSecond, WriteTimeout: writeTimeout},
-		Above:  guard.Above{Refusal: errors.New("too many Kafka connections: the node's total limit or its limit per client host is reached")},
+		Above:  guard.Above{Refusal: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
 		Opaque: true, Counters: s.Shed, Logger: s.Logger,
 	})
 	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // Accept says so

@@ -87,7 +87,7 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 	}
 	keep(t.Config, next, changes)
 	if policy, _ := metadata.SettingOf(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, refused(metadata.CleanupPolicy, "cannot be compact while the topic has a retention limit, because cleanup.policy=compact keeps all records; also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+		return nil, refused(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, nil
 }
@@ -99,9 +99,9 @@ func (t Topic) mayBe(name, value string) error {
 		return nil
 	}
 	if s.Standing == Refused {
-		return refused(name, "cannot be %.40q; the only supported value is %q. %s", value, s.holds(t), s.Means)
+		return refused(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.holds(t), s.Means)
 	}
-	return refused(name, "cannot be %.40q. %s", value, s.Means)
+	return refused(name, "cannot be set to %.40q. %s", value, s.Means)
 }
 
 // keep sets how long records are kept, which has fields of its own. Where nobody has said it, that goes by the policy.

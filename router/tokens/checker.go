@@ -139,7 +139,7 @@ func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 	case c.wanted <- struct{}{}:
 	default: // it is known already
 	}
-	return invalid("the token is signed with unknown key %.80q; the node will reload the issuer's signing keys within %v", id, retryInterval)
+	return invalid("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, retryInterval)
 }
 
 // judge says what is wrong with the claims of a token.
@@ -155,7 +155,7 @@ func (c *Checker) judge(claims jwt.Claims, now time.Time) error {
 	case errors.Is(err, jwt.ErrInvalidIssuer):
 		return invalid("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
 	case errors.Is(err, jwt.ErrInvalidAudience):
-		return invalid("the token's audience %.80q does not include --oauth-audience", []string(claims.Audience))
+		return invalid("the token's audience %.80q does not include the value of --oauth-audience", []string(claims.Audience))
 	case err != nil:
 		return invalid("the token is not valid yet")
 	}
