@@ -23,7 +23,7 @@ func withRemedy(err error, id raftcore.NodeID) error {
 	if id == 0 { // what is damaged would have said it
 		name, hint = "ID", " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
-	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join ADDR", err, name, hint)
+	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }
 
 // checkMarks refuses a store whose replica of the metadata group is damaged.

@@ -94,7 +94,7 @@ func (c *census) fewTry(g *groupState, most int) string {
 	missing := want - len(g.voters)
 	switch {
 	case len(free) < missing:
-		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", g.topic, c.someAddr(0))
+		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", g.topic, c.someAddr(0))
 	case g.placed.Moving || g.placed.Copies() == want:
 		return "wait while the controller creates the missing replicas"
 	case !c.mayResize():
@@ -140,5 +140,5 @@ func (c *census) votesTry() string {
 			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node to take over as a voter from the draining node", n.GetNodeId())
 		}
 	}
-	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s", c.someAddr(0))
+	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", c.someAddr(0))
 }

@@ -100,7 +100,7 @@ func (g *groupState) lostTry() string {
 
 // anew is what to type to have another node in the place of one.
 func (c *census) anew(n raftcore.NodeID) string {
-	return fmt.Sprintf("mrctl node remove %d --force, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
+	return fmt.Sprintf("mrctl node remove %d --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
 		n, c.someAddr(n))
 }
 
@@ -161,7 +161,7 @@ func (c *census) missingTry(g *groupState) string {
 		}
 	}
 	if len(g.removed) > 0 {
-		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s",
+		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
 			g.removed, c.someAddr(0))
 	}
 	return "wait while the missing replicas are built. If a replica has failed, restart its node"

@@ -42,7 +42,7 @@ func TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt(t *testing.T) {
 		{id: 7, what: "group 7", topic: "t", partition: 3, leader: 2, members: members,
 			failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
-	const anew = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join bbb:1"
+	const anew = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
 	want := map[string]string{
 		"the replica of the metadata Raft group on node 1 has failed": anew,
 		"the replica of group 7 on node 1 has failed":                 anew,

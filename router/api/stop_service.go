@@ -74,7 +74,7 @@ func (c *census) stopTry(g *groupState, n raftcore.NodeID, room func() bool) str
 	if room() {
 		return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
 	}
-	return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join %s. Then run mrctl node drain %d", c.someAddr(n), n)
+	return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s. Then run mrctl node drain %d", c.someAddr(n), n)
 }
 
 // canLeave says whether there is a node for each replica of n, and for its vote in the metadata group.

@@ -267,7 +267,7 @@ func empty(dir string) error {
 	return err
 }
 
-var joinAt = regexp.MustCompile(`^multiraftd start --data-dir NEW_DIR --client-addr H:P --peer-addr H:P --http-addr H:P --join (\S+)$`)
+var joinAt = regexp.MustCompile(`^multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join (\S+)$`)
 
 // wipedNode empties the data directory of node 3: it must not come back under its old id.
 func (w *ward) wipedNode(ctx context.Context) error {
