@@ -261,6 +261,12 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 	if err != nil {
 		return err
 	}
+	// The peer would reject this node as removed, which would stop it before the transport has
+	// learned of the recovery and marked the data directory.
+	if answer.GetClusterId() == r.self.Cluster && answer.GetRecovery() > r.self.Recovery {
+		r.diskIsOld(answer.GetNodeId())
+		return status.Errorf(codes.Unavailable, "node %d belongs to a later recovery of the cluster", answer.GetNodeId())
+	}
 	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
 		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", answer.GetNodeId(), addr)
 	}

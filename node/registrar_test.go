@@ -115,3 +115,20 @@ func TestNodesThatHaveAllMovedFindEachOther(t *testing.T) {
 	}
 	c.Start(c.IDs()...) // fails unless all three elect a leader and register their new addresses
 }
+
+// Registration can reach a recovered node before the transport does. It must treat the data
+// directory as excluded too, or the node would stop without marking it.
+func TestRegisterDetectsRecovery(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	recovered, old := c.Nodes[1], c.Nodes[2]
+	recovered.idMu.Lock()
+	recovered.id.Recovery++ // only probes show this copy
+	recovered.idMu.Unlock()
+	if err := old.registerAt(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
+		t.Error("the node has registered")
+	}
+	if err := old.Err(); err == nil || !strings.Contains(err.Error(), "recovered without this data directory") {
+		t.Errorf("the node's error is %v", err)
+	}
+}
