@@ -142,6 +142,9 @@ func edgeKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
 		found = append(found, key...)
 		return false
 	})
+	if damage := (*DamageError)(nil); errors.As(err, &damage) && damage.Key != nil {
+		return damage.Key, nil // only the value is corrupt, and the caller does not need it
+	}
 	return found, err
 }
 

@@ -141,6 +141,8 @@ var past = map[uint64]string{
 	9500000096:   "mrsim: a node that had started 25 times could not register: an entry had no room for its earlier starts",
 	34872116653:  "mrsim: a leader was called stalled whose last entry had been synced in between",
 	468238226002: "mrsim: one small append at a time was to carry hundreds of entries while all was well",
+
+	4026123404: "store: a log whose first entry was corrupt did not open on a view that reads values while scanning",
 }
 
 func TestSeedsThatOnceFailedPass(t *testing.T) {
