@@ -17,9 +17,12 @@ func TestAValueInTheFileIsWhatIsWrittenThere(t *testing.T) {
 }
 
 func TestAValueInTheFileIsOneValue(t *testing.T) {
-	for _, written := range []string{"", "null", "~", "[a, b]", "{a: b}", "\n  - a", "\n  a: b"} {
+	const none, many = "rack: the setting has no value", "rack: want one value"
+	for written, want := range map[string]string{ // in any order
+		"": none, "null": none, "~": none, "[a, b]": many, "{a: b}": many, "\n  - a": many, "\n  a: b": many,
+	} {
 		_, err := settings{file: []byte(complete + "rack: " + written + "\n")}.load(t)
-		if err == nil || !strings.Contains(err.Error(), "rack: want one value") {
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("rack: %s: got %v", written, err)
 		}
 	}

@@ -53,7 +53,7 @@ func TestRecoverReusesOffsets(t *testing.T) {
 	wantRange("kept", 0, 3)
 	wantRange("lost", 3, 8)
 	_, err = backup.Backup(ctx, cl, options)
-	must(t, errors.Join(err, c.KillAll()))
+	must(t, errors.Join(err, killed(c, 2), killed(c, 3)))
 	recovered(ctx, t, c, 0, "--data-dir", c.DataDir(1), "--lost", "2,3", "--apply")
 	must(t, c.Start(1))
 	appendRange("new", 3, 10)

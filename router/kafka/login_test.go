@@ -82,13 +82,13 @@ func TestWhoFailsToLogInWaitsForTheEnd(t *testing.T) {
 	g := startGuarded(t)
 	w := g.dial(g.Nodes[1].KafkaAddrs()[0])
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	sent := time.Now()
 	must(t, resp.ReadFrom(w.ask(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
-	answered := time.Now()
 	if resp.ErrorCode != kerr.SaslAuthenticationFailed.Code || resp.ErrorMessage == nil {
 		t.Errorf("without a handshake: %+v", resp)
 	}
-	if !w.ends() || time.Since(answered) < 90*time.Millisecond { // it may have taken some of the 100 to come
-		t.Errorf("the connection ends after %v", time.Since(answered))
+	if !w.ends() || time.Since(sent) < 100*time.Millisecond {
+		t.Errorf("the connection ends after %v", time.Since(sent))
 	}
 }
 
