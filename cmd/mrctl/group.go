@@ -34,7 +34,7 @@ GROUP column of "mrctl topic describe".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return usage(fmt.Errorf("Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
+				return usage(fmt.Errorf("the Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
 			}
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeGroup(ctx, id)

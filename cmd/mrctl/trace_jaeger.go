@@ -64,7 +64,7 @@ func askJaeger(ctx context.Context, base, id string) (*traceTree, error) {
 	case http.StatusNotFound:
 		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	default:
-		return nil, fmt.Errorf("Jaeger at %s returned HTTP status %s", base, resp.Status)
+		return nil, fmt.Errorf("the Jaeger query API at %s returned HTTP status %s", base, resp.Status)
 	}
 	var answer jaegerAnswer
 	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerBytesMax)).Decode(&answer); err != nil {
