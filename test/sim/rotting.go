@@ -51,7 +51,7 @@ func (w *world) rot() {
 	}
 	s := l.status(g)
 	stopping := raftcore.NodeID(0) // the one voter whose corruption may take it out of the group
-	if !w.rotten(g) && rnd.IntN(2) == 0 {
+	if !w.rotten(g) && rnd.IntN(2) == 0 && !w.needsEveryOutgoingVoter(g) {
 		stopping = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	shared := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
@@ -64,6 +64,20 @@ func (w *world) rot() {
 			w.corrupt(n, s, shared, id == stopping)
 		}
 	}
+}
+
+// needsEveryOutgoingVoter reports whether a replica is still in a joint configuration whose old half
+// has fewer than three voters. Losing one of them permanently would lose the quorum.
+func (w *world) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
+	return slices.ContainsFunc(w.nodes, func(n *node) bool {
+		s, err := store.Inspect(n.mem.Synced(), g)
+		if err != nil {
+			return false
+		}
+		state, err := store.LoadState(n.mem.Synced(), g, s.Generation)
+		outgoing := len(state.ConfState.GetVotersOutgoing())
+		return err == nil && outgoing > 0 && outgoing < 3
+	})
 }
 
 // corruption describes a run of entries to corrupt on one node.
