@@ -87,7 +87,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	if c.UnreachableTimeout < 0 {
-		errs = append(errs, errors.New("client: UnreachableTimeout is negative"))
+		errs = append(errs, errors.New("client: Config.UnreachableTimeout must not be negative"))
 	}
 	errs = append(errs, c.validateLogin()...)
 	return errors.Join(errs...)
@@ -130,16 +130,16 @@ type ProducerConfig struct {
 func (c *ProducerConfig) Validate() error {
 	var errs []error
 	if c.BatchBytes < 0 || c.BufferBytes < 0 {
-		errs = append(errs, errors.New("client: BatchBytes or BufferBytes is negative"))
+		errs = append(errs, errors.New("client: ProducerConfig.BatchBytes and ProducerConfig.BufferBytes must not be negative"))
 	}
 	if c.InFlight < 0 || c.InFlight > sequenceWindowBatches {
-		errs = append(errs, fmt.Errorf("client: InFlight is %d, but must be between 0 and %d", c.InFlight, sequenceWindowBatches))
+		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, sequenceWindowBatches))
 	}
 	if c.DeliveryTimeout < 0 {
-		errs = append(errs, errors.New("client: DeliveryTimeout is negative"))
+		errs = append(errs, errors.New("client: ProducerConfig.DeliveryTimeout must not be negative"))
 	}
 	if !c.Compression.Valid() {
-		errs = append(errs, fmt.Errorf("client: Compression is %v, which is not a supported codec", c.Compression))
+		errs = append(errs, fmt.Errorf("client: ProducerConfig.Compression is %v, which is not a supported codec", c.Compression))
 	}
 	return errors.Join(errs...)
 }

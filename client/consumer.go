@@ -62,7 +62,7 @@ type Consumer struct {
 // does not exist. ctx limits only this call. Close the Consumer before closing the Client.
 func (c *Client) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
 	if len(topics) == 0 || cfg.From.kind == atOffset {
-		return nil, errors.New("client: NewConsumer requires at least one topic, and ConsumerConfig.From must be Start, End or a Time")
+		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
 	m := newMember(c, group, topics, cfg)

@@ -244,7 +244,7 @@ func (m *member) tellWait(now time.Time) {
 		m.waits = now
 	case !m.told && now.Sub(m.waits) > silenceToldAfter:
 		m.told = true
-		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing; this takes up to 45 s if another member has crashed", "group", m.group)
+		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.group)
 	}
 }
 

@@ -33,7 +33,7 @@ var (
 	// ErrLogRewound means that a disaster recovery truncated the partition below the Reader's
 	// offset, so records that were already read may have been lost or replaced. A Reader with
 	// ReadConfig.Follow does not fail; it resumes at the truncation point.
-	ErrLogRewound = errors.New("a cluster recovery truncated the partition below the read offset")
+	ErrLogRewound = errors.New("a disaster recovery of the cluster truncated the partition below the offset being read")
 	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
 	// NewTopic.FirstOffsets. Either a node of the first release created the topic and ignored the
 	// field, or an earlier request with the same request ID specified other offsets.

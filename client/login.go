@@ -23,10 +23,10 @@ type login struct {
 
 func (c *Config) validateLogin() (errs []error) {
 	if (c.User == "") != (c.Password == "") {
-		errs = append(errs, errors.New("client: User and Password must be set together; omit both to authenticate with a client certificate"))
+		errs = append(errs, errors.New("client: Config.User and Config.Password must be set together; omit both to authenticate with a client certificate"))
 	}
 	if strings.Contains(c.User, ":") {
-		errs = append(errs, errors.New("client: User must not contain a colon"))
+		errs = append(errs, errors.New("client: the user name (Config.User) must not contain a colon"))
 	}
 	return errs
 }

@@ -112,7 +112,7 @@ const openTimeout = attemptTimeout
 // the first call to Next or NextBatch.
 func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*Reader, error) {
 	if cfg.To.kind == atTime {
-		return nil, errors.New("client: ReadConfig.To must be an Offset or End, not a Time")
+		return nil, errors.New("client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
 	}
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
@@ -416,7 +416,7 @@ func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
 		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
 	}
 	if to < asked {
-		r.client.cfg.Logger.Warn("multiraftd: a cluster recovery truncated the partition; reading continues at an earlier offset",
+		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", asked, "to", to)
 		if r.next = to; r.rewound != nil {
 			r.rewound(to)

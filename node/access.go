@@ -116,8 +116,8 @@ func (n *Node) foundAccess(ctx context.Context) {
 		a := n.core.Table().Meta.Access()
 		if a.Revision() > 0 {
 			if !a.Authorization() {
-				n.cfg.Logger.Warn("--authorization is on, but authorization is disabled cluster-wide: this node enforces ACLs anyway; " +
-					"run mrctl cluster authorization on to enforce them on all nodes")
+				n.cfg.Logger.Warn("this node enforces ACLs because it was started with --authorization on, but authorization is disabled cluster-wide. " +
+					"To enforce ACLs on all nodes, run: mrctl cluster authorization on")
 			}
 			return
 		}

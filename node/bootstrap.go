@@ -107,9 +107,9 @@ func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	}
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
-		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty: "+
-			"this node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
-			"Restore the data directory of node %d, or replace the node: run mrctl node remove %d --force, "+
+		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
+			"This node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
+			"Restore the data directory of node %d, or replace the node. To replace it, run mrctl node remove %d --force, "+
 			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), bootstrapHash(f.self.Bootstrap)) {
@@ -148,7 +148,7 @@ func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiti
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
 	for _, id := range sortedIDs(f.peers) {
 		if answers[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
-			return fmt.Sprintf("node %d has not stored the cluster ID yet, which every node in --bootstrap must do before the cluster starts", id), nil
+			return fmt.Sprintf("node %d has not stored the cluster ID yet; the cluster starts when every node in --bootstrap has stored the ID", id), nil
 		}
 		members[raftcore.ReplicaID(id)] = id
 		version = min(version, raftcore.Version(answers[id].GetVersion()))

@@ -45,7 +45,7 @@ func (n *Node) close() error {
 		case err := <-ended:
 			errs = append(errs, err)
 		case <-time.After(failedCloseTimeout):
-			errs = append(errs, fmt.Errorf("%w after %v; the operation is blocked on storage that has failed", ErrStoreInUse, failedCloseTimeout))
+			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write", ErrStoreInUse, failedCloseTimeout))
 		}
 		n.stopTracing()
 		return errors.Join(append(errs, n.closeListeners())...)

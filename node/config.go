@@ -212,22 +212,22 @@ func (c *Config) Validate() error {
 	c.validateBootstrap(bad)
 	c.validateJoin(bad)
 	if t := c.ElectionTimeout; t != 0 && (t < electionTimeoutMin || t > electionTimeoutMax) {
-		bad("--election-timeout %v is out of range: %v to %v", t, electionTimeoutMin, electionTimeoutMax)
+		bad("--election-timeout %v is out of range: the Raft election timeout must be between %v and %v", t, electionTimeoutMin, electionTimeoutMax)
 	}
 	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionMin || t > consumerSessionMax) {
-		bad("Config.ConsumerSessionTimeout %v is out of range: %v to %v", t, consumerSessionMin, consumerSessionMax)
+		bad("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionMin, consumerSessionMax)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > recordBytesMaxLimit {
-		bad("--record-bytes-max %d is out of range: 1 to %d bytes", n, recordBytesMaxLimit)
+		bad("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, recordBytesMaxLimit)
 	}
 	if c.SnapshotBytesPerSecond < 0 {
-		bad("--snapshot-rate %d is negative", c.SnapshotBytesPerSecond)
+		bad("--snapshot-rate must not be negative, but is %d", c.SnapshotBytesPerSecond)
 	}
 	if c.ClientConnectionsMax < 0 {
-		bad("--client-connections-max %d is negative", c.ClientConnectionsMax)
+		bad("--client-connections-max must not be negative, but is %d", c.ClientConnectionsMax)
 	}
 	if c.MemoryBytes < 0 {
-		bad("--memory %d is negative", c.MemoryBytes)
+		bad("--memory must not be negative, but is %d", c.MemoryBytes)
 	}
 	if r := c.Tracing.Ratio; !(r >= 0 && r <= 1) {
 		bad("--trace-ratio %v is not between 0 and 1", r)
@@ -285,7 +285,7 @@ func (c *Config) validateBootstrap(bad func(string, ...any)) {
 	for _, id := range sortedIDs(c.Bootstrap) {
 		addr := c.Bootstrap[id]
 		if err := checkAddr(addr); err != nil {
-			bad("--bootstrap: address %q of node %d: %v", addr, id, err)
+			bad("--bootstrap has an invalid address %q for node %d: %v", addr, id, err)
 		}
 		if other, ok := seen[addr]; ok {
 			bad("--bootstrap: nodes %d and %d have the same address %s", other, id, addr)
@@ -299,7 +299,7 @@ func (c *Config) validateBootstrap(bad func(string, ...any)) {
 	case !ok:
 		bad("--node-id %d is not in --bootstrap, which lists %v", c.ID, sortedIDs(c.Bootstrap))
 	case own != c.advertisedPeer():
-		bad("--bootstrap lists node %d at %s, but its peer address is %s: make the --bootstrap entry match --advertise-peer (or --peer-addr, if that is not set). "+
+		bad("--bootstrap lists node %d at %s, but its peer address is %s: make the --bootstrap entry match --advertise-peer (default: --peer-addr). "+
 			"To change the address of an existing node, start it without --bootstrap", c.ID, own, c.advertisedPeer())
 	}
 }

@@ -85,10 +85,10 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	}
 	d := st.GetDetail()
 	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), orDash(st.GetLeader()))
-	fmt.Fprintf(t, "log\tfirst %d, last %d, committed %d, applied %d, hash %016x\n", st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
+	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n", st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
 	fmt.Fprintf(t, "records\toffsets %d to %d (exclusive), %d bytes\n", st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes())
-	fmt.Fprintf(t, "mailbox\t%d messages, quiet: %s, disk stalled: %s\n", st.GetMailboxMessages(), yes(st.GetQuiet()), yes(st.GetStalled()))
-	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on %v, joint: %s\n", st.GetVoters(), st.GetLearners(), yes(st.GetJoint()))
+	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n", st.GetMailboxMessages(), yes(st.GetQuiet()), yes(st.GetStalled()))
+	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n", st.GetVoters(), st.GetLearners(), yes(st.GetJoint()))
 	if d == nil {
 		fmt.Fprintln(t, "\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
@@ -96,7 +96,7 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", orDash(d.GetVote()), d.GetGeneration())
 	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
-	fmt.Fprintf(t, "snapshots\t%d being sent, receiving: %s\n", d.GetSnapshotsSending(), yes(d.GetSnapshotReceiving()))
+	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yes(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")
 	for _, m := range d.GetMembers() {
 		if m.GetState() == multiraftv1.MemberState_MEMBER_STATE_UNSPECIFIED { // only a leader knows more

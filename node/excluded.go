@@ -15,7 +15,7 @@ const excludedFile = "EXCLUDED-BY-RECOVERY"
 
 // diskIsOld stops a node after a peer has reported that the cluster was recovered without its disk.
 func (r *registration) diskIsOld(peer uint64) {
-	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s): this node is no longer part of the cluster and "+
+	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a disaster recovery. This node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
 		if err := writeSynced(r.cfg.DataDir, excludedFile, reason+"\n"); err != nil {
@@ -32,7 +32,7 @@ func checkExcluded(dir string) error {
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
-	return &DataError{fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded it: data directory %s contains the marker file %s. "+
+	return &DataError{fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded it. The exclusion is recorded in data directory %s, in the file %s. "+
 		"Start a replacement with --join on an empty data directory", dir, excludedFile)}
 }
 

@@ -138,7 +138,7 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	}
 	if set != "" && set != self.Bootstrap {
 		return store.Node{}, &DataError{fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, or without --bootstrap. "+
-			"If most nodes have changed address, omit --bootstrap and list their new peer addresses in --join", self.Bootstrap, set)}
+			"If the addresses of most nodes have changed, omit --bootstrap and list their new peer addresses in --join", self.Bootstrap, set)}
 	}
 	return self, nil
 }

@@ -94,7 +94,7 @@ func (j *joiner) ask(ctx context.Context, addr string) (*multiraftv1.JoinNodeRes
 	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.refused(joinErr) != nil {
 		return resp, joinErr
 	}
-	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: connecting to it as a peer address failed (%s), and so did connecting to it as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
+	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: the connection failed both as a peer address (%s) and as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
 }
 
 // refused says which answers are final.

@@ -164,7 +164,7 @@ var gauges = []gaugeMetric{
 	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, always(func(s *sight) float64 { return float64(s.damaged) })},
 	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, always(func(s *sight) float64 { return float64(s.quiet) })},
 	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries.", nil, always(func(s *sight) float64 { return float64(s.underReplicated) })},
-	{"groups_without_series", "Number of Raft groups on this node that are omitted from the multiraft_group_* metrics, which cover at most 256 Raft groups per node.", nil, always(func(s *sight) float64 { return float64(max(0, len(s.groups)-s.n.groupSeries())) })},
+	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, always(func(s *sight) float64 { return float64(max(0, len(s.groups)-s.n.groupSeries())) })},
 	{"replication_lag_entries", "Highest follower lag, in log entries, across all Raft groups that this node leads.", nil, always(func(s *sight) float64 { return float64(s.replicationLag) })},
 	{"apply_lag_entries", "Highest apply lag of any replica on this node, in log entries that are committed but not yet applied.", nil, always(func(s *sight) float64 { return float64(s.applyLag) })},
 
@@ -182,10 +182,10 @@ var gauges = []gaugeMetric{
 	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, always(func(s *sight) float64 { return float64(s.consumerGroups) })},
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, always(func(s *sight) float64 { return float64(s.consumers) })},
 
-	{"quota_owed_seconds", "Remaining throttle time of a user that has exceeded a quota, if the user sends no more requests. Reported for the 100 most throttled users.", slowedLabels, slowed},
+	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", slowedLabels, slowed},
 	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records. Reported by the consumer group's coordinator.", lagLabels, perLag(func(l *api.TopicLag) float64 { return float64(l.Records) })},
-	{"consumer_lag_seconds", "Consumer lag as a time: the age of the topic's oldest record at or after the consumer group's committed offsets; 0 if there is no lag. Updated every 10 s.", lagLabels, perLag(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
-	{"consumer_groups_without_lag", "Number of consumer groups coordinated by this node whose multiraft_consumer_lag_* metrics are missing or incomplete because of a limit. A node computes lag for at most 50,000 committed offsets (active consumer groups first) and exports at most 1,000 series per lag metric (in name order).", nil, always(func(s *sight) float64 { return float64(withoutLag(s.n.services.ConsumerLag())) })},
+	{"consumer_lag_seconds", "Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet committed; 0 if there is no lag. Updated every 10 s.", lagLabels, perLag(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
+	{"consumer_groups_without_lag", "Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, active consumer groups first. It exports at most 1,000 series per lag metric, in name order.", nil, always(func(s *sight) float64 { return float64(withoutLag(s.n.services.ConsumerLag())) })},
 
 	{"disk_bytes", "Total size of the disk that holds the data directory.", nil, ofDisk(func(_, total uint64, _ actors.SpaceLevel) float64 { return float64(total) })},
 	{"disk_free_bytes", "Free space available to the node on the disk that holds the data directory.", nil, ofDisk(func(free, _ uint64, _ actors.SpaceLevel) float64 { return float64(free) })},

@@ -193,7 +193,7 @@ func (r *registration) register(ctx context.Context) {
 func (r *registration) refused(err error) error {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.NotFound: // it was removed, or this is not its store, or an old copy
-		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d: run mrctl node remove %d --force if the cluster still lists it. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
+		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d. If the cluster still lists the node, run mrctl node remove %d --force. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}
@@ -217,7 +217,7 @@ func (r *registration) seek(ctx context.Context) {
 		}
 		if known && from != addr && r.nodeAt(ctx, from) != id {
 			found[id] = moved{from, addr}
-			r.cfg.Logger.Debug("another node's peer address has changed: found the node at an address from --join", "node", id, "from", from, "to", addr)
+			r.cfg.Logger.Debug("found another node at a new peer address, which is listed in --join", "node", id, "from", from, "to", addr)
 		}
 	}
 	r.moved, r.sought = found, time.Now()
@@ -265,7 +265,7 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 	// learned of the recovery and marked the data directory.
 	if answer.GetClusterId() == r.self.Cluster && answer.GetRecovery() > r.self.Recovery {
 		r.diskIsOld(answer.GetNodeId())
-		return status.Errorf(codes.Unavailable, "node %d belongs to a later recovery of the cluster", answer.GetNodeId())
+		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", answer.GetNodeId())
 	}
 	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
 		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", answer.GetNodeId(), addr)
@@ -273,7 +273,7 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d, %s, belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d (%s) belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
 		}
 		return err
 	})

@@ -101,7 +101,7 @@ func (w *spaceWatch) act() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: deleting the reserve file, a placeholder that the node keeps so that it can free space in an emergency", "bytes", marks.reserve)
+		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", marks.reserve)
 	case w.rest > 0:
 		w.rest--
 	case level == actors.SpaceEnough && free >= marks.enough()+marks.reserve:
@@ -110,7 +110,7 @@ func (w *spaceWatch) act() error {
 			if left := os.Remove(w.reserve()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
-			return fmt.Errorf("cannot create the reserve file, a placeholder that the node deletes to free space when the disk is nearly full: %w", err)
+			return fmt.Errorf("cannot create the reserve file, which sets aside disk space for emergencies: %w", err)
 		}
 	}
 	return err

@@ -27,7 +27,7 @@ func (r *registration) raise(v raftcore.Version) error {
 		}
 	}
 	r.peers.RequireVersion(uint32(v))
-	r.cfg.Logger.Info("this node now uses a higher cluster version: multiraftd releases that predate that version can no longer open its data directory", "version", v)
+	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): releases that do not support the new version cannot open this data directory", "version", v)
 	return nil
 }
 

@@ -91,7 +91,7 @@ func (a *Access) check() error {
 	}
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return damaged(manifestName, "invalid entry for user %.80q: the name is empty or too long, the user has too many SCRAM credentials, or the users are not sorted by name", u.Name)
+			return damaged(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, ruleNameBytesMax, mechanismsMax)
 		}
 		for _, k := range u.Keys {
 			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {
@@ -128,7 +128,7 @@ func (b *run) readAccess(ctx context.Context, m *Manifest) error {
 	}
 	m.Access = accessOf(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
-		b.note("users were backed up without their SCRAM credentials and will need new passwords after a restore; to include the credentials, enable authorization and run the backup as a super user (--admins)")
+		b.note("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
 	b.progress.moves.Add(1)
 	return nil

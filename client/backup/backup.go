@@ -89,7 +89,7 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 		case b.points:
 			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this failed backup wrote", err)
 		default:
-			err = fmt.Errorf("%w; the files that this run wrote to %s could not be removed: %w", err, t.path, undone)
+			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w", err, t.path, undone)
 		}
 	}
 	if ended := t.guard(installed); err == nil && ended != nil {

@@ -144,16 +144,16 @@ func (c *copying) copy(ctx context.Context) (err error) {
 		}
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.partition.Partition)
 		if errors.Is(err, client.ErrLogRewound) {
-			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records from the partition after they were backed up; keep this backup and start a new backup in another location: %w", where, ErrShorter, err)
+			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup contains; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, err)
 		}
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
 		if c.run.points {
-			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location: %w", where, ErrShorter, c.partition.End, err)
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, c.partition.End, err)
 		}
 		if c.partition.Start != notCopied {
-			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location: %w", where, ErrRetired, c.partition.End, err)
+			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location (cause: %w)", where, ErrRetired, c.partition.End, err)
 		}
 		if try == copyTriesMax {
 			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster than the backup copies them: %w", where, ErrRetired, try, err)

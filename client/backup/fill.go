@@ -44,7 +44,7 @@ func (r *restore) fillTopic(ctx context.Context, to *Restored, largest int) erro
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
 		if n := p.RecordBytesMax(); largest > n {
-			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d; restart the nodes with --record-bytes-max %d or more, then restore again", largest, n, largest)
+			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; restart the nodes with --record-bytes-max %d or more, then restore again", largest, n, largest)
 		}
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)

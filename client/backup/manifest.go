@@ -207,7 +207,7 @@ func (m *Manifest) encode() ([]byte, error) {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
 	if b = append(b, '\n'); len(b) > manifestBytesMax {
-		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d; select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
+		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
 	}
 	return b, nil
 }
@@ -219,7 +219,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, damaged(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/objectBytesMin {
-		return nil, damaged(manifestName, "too many JSON objects: the file has %d, more than a valid manifest of %d bytes can contain", n, len(b))
+		return nil, damaged(manifestName, "too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
@@ -316,7 +316,7 @@ func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	}
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
-			return damaged(manifestName, "topic %s lists partition %d where partition %d is expected", t.Name, p.Partition, i)
+			return damaged(manifestName, "the partitions of topic %s are out of order: found partition %d where partition %d is expected", t.Name, p.Partition, i)
 		} else if err := check(p, t); err != nil {
 			return err
 		}
@@ -341,7 +341,7 @@ func (p *Partition) check(t *Topic, points bool) error {
 		next = s.End
 	}
 	if p.Start < 0 || p.End < next || p.End > next && !points {
-		return damaged(manifestName, "partition %s/%d is listed with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
+		return damaged(manifestName, "the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
 	}
 	return p.checkPositions(t)
 }

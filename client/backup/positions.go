@@ -24,7 +24,7 @@ func (p *Partition) checkPositions(t *Topic) error {
 	for i := range p.Positions {
 		switch at := &p.Positions[i]; {
 		case at.Group == "" || len(at.Group) > groupBytesMax || len(at.Metadata) > noteBytesMax:
-			return damaged(manifestName, "partition %s/%d: consumer group %.80q has an invalid name or too much offset metadata (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
+			return damaged(manifestName, "partition %s/%d: consumer group %.80q has an invalid name, or the metadata of its committed offset is too large (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
 		case i > 0 && at.Group <= p.Positions[i-1].Group:
 			return damaged(manifestName, "partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
 		case at.Offset < p.Start || at.Offset > p.End:

@@ -192,7 +192,7 @@ func (r *restore) offsetsLost(topics []*Topic) error {
 			}
 		}
 	}
-	return fmt.Errorf("restore: %w: restoring a partition that starts above offset 0 (%s) requires cluster version %d or later; finalize the cluster upgrade, or use --renumber to renumber the records from offset 0",
+	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, or use --renumber to renumber the records from offset 0",
 		ErrOffsets, some(late), consumersSince)
 }
 
@@ -287,7 +287,7 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	r.progress.moves.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again, or resume the earlier restore: with --renumber if all partitions of the existing topic start at offset 0, otherwise without it", ErrOffsets, err)
+		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. To resume an earlier restore instead, run it again, with --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
 	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):

@@ -177,11 +177,11 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, d.unread(err)
 	}
 	if len(frame) < frameBytes {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: the remaining %d bytes of the file are too few for a record batch", d.at, d.left)
+		return nil, recordbatch.Info{}, damaged(d.name, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.at, d.left)
 	}
 	size := frameBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
 	if size < recordbatch.HeaderBytes || size > min(d.left, batchBytesMax) {
-		return nil, recordbatch.Info{}, damaged(d.name, "at byte %d: invalid batch length of %d bytes, with %d bytes left in the file", d.at, size, d.left)
+		return nil, recordbatch.Info{}, damaged(d.name, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.at, size, d.left)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.in, b); err != nil {
@@ -200,7 +200,7 @@ func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
 
 func (d *decoder) unread(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return damaged(d.name, "the file is truncated: cannot read the %d bytes that should remain", d.left)
+		return damaged(d.name, "the file is truncated: cannot read all of its last %d bytes", d.left)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

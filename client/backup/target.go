@@ -50,7 +50,7 @@ func openTarget(ctx context.Context, p Place, add bool, progress *Progress) (t *
 			if t.exclusive() || len(t.files) == 0 { // otherwise it marks the files of another run
 				t.note(unfinishedName)
 			}
-			err = t.Put(ctx, unfinishedName, strings.NewReader("A first backup is being made here. If none is, this and what it wrote may be removed.\n"))
+			err = t.Put(ctx, unfinishedName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
 		}
 		return err
 	})
@@ -138,7 +138,7 @@ func (t *target) strays(m *Manifest) (all []string) {
 func (t *target) apart() error {
 	id := make([]byte, endingBytes)
 	if _, err := rand.Read(id); err != nil {
-		return fmt.Errorf("backup: generate segment name suffix: %w", err)
+		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
 	t.ending = hex.EncodeToString(id)
 	return nil

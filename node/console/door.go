@@ -29,7 +29,7 @@ func (v *visitor) seesGroup(name string) bool {
 }
 
 // errOutside is for who may look, and no more.
-var errOutside = errors.New("while authorization is disabled, the web console shows records and accepts changes only for clients on the node's own host")
+var errOutside = errors.New("while authorization is disabled, only a browser on the node's own host can view records or make changes in the web console")
 
 var errNobody = errors.New("authentication required: log in with the name and password of a cluster user")
 

@@ -211,7 +211,7 @@ func placesAfter(id string, want reading) ([]place, error) {
 	places := make([]place, len(want.partitions))
 	parts := strings.Split(id, ",")
 	if len(parts) > len(places) {
-		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the request selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
+		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the URL selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
 	}
 	for i := range places {
 		switch {
