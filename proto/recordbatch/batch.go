@@ -134,7 +134,7 @@ func checkFrame(b []byte) error {
 
 func (i *Info) check(size int) error {
 	if i.Count < 1 || int32(i.Count-1) != i.LastOffsetDelta {
-		return malformed("record count", "the batch header has record count %d and last offset delta %d; the count must be positive and equal the delta plus 1", i.Count, i.LastOffsetDelta)
+		return malformed("record count", "the batch header has an invalid record count %d: the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
 		return malformed("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)

@@ -48,7 +48,7 @@ func checkEncode(p Producer, count int) error {
 		return malformed("record count", "cannot encode a batch of %d records", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformed("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be non-negative unless the producer ID is -1", p.ID, p.Epoch, p.Sequence)
+		return malformed("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be 0 or greater, or the producer ID must be -1 (no idempotence)", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func malformed(format string, args ...any) error {
 func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	parts := strings.SplitN(string(first), ",", 3)
 	if len(parts) < 3 {
-		return nil, malformed("missing GS2 header")
+		return nil, malformed("missing GS2 header at the start of the client's first SCRAM message")
 	}
 	x := &Exchange{mechanism: m, header: parts[0] + "," + parts[1] + ",", bare: parts[2]}
 	if err := x.readBare(); err != nil {
@@ -102,7 +102,7 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	said, proof, ok := strings.Cut(string(last), ",p=")
 	fields := strings.Split(said, ",")
 	if !ok || len(fields) < 2 || !strings.HasPrefix(fields[0], "c=") || !strings.HasPrefix(fields[1], "r=") {
-		return nil, malformed("missing proof, nonce or channel binding field")
+		return nil, malformed("missing proof, nonce or channel binding field in the client's final SCRAM message")
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.header {

@@ -26,7 +26,7 @@ func (d *Denied) Error() string {
 	case d.Ended:
 		return fmt.Sprintf("the password of %s was changed or the user was deleted; log in again", d.Who)
 	case d.Unsure:
-		return fmt.Sprintf("cannot authorize %s to %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Who, d.Operation, d.On)
+		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Who, d.Operation, d.On)
 	case d.By != nil:
 		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.By)
 	case d.Who == metadata.PrincipalOf(Nobody):

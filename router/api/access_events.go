@@ -38,7 +38,7 @@ func changesIn(c *metav1.ChangeAccess) (all []string) {
 		add("authorization: %v", c.GetAuthorization())
 	}
 	if c.Quota != nil {
-		add("the quota of all: %d bytes a second of appends, %d of reads", c.GetQuota().GetAppendBytes(), c.GetQuota().GetReadBytes())
+		add("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", c.GetQuota().GetAppendBytes(), c.GetQuota().GetReadBytes())
 	}
 	return all
 }

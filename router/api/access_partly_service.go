@@ -51,7 +51,7 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 	gone := len(c.GetStoredKey()) == 0
 	switch {
 	case gone && !ok:
-		return fail(refusal.UnknownUser, "cannot delete the SCRAM credential: user %.80q has none for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
+		return fail(refusal.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
 	case gone:
 		u.Credentials = slices.Delete(u.Credentials, i, i+1)
 	case ok:

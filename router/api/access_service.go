@@ -211,7 +211,7 @@ func (s *accessService) mayAuthorize(ctx context.Context) error {
 		return nil
 	}
 	if d, _ := s.cfg.Gate.Explain(who, rights.Alter, rights.TheCluster); !d.Allowed {
-		return fail(refusal.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in with mrctl --user or --tls-cert as an administrator: a user who has the alter permission on the cluster, or is listed in --admins on every node", who.Principal())
+		return fail(refusal.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", who.Principal())
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 func (s *accessService) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
 	return manage(ctx, s, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
-			return nil, badField("keys", "the AlterUser request changes nothing; set the keys field (new SCRAM credentials) or the quota field")
+			return nil, badField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
 		}
 		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
 		return &multiraftv1.AlterUserResponse{}, err
@@ -162,7 +162,7 @@ func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	}
 	operation, ok := rights.OperationNamed(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
-		return nil, badField("operation", "%.40q is not a valid operation on a %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
+		return nil, badField("operation", "%.40q is not a valid ACL operation for resource type %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
 	rule := rights.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
 		Pattern: rights.Pattern{Resource: rights.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}

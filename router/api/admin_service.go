@@ -229,7 +229,7 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 // checkKafkaAddrs is not part of the machine: replicas of earlier builds take whatever comes.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
-		return badField("kafka_addrs", "%d addresses exceed the limit of %d", len(addrs), KafkaAddrsMax)
+		return badField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d", len(addrs), KafkaAddrsMax)
 	}
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
@@ -248,7 +248,7 @@ func (s *statusService) NodeStatus(ctx context.Context, req *multiraftv1.NodeSta
 	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
 		return nil, badField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.GroupsMax)
 	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
-		return nil, badField("detail", "a detailed status request must list 1 to %d Raft groups in group_ids, but lists %d", detailedGroupsMax, n)
+		return nil, badField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedGroupsMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

@@ -56,7 +56,7 @@ func (g *gauge) take(bytes, bytesMax, itemsMax int64) bool {
 
 func (g *gauge) put(bytes int64) {
 	if g.bytes.Add(-bytes) < 0 || g.items.Add(-1) < 0 {
-		panic("admission control: in-flight count is negative")
+		panic("internal error: the count of in-flight requests or bytes is negative")
 	}
 }
 

@@ -170,7 +170,7 @@ func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (
 		return id, nil
 	}
 	if req.GetName() == "" {
-		return 0, badField("topic", "the request must set name or topic_id")
+		return 0, badField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
 	had := table.Meta.DeletedNamed(req.GetName())
 	if len(had) == 0 {

@@ -80,7 +80,7 @@ func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav
 		}
 		return nil, unknownID(table, by.TopicId)
 	default:
-		return nil, badField("topic", "the request must set name or topic_id")
+		return nil, badField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *viewService) confirmAt(ctx context.Context, o origin, n raftcore.NodeID
 		return err
 	}
 	if len(resp.GetPartitions()) != len(infos) {
-		return fail(refusal.NoLeader, "node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
+		return fail(refusal.NoLeader, "unexpected response: node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
 	}
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
@@ -282,7 +282,7 @@ func (s *recordService) linearizable(ctx context.Context, g raftcore.GroupID, to
 				return bounds{}, err
 			}
 			if len(resp.GetPartitions()) != 1 {
-				return bounds{}, fail(refusal.NoLeader, "the leader of Raft group %d returned offsets for %d partitions, expected 1", g, len(resp.GetPartitions()))
+				return bounds{}, fail(refusal.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
 			return bounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil

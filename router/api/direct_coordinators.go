@@ -68,5 +68,5 @@ func (d *Direct) Coordinates(group string) bool {
 }
 
 func errNoCoordinators() error {
-	return fail(refusal.NoLeader, "consumer group coordinators are not available yet: they are created once all bootstrap nodes have started")
+	return fail(refusal.NoLeader, "consumer group coordinators are not available yet: they are created once all of the cluster's initial nodes have started")
 }

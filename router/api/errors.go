@@ -218,7 +218,7 @@ func explain(err error, m *metadata.State) *failure {
 	case errors.As(err, &badMeta):
 		return badField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
-		return badField(limit.What, "the request would raise the total above the cluster-wide limit of %d", limit.Max)
+		return badField(limit.What, "the request would exceed the cluster-wide limit on %s, which is %d", limit.What, limit.Max)
 	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
 		return fail(refusal.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):

@@ -16,8 +16,8 @@ func (c *census) unproven() []*multiraftv1.HealthReason {
 			continue
 		}
 		nodes.add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
-			"authorization is enabled, but the node's --client-tls-cert certificate does not contain its node ID, so the other nodes reject requests that the node forwards",
-			fmt.Sprintf("issue a certificate for the node from the CA in directory DIR: mrctl cert node DIR %d HOST. Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
+			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
+			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
 	}
 	return nodes.all()
 }

@@ -127,7 +127,7 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 		return nil, nil
 	}
 	few.add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", votes),
-		"the metadata Raft group has fewer than three voters, so if one voter goes down, topics, nodes and partitions cannot be changed", c.votesTry())
+		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, nodes or partitions", c.votesTry())
 	if len(votes) == 1 && len(c.nodes) > 2 {
 		return few.all(), nil
 	}
@@ -137,7 +137,7 @@ func (c *census) fewVotes() (reasons, notes []*multiraftv1.HealthReason) {
 func (c *census) votesTry() string {
 	for _, n := range c.nodes {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node to take over as a voter from the draining node", n.GetNodeId())
+			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node, which replaces the draining node as a voter in the metadata Raft group", n.GetNodeId())
 		}
 	}
 	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", c.someAddr(0))

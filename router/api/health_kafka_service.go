@@ -23,9 +23,9 @@ func (c *census) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
 		if like == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
-		list, why := &idle, "the node leads no partitions now, but if it becomes the leader of a partition, Kafka clients cannot reach that partition"
+		list, why := &idle, "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
 		if led := c.ledBy(n); led > 0 {
-			list, why = &leading, fmt.Sprintf("Kafka clients connect directly to leaders, so they cannot reach %d Raft groups (partitions or consumer group coordinators) that this node leads", led)
+			list, why = &leading, fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
 		}
 		list.add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
 			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
@@ -74,7 +74,7 @@ func (c *census) kafkaWaits() []*multiraftv1.HealthReason {
 	}
 	return []*multiraftv1.HealthReason{{
 		What: "Kafka clients are rejected until the upgrade is finalized",
-		Why:  fmt.Sprintf("nodes %v have a Kafka address, but serving Kafka clients requires cluster version %d and the cluster is at version %d", waiting, raftcore.Version4, c.meta.Version()),
+		Why:  fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. Serving Kafka clients requires cluster version %d, and the cluster is at version %d", waiting, raftcore.Version4, c.meta.Version()),
 		Try:  try,
 	}}
 }

@@ -46,7 +46,7 @@ func (c *census) minority() []*multiraftv1.HealthReason {
 		}
 	}
 	alone.add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
-		fmt.Sprintf("the metadata Raft group's voters are nodes %v, but node %d can reach only nodes %v. This health report comes from node %d, so it may be wrong about the other nodes", c.votes(), c.self, c.reached(c.votes()), c.self),
+		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.reached(c.votes()), c.votes()),
 		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
 	return alone.all()
 }
@@ -68,7 +68,7 @@ func (c *census) nodeReasons() []*multiraftv1.HealthReason {
 		}
 		if by := heard[id]; by != 0 {
 			nodes.add(fmt.Sprintf("node %d does not respond on its client address", id),
-				fmt.Sprintf("node %d still sends peer traffic to node %d, but does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
+				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
 				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}

@@ -45,7 +45,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 	if len(c.nodes) == 0 { // all else follows from it
 		return []*multiraftv1.HealthReason{{
 			What: "the cluster is still bootstrapping: no node is registered yet",
-			Why:  fmt.Sprintf("nodes register once the metadata Raft group has elected a leader, which requires a majority of the bootstrap nodes %v", c.groups[0].members),
+			Why:  fmt.Sprintf("nodes can register only after the metadata Raft group has elected a leader. The election requires a majority of the bootstrap nodes %v", c.groups[0].members),
 			Try:  "wait a moment. If the problem persists, start the bootstrap nodes that are down and check their logs",
 		}}
 	}
@@ -54,7 +54,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.add(fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
-				"wait a moment if the node is starting or was just removed from the cluster. Otherwise, start the node")
+				"if the node is starting or was just removed from the cluster, wait a moment for this problem to clear. Otherwise, start the node")
 		}
 	}
 	for _, g := range c.groups {
@@ -68,7 +68,7 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 			continue
 		}
 		if g.leader == 0 {
-			leaderless.add(g.what+" has no leader", fmt.Sprintf("no reachable replica is the leader. Electing a leader requires a majority of nodes %v, and %s", g.members, c.deadOf(g.members)),
+			leaderless.add(g.what+" has no leader", fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of nodes %v. Currently, %s", g.members, c.deadOf(g.members)),
 				"start the nodes that are not alive. If all nodes are running, wait for the leader election")
 		}
 		for _, n := range g.differ {
@@ -86,11 +86,11 @@ func (c *census) reasons() []*multiraftv1.HealthReason {
 // lostTry names the end of what is left: without a leader nobody knows another one, and reads up to "end" or past what is
 // there get nothing at all.
 func (g *groupState) lostTry() string {
-	const goOn = "stop all nodes and recover the partition from its most up-to-date replica (if no replica is left, the partition restarts empty): multiraftd recover --data-dir DIR"
+	const goOn = "stop all nodes and run multiraftd recover --data-dir DIR, which restores the partition from its most up-to-date replica. If no replica is left, the partition restarts empty"
 	if g.placed.Coordinates() {
 		return goOn
 	}
-	left := "export what you need from the topic's other partitions; this partition has no records left to export"
+	left := "export the records that you need from the topic's other partitions; this partition has no records left to export"
 	if start, end := g.fullest.GetLogStart(), g.fullest.GetHighWatermark(); end > start {
 		left = fmt.Sprintf("export the partition's remaining records: mrctl read %s --partition %d --to %d. Also export what you need from the topic's other partitions", g.topic, g.partition, end)
 	}

@@ -26,7 +26,7 @@ type inside struct{ s *Services }
 var servicesInside = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc}
 
 func unknownInside(method string) error {
-	return status.Errorf(codes.Unimplemented, "gRPC method %s cannot be called through the node's in-process connection", method)
+	return status.Errorf(codes.Unimplemented, "gRPC method %s is not available to in-process clients (code that runs inside the node)", method)
 }
 
 // named refuses a context that says for nobody: the node itself may everything.

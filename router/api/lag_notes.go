@@ -94,7 +94,7 @@ func (b *behind) add(p *multiraftv1.ConsumerPosition) {
 func (b *behind) note(to *reasonList) {
 	g := b.of
 	group, age, topic, member := g.GetGroup(), lagText(b.age), b.topic, b.member.GetMemberId()
-	program := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "the consumer"), cmp.Or(hostOf(b.member), "its host"))
+	program := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.records, b.where(), cause)
 	}
@@ -108,15 +108,15 @@ func (b *behind) note(to *reasonList) {
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching", group, age, topic, member),
 			withLag("the consumer sends heartbeats but no fetch requests"),
-			fmt.Sprintf("check whether %s is stuck on a record or has paused the partition, then restart that consumer", program))
+			fmt.Sprintf("check whether the consumer (%s) is stuck on a record or has paused the partition, then restart that consumer", program))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets", group, age, topic, member),
 			withLag("the consumer fetches records but does not commit offsets; if it stops, the next consumer will read the same records again"),
-			fmt.Sprintf("make %s commit offsets after processing (enable.auto.commit or an explicit commit). If the consumer is already set up to commit, check its log for a record that fails repeatedly", program))
+			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly", program))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
 		to.add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
 			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", arrivalsMax)),
-			fmt.Sprintf("check the application and system logs of %s for crashes or out-of-memory kills. A consumer is also removed from its consumer group if it takes too long to process a record", program))
+			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. Also check for slow processing: a consumer that takes too long on a record is removed from its group", program))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := "records arrive faster than the consumer reads them, so it will not catch up"
 		if b.catchesUp > 0 {
@@ -129,9 +129,9 @@ func (b *behind) note(to *reasonList) {
 // hurry is what makes a group faster: another member, as long as there is something for it to take over.
 func (b *behind) hurry(program string) string {
 	if len(b.member.GetPartitions()) > 1 {
-		return fmt.Sprintf("start another consumer in the consumer group to share the %d partitions that %s reads, or make that consumer process records faster", len(b.member.GetPartitions()), program)
+		return fmt.Sprintf("start another consumer in the group to take over some of the %d partitions of the slow consumer (%s). Alternatively, make the slow consumer process records faster", len(b.member.GetPartitions()), program)
 	}
-	return fmt.Sprintf("speed up record processing in %s. That consumer reads only one partition, so adding a consumer would not help", program)
+	return fmt.Sprintf("make the slow consumer (%s) spend less time on each record. Adding consumers would not help, because the slow consumer reads only one partition", program)
 }
 
 // where names the partitions, as far as they fit on a line.

@@ -172,7 +172,7 @@ func (s *recordService) batchOf(it *multiraftv1.AppendItem) ([]byte, error) {
 		_, err = recordbatch.Validate(batch, lim)
 		return batch, s.sized(err, lim)
 	default:
-		return nil, badField("content", "the append request must set batch or records")
+		return nil, badField("content", "the append request has no data: set the batch or records field")
 	}
 }
 

@@ -29,7 +29,7 @@ func (s *placementService) MovePartition(ctx context.Context, req *multiraftv1.M
 	defer cancel()
 	switch n := len(req.GetNodes()); {
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0): // an earlier build that leads would move it
-		return nil, badField("cancel", "to cancel a partition move, leave the nodes and target_id fields of the request unset")
+		return nil, badField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
 		return nil, badField("nodes", "the move request must list at least one node")
 	case n > metadata.ReplicasMax:

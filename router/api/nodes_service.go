@@ -52,7 +52,7 @@ func joining(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 
 func (s *nodeService) joinHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
-		return nil, fail(refusal.NoLeader, "cannot add a node yet: the metadata leader has not registered its own addresses; retry shortly")
+		return nil, fail(refusal.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
 	}
 	if err := s.recordVoters(ctx, h); err != nil {
 		return nil, err

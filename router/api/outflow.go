@@ -192,7 +192,7 @@ func (s *share) add(n int64) {
 		delete(s.of.byHost, s.host)
 	}
 	if s.bytes < 0 || s.of.bytes < 0 {
-		panic("response buffer: reserved byte count is negative")
+		panic("internal error: more bytes were released from the response buffer than were reserved")
 	}
 	if n < 0 && len(s.of.turns) > 0 {
 		s.of.serve(false)

@@ -107,13 +107,13 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 		}
 	case *multiraftv1.ReadRequest_TimestampMs:
 	default:
-		return badField("from", "the read request has no starting point; set offset, position or timestamp_ms")
+		return badField("from", "the read request has no starting point; set the offset, position or timestamp_ms field")
 	}
 	if req.ToOffset == nil {
 		return nil
 	}
 	if req.GetFollow() {
-		return badField("to_offset", "a read request cannot set both follow (keep reading new records) and to_offset")
+		return badField("to_offset", "a read request cannot both stop at an offset (to_offset) and keep waiting for new records (follow)")
 	}
 	if req.GetToOffset() < 0 {
 		return badField("to_offset", "%d is negative", req.GetToOffset())

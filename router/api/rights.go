@@ -168,7 +168,7 @@ func (q *asking) ask(method string, req any) error {
 	}
 	n, ok := needs[method]
 	if !ok {
-		return fail(refusal.NotAllowed, "access denied: this node does not know which permission gRPC method %s requires", method)
+		return fail(refusal.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)
 	}
 	return n.may(q, req)
 }

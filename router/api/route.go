@@ -204,7 +204,7 @@ func secondHand(n raftcore.NodeID, f *failure) *failure {
 	case refusal.Stopping:
 		return fail(refusal.NoLeader, "the leader, node %d, is shutting down", n)
 	case refusal.WrongCluster:
-		return fail(refusal.NoLeader, "cannot forward the request to node %d: its address now belongs to a different cluster: %s", n, f.message)
+		return fail(refusal.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
 	}
 	return f
 }

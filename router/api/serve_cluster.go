@@ -69,7 +69,7 @@ func (c cluster) meet(ctx context.Context) error {
 func (c cluster) mayServe(md metadata.MD) error {
 	for _, met := range md.Get(recoveryKey) {
 		if later, err := strconv.ParseUint(met, 10, 64); err == nil && later > c.recovery {
-			f := fail(refusal.WrongCluster, "cluster %q was recovered (multiraftd recover) without this node; do not use this node's data directory again", c.id)
+			f := fail(refusal.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}

@@ -31,7 +31,7 @@ func (s *topicService) renewSettings(ctx context.Context, topic *metav1.Topic) e
 	}) {
 		return nil
 	}
-	return fail(refusal.NoLeader, "the retention of topic %s was changed, but no leader has confirmed the change for %s. Until a partition's leader confirms the change, the previous retention may still delete records from that partition",
+	return fail(refusal.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
 		topic.GetName(), partitionList(left))
 }
 

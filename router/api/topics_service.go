@@ -63,7 +63,7 @@ func topicIDOf(table *dispatch.Table, req topicNamer) (uint64, error) {
 		return id, nil
 	}
 	if req.GetName() == "" {
-		return 0, badField("topic", "the request must set name or topic_id")
+		return 0, badField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
 	t, ok := table.Meta.TopicByName(req.GetName())
 	if !ok {

@@ -137,5 +137,5 @@ func (h *hearing) watchClock() {
 		h.cfg.Replica.Logger.Warn("clock skew: no majority of nodes agrees on the time, so time-based retention is paused; check NTP on all nodes")
 		return
 	}
-	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from the clocks of most nodes, so this node uses their time instead of its own; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
+	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from most other nodes, so the node is using the majority's time; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
 }

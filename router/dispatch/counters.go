@@ -42,15 +42,15 @@ func (c *Counters) Now() int64 {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("append_duration_seconds", "", "", "Latency of streamed gRPC appends and Kafka produce batches, from when this node accepts the append until it acknowledges it. Includes appends forwarded to another node.", c.Append.Read())
-	f("log_read_duration_seconds", "", "", "Time to read one chunk of records from storage.", c.Read.Read())
+	f("append_duration_seconds", "", "", "Time from accepting an append to acknowledging it, for Kafka produce batches and streamed gRPC appends. Includes appends forwarded to another node.", c.Append.Read())
+	f("log_read_duration_seconds", "", "", "Latency of one read of record batches from storage.", c.Read.Read())
 	f("log_read_end_duration_seconds", "", "", "Latency of looking up log end offsets on this node, including the time to confirm Raft leadership.", c.ReadEnd.Read())
 }
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("router_messages_unknown_group_total", "", "", "Times that another node sent messages for a Raft group that has no replica on this node.", c.UnknownGroup.Load())
-	f("router_peer_group_unknown_total", "", "", "Times that this node sent Raft messages to another node, and that node responded that it has no replica of the Raft group.", c.PeerGroupUnknown.Load())
+	f("router_peer_group_unknown_total", "", "", "Times that another node rejected Raft messages from this node because it has no replica of the Raft group.", c.PeerGroupUnknown.Load())
 	f("router_peer_replica_failed_total", "", "", "Times that another node reported that one of its replicas had failed.", c.PeerReplicaFailed.Load())
 	f("router_replicas_failed_total", "", "", "Replicas on this node that were stopped because an internal consistency check failed.", c.ReplicasFailed.Load())
 	f("router_replicas_damaged_total", "", "", "Replicas on this node that were permanently stopped because their stored data is corrupt.", c.ReplicasDamaged.Load())

@@ -227,7 +227,7 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 		}
 		ctx.Stop(h.PID)
 	default:
-		b.cfg.Replica.Logger.Error("replica not deleted: the cluster metadata requests the deletion of a replica that does not match the one on this node", "group", order.Group, "replica", order.Replica, "here", here)
+		b.cfg.Replica.Logger.Error("replica not deleted: the deletion request in the cluster metadata does not match this node's replica of the Raft group", "group", order.Group, "replica", order.Replica, "here", here)
 	}
 }
 

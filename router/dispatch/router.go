@@ -202,5 +202,5 @@ func (r *Router) childFailed(child *actor.PID, reason any) {
 
 // failed hears of a panic of the Router itself.
 func (r *Router) failed(_ *actor.PID, reason any) {
-	r.cfg.Writer.OnFailure(fmt.Errorf("the router failed: %v", reason))
+	r.cfg.Writer.OnFailure(fmt.Errorf("the message router of this node panicked: %v", reason))
 }

@@ -55,7 +55,7 @@ func checkComponents(all []kmsg.DescribeClientQuotasRequestComponent) error {
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool { return o.EntityType == c.EntityType }):
 			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for %s: use match type 0 (exact) with an entity name, or use match type 1 (default) or 2 (any) without a name", c.EntityType)}
+			return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, and match types 1 (default) and 2 (any) must not have a name", c.EntityType)}
 		}
 	}
 	return nil

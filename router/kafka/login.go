@@ -131,7 +131,7 @@ func (c *conn) prove(token []byte) (reply []byte, err error) {
 func (c *conn) provePlain(token []byte) error {
 	parts := strings.Split(string(token), "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
-		return errors.New("invalid SASL PLAIN message: the message must contain a user name and a password, and its authorization ID must be empty or equal to the user name")
+		return errors.New("invalid SASL PLAIN message: a user name and a password are required; the authorization ID, if set, must equal the user name")
 	}
 	c.proof.claimed = parts[1]
 	user, err := c.Passwords.Check(parts[1], parts[2])

@@ -11,7 +11,7 @@ import (
 
 var (
 	errShort = errors.New("the request is truncated")
-	errMany  = errors.New("an array length in the request is too large for the size of the request")
+	errMany  = errors.New("the request is malformed: a declared array length is too large for the size of the request")
 )
 
 // unpack reads what follows a request's correlation id: the client's name, tags, and the request itself.

@@ -76,7 +76,7 @@ const (
 
 // All has every setting that Kafka 4.1 has, by name.
 var All = []Setting{
-	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "The delete policy removes old records according to the retention limits. The compact policy keeps all records (no compaction runs) and allows no retention limits. The two policies cannot be combined.",
+	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "The delete policy removes old records according to the retention limits. The compact policy keeps every record, because log compaction is not implemented, and cannot be used with retention limits. The two policies cannot be combined.",
 		is("delete"), oneOf("delete", metadata.CompactedPolicy)},
 	{"compression.gzip.level", "compression.gzip.level", Int, Refused, asTheyCome, is("-1"), nil},
 	{"compression.lz4.level", "compression.lz4.level", Int, Refused, asTheyCome, is("9"), nil},

@@ -37,7 +37,7 @@ func (c Config) Validate(bad func(string, ...any)) {
 		bad("--oauth-issuer is missing: when --oauth-keys is set, you must also name the issuer whose tokens the node accepts")
 	}
 	if c.Audience == "" {
-		bad("--oauth-audience is missing: when --oauth-keys is set, you must also name the audience (aud claim) that tokens for this cluster contain")
+		bad("--oauth-audience is missing: when --oauth-keys is set, you must also set the audience (aud claim) that the node expects in tokens")
 	}
 	if !isURL(c.Keys) {
 		if _, err := c.load(context.Background()); err != nil {
