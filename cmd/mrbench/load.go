@@ -50,7 +50,7 @@ func newLoad(ctx context.Context, o *options, partitions int, p *load.Payload) (
 		}
 		l.producers = append(l.producers, producer{one})
 		if o.compression != client.NoCompression && !one.Compresses() {
-			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until its upgrade is finalized: run mrctl cluster finalize"), l.close())
+			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until its upgrade is finalized; run mrctl cluster finalize"), l.close())
 		}
 		if limit := one.RecordBytesMax(); o.size > limit {
 			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes", o.size, limit), l.close())

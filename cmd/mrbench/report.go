@@ -163,7 +163,7 @@ func stopsText(w io.Writer, s *load.Stops) {
 	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.All.Millis)
 	if len(s.Partitions) > 0 {
 		p := s.Partitions[0]
-		fmt.Fprintf(w, "; the longest time without an acknowledgment from a single partition was %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
+		fmt.Fprintf(w, "; the longest stall of a single partition was %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

@@ -37,7 +37,7 @@ func prepare(ctx context.Context, c *client.Client, o *options, reads bool, stde
 	}
 	t, err := see(ctx, c, o.topic)
 	if err == nil && o.partitions > 0 && t.partitions != int(o.partitions) {
-		err = fmt.Errorf("topic %s has %d partitions, not %d as --partitions requires", o.topic, t.partitions, o.partitions)
+		err = fmt.Errorf("topic %s has %d partitions, but --partitions is %d", o.topic, t.partitions, o.partitions)
 	}
 	return t, err
 }

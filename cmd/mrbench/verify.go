@@ -69,7 +69,7 @@ func (c *checker) check(partition int, r *client.Record) {
 	}
 	if last := &c.last[partition][id]; seq+1 < *last {
 		c.v.Reordered++
-		c.v.example("records of client %d are out of order: record %d is stored after record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
+		c.v.example("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
 	} else {
 		*last = seq + 1
 	}

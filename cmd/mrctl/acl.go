@@ -284,7 +284,7 @@ evaluates the ACLs even when authorization is disabled.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address; without this flag, the check ignores ACLs that apply only to a specific IP address")
+	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
 	return cmd
 }
 

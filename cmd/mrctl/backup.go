@@ -26,9 +26,10 @@ const backupHelp = `Back up topics with their records and settings, the committe
 groups, and users with their ACLs. The destination is a directory or an S3-compatible
 object store. The cluster stays online during the backup.
 
-With --keep N, each run copies only the new records and adds a restore point (a time
-that you can restore to); mrctl keeps the last N restore points. With --every 1h, mrctl
-runs a backup every hour, and retries failed backups, until you stop the command.
+With --keep N, each backup copies only the new records and adds a restore point, which
+is a time that you can restore to. mrctl keeps the last N restore points. With --every
+1h, mrctl runs a backup every hour until you stop the command. Failed backups are
+retried.
 
 --incremental adds only the new records to an earlier backup of the same cluster. Unless
 you pass --incremental, --keep or --every, the destination must be new or empty.

@@ -21,7 +21,7 @@ type placeFlags struct{ endpoint, region, credentials string }
 func (f *placeFlags) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&f.endpoint, "s3-endpoint", "", "`URL` of the object store, such as http://127.0.0.1:8333 (environment AWS_ENDPOINT_URL; default: Amazon S3)")
 	flags.StringVar(&f.region, "s3-region", "", "`region` of the bucket (environment AWS_REGION; default us-east-1)")
-	flags.StringVar(&f.credentials, "s3-credentials", "", "AWS credentials `file` (default: try the environment variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, then AWS_SHARED_CREDENTIALS_FILE, then ~/.aws/credentials)")
+	flags.StringVar(&f.credentials, "s3-credentials", "", "AWS credentials `file`. By default, mrctl tries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, then the file named in AWS_SHARED_CREDENTIALS_FILE, then ~/.aws/credentials")
 }
 
 // open returns the folder, or the part of a bucket, that somebody has typed.

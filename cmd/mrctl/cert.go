@@ -80,9 +80,8 @@ DIR/node-ID.key. The node uses the certificate for both client connections and
 connections to other nodes.
 
 Each HOST is a DNS name or IP address that clients or other nodes use to reach the node.
-The certificate is valid only for the node with the given ID. For a node that has not
-been assigned an ID yet, pass "any" as the ID, which makes the certificate valid for
-every node ID.`,
+The certificate is valid only for the node with the given ID. If the node has no ID yet,
+pass "any" to make the certificate valid for every node ID.`,
 		Example: examples(
 			"mrctl cert node certs 1 node1.example 10.0.0.1",
 			"mrctl cert node certs any node4.example",

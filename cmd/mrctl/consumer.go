@@ -109,8 +109,8 @@ func newConsumerDescribe(o *options) *cobra.Command {
 		Long: `Show a consumer group's members, and its committed offset and lag in each partition.
 
 LAG is the number of records after the committed offset. LAG-SECONDS is how long the
-oldest record after the committed offset has been waiting. If the consumer group is not
-keeping up, the output includes the likely cause and a suggested fix.`,
+oldest of those records has been waiting. If the consumer group is not keeping up, the
+output includes the likely cause and a suggested fix.`,
 		Example: examples("mrctl consumer describe billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -32,8 +32,8 @@ partition. The consumer group must have no members, so stop its consumers first.
 
 The reset applies immediately, and mrctl prints the previous and the new offsets. To
 undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
-resumes at the first record at or after TIME. A duration, such as --to 15m, means that
-long ago.`,
+resumes at the first record at or after TIME. With a duration, such as --to 15m, the
+group resumes from 15 minutes ago.`,
 		Example: examples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
@@ -166,7 +166,7 @@ func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multir
 }
 
 func errInUse(group string) error {
-	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers, or if they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
+	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
 }
 
 // withoutMembers says what to do when a group has members that it must not have.

@@ -84,7 +84,7 @@ func recoveryName(number uint64) string {
 func (l *lostRange) text(w io.Writer) {
 	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.Sure, l.End)
 	if l.Proven > l.End {
-		fmt.Fprintf(w, " The partition is known to have had records up to offset %d before the recovery.", l.Proven-1)
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.Proven-1)
 	}
 	fmt.Fprintln(w)
 }

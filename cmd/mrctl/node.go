@@ -87,7 +87,7 @@ func (o *options) followWith(cmd *cobra.Command, c *client.Client, what string, 
 			return nil
 		}
 		if time.Since(changed) > o.timeout {
-			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster; rerun the command to keep watching", what, o.timeout, last)
+			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster. Rerun the command to keep watching", what, o.timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():

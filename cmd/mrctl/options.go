@@ -50,9 +50,9 @@ func (o *options) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
 	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
 	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` to expect in the nodes' certificates, instead of the host in --addr; enables TLS, using the system CAs unless --tls-ca is set (environment "+tlsEnv+"SERVER_NAME)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(flags)
-	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; for the append, read, backup and restore commands, the maximum time without progress")
+	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
 	flags.StringVarP(&o.output, "output", "o", "text", "output `format`: text or json")
 }
 

@@ -161,7 +161,7 @@ func (o *options) keepCopies(cmd *cobra.Command, topic string, p uint32, nodes [
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
-		return usage(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d: list all nodes that should have a replica in --to, or add --fewer-copies to confirm",
+		return usage(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d. In --to, list every node that should have a replica, or add --fewer-copies to confirm the reduction",
 			topic, p, len(now), now, len(nodes)))
 	})
 }

@@ -82,7 +82,7 @@ func newRead(o *options) *cobra.Command {
 	f := cmd.Flags()
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
 	f.StringVar(&r.from, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
-	f.StringVar(&r.to, "to", "end", "stop reading at this `offset` (exclusive); with \"end\" or \"latest\", stop at the end offset that each partition had when the command started")
+	f.StringVar(&r.to, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
 	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
 	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")

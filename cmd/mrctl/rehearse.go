@@ -84,7 +84,7 @@ to the system's temporary directory unless you set --work-dir.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.until, "until", "", "test a point-in-time restore: restore only the records that the cluster stored before this `TIME`")
+	f.StringVar(&r.until, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
 	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.binary, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
 	f.StringVar(&r.dir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
@@ -237,7 +237,7 @@ func startRehearsal(ctx context.Context, binary, dir string) (*rehearsalCluster,
 		started <- err
 		if err == nil {
 			r.err = cmd.Wait()
-			lost(errors.New("the temporary multiraftd process for the test restore exited"))
+			lost(errors.New("the multiraftd process started for the test restore has exited"))
 		}
 		close(r.ended)
 	}()

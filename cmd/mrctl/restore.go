@@ -18,19 +18,21 @@ const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics
 settings, and appends each record exactly once, with its original key, value, headers,
 timestamp and offset.
 
-mrctl also restores the committed offsets of consumer groups. mrctl skips a consumer
-group if it has members in the target cluster, or already has committed offsets there
-that differ from the backup. By default, users and ACLs are restored only if the target
-cluster has no ACLs and at most one user; --users overrides this.
+mrctl also restores the committed offsets of consumer groups. It skips consumer groups
+that have members in the target cluster. It also skips groups whose committed offsets in
+the target cluster differ from the backup.
+
+By default, users and ACLs are restored only if the target cluster has no ACLs and at
+most one user. Use --users to override that default.
 
 --until TIME does a point-in-time restore: mrctl restores only the data that the cluster
 stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
 2026-12-24T10:00:00Z, or in local time as "2026-12-24 10:00".
 
 mrctl verifies the whole backup before it changes anything. The topics to restore must
-not exist in the cluster yet, except when you resume an interrupted restore of the same
-backup. To resume, rerun the command: mrctl compares the restored records with the
-backup and appends the missing records.`
+not exist in the cluster yet. The exception is an interrupted restore of the same
+backup, which you resume by rerunning the command. mrctl then compares the restored
+records with the backup and appends the missing records.`
 
 func newRestore(o *options) *cobra.Command {
 	r := backup.RestoreOptions{}
@@ -88,7 +90,7 @@ func newRestore(o *options) *cobra.Command {
 	f := cmd.Flags()
 	at.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
-	f.StringVar(&users, "users", "", "`policy` for restoring users and ACLs: \"add\" restores those missing from the cluster, \"none\" restores none (default: \"none\" if you pass --topic or the cluster already has ACLs or more than one user, otherwise \"add\")")
+	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	bindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
@@ -143,7 +145,7 @@ func sayUnfinished(out io.Writer, restored []backup.Restored) {
 			names += " (possibly created)"
 		}
 	}
-	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. To undo it, delete the topics that it created with mrctl topic delete. Topics created:%s\n", names)
+	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
 }
 
 func printRestored(o *options, cmd *cobra.Command, restored []backup.Restored) error {

@@ -50,7 +50,7 @@ func parseAge(s string) (time.Duration, error) {
 	case err != nil:
 		return 0, fmt.Errorf("%w, or %s", err, unlimited)
 	case d < time.Millisecond || d%time.Millisecond != 0:
-		return 0, errors.New("the retention time must be " + unlimited + " or a duration of at least 1ms, with no fraction of a millisecond")
+		return 0, errors.New("the retention time must be " + unlimited + " or a duration of at least 1ms, in whole milliseconds")
 	}
 	return d, nil
 }

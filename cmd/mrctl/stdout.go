@@ -9,7 +9,7 @@ import (
 )
 
 // errUnread ends an append whose receipts nobody reads any more.
-var errUnread = errors.New("stopped producing before the end of stdin: cannot print the --receipt output because stdout was closed")
+var errUnread = errors.New("stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")
 
 // stdout has a reader that may go away, as head does. It has seen enough then: what follows is dropped, and a
 // command's exit code is what it would have been. Those that write for as long as there is something to write

@@ -108,8 +108,8 @@ func newTopicDescribe(o *options) *cobra.Command {
 		Long: `Show a topic's settings and the leader, replicas and offsets of each partition.
 
 The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
-replica does not vote yet. The GROUP column is the ID of the partition's Raft group,
-which you can pass to "mrctl group describe".`,
+replica is not yet a Raft voter. The GROUP column is the ID of the partition's Raft
+group, which you can pass to "mrctl group describe".`,
 		Example: examples("mrctl topic describe orders"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

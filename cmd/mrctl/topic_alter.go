@@ -44,17 +44,17 @@ const topicAlterHelp = `Change a topic's retention, partition count or replicati
 omit are unchanged.
 
 If you lower a retention limit, all replicas immediately and permanently delete the
-records beyond the new limit; mrctl does not ask for confirmation. If you raise a
-retention limit, the old limit stops applying by the time the command returns.
+records beyond the new limit. mrctl does not ask for confirmation. If you raise a
+retention limit, the new limit is in effect when the command returns.
 
 The partition count can only increase. Adding partitions changes which partition a key
 maps to, so per-key ordering is not preserved across the change. Producers start using
 the new partitions within a minute.
 
-With --replicas, the cluster adds or removes replicas a few partitions at a time, and
-mrctl waits until every partition has the requested number of replicas. To fix a
-partition that has the wrong number of replicas after "mrctl partition move", set
---replicas to the topic's current replication factor.`
+With --replicas, the cluster adds or removes replicas a few partitions at a time. mrctl
+waits until every partition has the requested number of replicas. If "mrctl partition
+move" left a partition with too few or too many replicas, set --replicas to the topic's
+current replication factor to correct the count.`
 
 func newTopicAlter(o *options) *cobra.Command {
 	var keep retentionFlags

@@ -32,9 +32,9 @@ func newTopicCreate(o *options) *cobra.Command {
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
-mrctl uses the same default partition count and replication factor as topic
-auto-creation by Kafka clients. Unlike auto-created topics, topics that mrctl creates
-have unlimited retention by default.`,
+The default partition count and replication factor are the same as for topics that Kafka
+clients auto-create. The default retention differs: it is unlimited for topics that
+mrctl creates.`,
 		Example: examples(
 			"mrctl topic create orders",
 			"mrctl topic create events --partitions 12 --replication-factor 3 --retention 7d",
@@ -84,7 +84,7 @@ func createWithDefaultReplicas(ctx context.Context, c *client.Client, create fun
 	}
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d, so set a lower one with --replicas; mrctl could not choose one because the cluster status request failed: %w", topicdefaults.Replicas, err)
+		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w", topicdefaults.Replicas, err)
 	}
 	nodes := uint32(len(status.GetNodes()))
 	if nodes >= topicdefaults.Replicas {

@@ -128,7 +128,7 @@ func (o *options) undelete(cmd *cobra.Command, u client.Undelete) error {
 			return err
 		}
 		if n := t.GetRulesLeft(); n > 0 {
-			fmt.Fprintf(o.stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; to add them, run mrctl acl as a user with the alter permission on the cluster\n", n, t.GetName())
+			fmt.Fprintf(o.stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; add them with mrctl acl, which requires the alter permission on the cluster\n", n, t.GetName())
 		}
 		v := struct {
 			Name  string `json:"name"`
@@ -207,7 +207,7 @@ DURATION ago is purged immediately.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keep, err := time.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
-				return usage(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0, with no fraction of a millisecond", args[0]))
+				return usage(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0 that is a whole number of milliseconds", args[0]))
 			}
 			return o.call(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {

@@ -39,7 +39,7 @@ type newPassword struct {
 const passwordFlag = "password-file"
 
 func (p *newPassword) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password; to pass your own login password, put another --password-file directly after mrctl")
+	cmd.Flags().StringVar(&p.file, passwordFlag, "", "`file` that contains the user's new password. Your own login password goes before the command: mrctl --password-file FILE user ...")
 	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
 	cmd.MarkFlagsMutuallyExclusive(passwordFlag, "generate")
 }

@@ -108,8 +108,8 @@ clients. Clients that exceed the quota are throttled. If you omit --append or --
 that quota is unchanged.
 
 Use --all to show or change the default quota, which applies to each user that has no
-individual quota. Unauthenticated clients count together as one user with the default
-quota.`,
+individual quota. All unauthenticated clients share one default quota, as if they were
+one user.`,
 		Example: examples(
 			"mrctl user quota billing",
 			"mrctl user quota billing --append 10MB/s --read unlimited",
@@ -121,7 +121,7 @@ quota.`,
 			case ofAll == (len(args) == 1):
 				return usage(errors.New("user quota needs either a user name or --all"))
 			case ofAll && (typed.appends == asAll || typed.reads == asAll):
-				return usage(errors.New("the default quota (--all) cannot itself be set to \"" + asAll + "\"; set --append or --read to a rate such as 10MB/s, or to " + unlimited))
+				return usage(errors.New("\"" + asAll + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + unlimited))
 			}
 			if err := typed.change(new(multiraftv1.UserQuota)); err != nil {
 				return err

@@ -22,7 +22,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 		faults = append(faults, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
 	}
 	if second != nil {
-		bad(second.Line, "a second YAML document begins here and would be ignored: remove this line")
+		bad(second.Line, "a second YAML document begins here, and its settings would be ignored: remove this document separator")
 	}
 	switch {
 	case root == nil:

@@ -73,8 +73,8 @@ func devCommand() *cobra.Command {
 	}
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory that keeps the data between runs (default: a temporary directory)")
-	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base for port numbers: node N listens on base+N for gRPC clients, base+10+N for peers and base+20+N for HTTP")
-	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; each further node uses the next port; 0 disables Kafka (default 9092, or --base-port plus 30 if that flag is set)")
+	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base port number: node N listens on base+N (gRPC clients), base+10+N (other nodes) and base+20+N (HTTP)")
+	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka (default: base+30 if --base-port is set, otherwise 9092)")
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	return cmd
 }

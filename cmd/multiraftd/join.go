@@ -53,14 +53,14 @@ func readInvitation(r io.Reader) (to invitation, err error) {
 	decoder := json.NewDecoder(io.LimitReader(r, invitationBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.Join == "" {
-		return to, usageFault("standard input is not a join file created by multiraftd open: run that command on the machine where the cluster was created, and pass the file that it writes")
+		return to, usageFault("standard input is not a join file created by multiraftd open. To get a join file, run multiraftd open on the machine where the cluster was created")
 	}
 	return to, nil
 }
 
 func (m *machine) join(ctx context.Context, to invitation) error {
 	if m.isOpen() {
-		return usageFault("cannot join a cluster: this node already advertises the peer address %s to other machines; multiraftd join requires a node that is still configured for local connections only", m.settings.String("advertise-peer"))
+		return usageFault("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.String("advertise-peer"))
 	}
 	if err := reach(ctx, to.Join); err != nil {
 		return err

@@ -141,7 +141,7 @@ func (m *machine) stop(ctx context.Context) error {
 	}
 	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
 	if err != nil {
-		return fmt.Errorf("stop the node on this machine first: it appears to be running, because its client address is unavailable: %w", err)
+		return fmt.Errorf("stop the node on this machine first: the node appears to be running, because this command cannot listen on the node's client address: %w", err)
 	}
 	return listener.Close()
 }

@@ -27,7 +27,7 @@ func (s *supervisor) notify(state string) {
 }
 
 func (s *supervisor) starting() {
-	s.notify("STATUS=starting: on its first start, the node waits until it can reach the nodes in --bootstrap or --join")
+	s.notify("STATUS=starting: a new node waits until it can reach the nodes listed in --bootstrap or --join")
 }
 
 func (s *supervisor) ready() { s.notify(daemon.SdNotifyReady + "\nSTATUS=ready") }

@@ -41,9 +41,9 @@ func recoverCommand() *cobra.Command {
 			"nodes first, then run the command on each surviving data directory.\n\n" +
 			"Without --apply, the command changes nothing. It lists the affected partitions and prints the\n" +
 			"next command to run. With --apply, the most recent surviving replica of each affected partition\n" +
-			"becomes its only replica. Records that only the lost disks held are gone, even if acknowledged.\n\n" +
-			"Do not use this command if a majority of every partition's replicas is still readable. Start\n" +
-			"those nodes instead, and no data is lost.",
+			"becomes its only replica. Records stored only on the lost disks are gone, even acknowledged ones.\n\n" +
+			"Do not use this command if every partition still has a majority of its replicas on readable\n" +
+			"disks. Start the nodes with those disks instead, which loses no data.",
 		Args: cobra.NoArgs,
 		Example: `  # Show what a recovery would do.
   multiraftd recover --data-dir /var/lib/multiraftd/data
@@ -52,7 +52,7 @@ func recoverCommand() *cobra.Command {
   multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
-	cmd.Flags().StringVar(&o.report, "report", "", "write a report of this node's replicas to `file`, for use with --reports on the other surviving nodes")
+	cmd.Flags().StringVar(&o.report, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
 	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.apply, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")

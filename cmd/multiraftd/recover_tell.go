@@ -71,7 +71,7 @@ func (r *recoverer) silent(ctx context.Context, n recovery.Node) error {
 	if answer, err := transport.Probe(ctx, n.Peer, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
 		return nil
 	}
-	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. Stop that node first. If that node's disk is intact, the cluster may not need a recovery: leave that node running and start this node normally", n.ID, n.Peer)}
+	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. If that node's disk is intact, you may not need a recovery: just start this node normally. To recover anyway, first stop the running node", n.ID, n.Peer)}
 }
 
 // contacts are where the other nodes are that are left.
@@ -110,10 +110,10 @@ func (r *recoverer) tellGroups() {
 		g := &r.plan.Groups[i]
 		where, sure, end, lost := fmt.Sprintf("node %d", g.Node), "-", "-", "-"
 		if g.Empty {
-			where = fmt.Sprintf("no replica survives; node %d will start an empty one", g.Node)
+			where = fmt.Sprintf("no replica survives; node %d will create an empty replica", g.Node)
 		}
 		if g.Damaged != 0 {
-			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will start an empty one", g.Damaged, g.Node)
+			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.Damaged, g.Node)
 		}
 		if g.Topic != 0 {
 			sure, end = fmt.Sprint(g.Sure), fmt.Sprint(g.End)
@@ -156,7 +156,7 @@ func (r *recoverer) tellBack() {
 
 // tellMissing says what to type for either answer to what became of the nodes without a report.
 func (r *recoverer) tellMissing() {
-	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. If such a node still has a readable disk, stop the node and copy its report to this machine. To write the report, run on that node's machine:\n\n", nodes(r.plan.Missing))
+	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", nodes(r.plan.Missing))
 	var files []string
 	for _, n := range r.plan.Missing {
 		files = append(files, reportName(n.ID))
@@ -164,7 +164,7 @@ func (r *recoverer) tellMissing() {
 	}
 	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
 		quoted(r.dataDir), reportName(r.own.Node), strings.Join(append(r.reportsAt(r.own.Node), files...), ","))
-	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks and will never be started again, run on this machine:\n\n    %s\n",
+	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
 		r.line(quoted(r.dataDir), r.own.Node, append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)))
 }
 
@@ -173,7 +173,7 @@ func (r *recoverer) tellApplied() {
 	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.plan.Number, r.own.Node, r.copied)
 	for _, n := range r.plan.Left {
 		if n.ID != r.own.Node {
-			fmt.Fprintf(r.out, "If you have not yet applied the recovery on the machine of node %d, run the following command there. Its output must show the same recovery ID, %s:\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
+			fmt.Fprintf(r.out, "Apply the recovery on the machine of node %d too, unless you already have. The following command must print the same recovery ID there (%s):\n\n    %s\n\n", n.ID, r.plan.Number, r.line("DIR", n.ID, r.plan.Lost))
 		}
 	}
 	var join string

@@ -65,10 +65,11 @@ var allSettings = []setting{
 			"client certificates. See [Kafka compatibility](kafka.md)."},
 	{name: "advertise-kafka", list: true,
 		usage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
-		about: "This setting corresponds to Kafka's `advertised.listeners` and defaults to `kafka-addr`. " +
-			"Clients must be able to reach the advertised addresses. Addresses are matched by their " +
-			"order in the list. For example, a client that connects to the second Kafka listener " +
-			"receives the second advertised address of every node."},
+		about: "This setting corresponds to Kafka's `advertised.listeners` and defaults to " +
+			"`kafka-addr`. Clients must be able to reach the advertised addresses. The advertised " +
+			"addresses must be in the same order as the listeners in `kafka-addr`. For example, a " +
+			"client that connects to the second Kafka listener receives the second advertised address " +
+			"of every node."},
 	{name: "kafka-auto-create", value: "true", isSet: true,
 		usage: "create a topic automatically when a Kafka client requests a topic that does not exist",
 		about: "An automatically created topic has 4 partitions, a replication factor of 3 (or the " +
@@ -81,15 +82,15 @@ var allSettings = []setting{
 			"you can keep or remove `bootstrap`."},
 	{name: "join", list: true,
 		usage: "join an existing cluster through these nodes: peer or client addresses (host:port,...)",
-		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. If the data " +
-			"directory is empty, `join` also cannot be combined with `node-id`, because the cluster " +
-			"assigns the ID.\n\nIf most nodes of a cluster change address at the same time, list " +
-			"their new peer addresses in `join` so that the nodes can find each other. Nodes that " +
-			"have changed address cannot be found through their client addresses."},
+		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. Do not set " +
+			"`node-id` when a node joins with an empty data directory, because the cluster assigns the " +
+			"ID.\n\nIf most nodes of a cluster change address at the same time, list their new peer " +
+			"addresses in `join` so that the nodes can find each other. Client addresses do not work " +
+			"for this purpose."},
 	{name: "replace-after", value: "5m0s",
 		usage: "how long a node can be down before its replicas move to other nodes; 0 means never",
-		about: "A shorter time restores the replication factor sooner, but makes it more likely that a " +
-			"brief outage causes unnecessary copying of replicas."},
+		about: "With a shorter time, the cluster restores the replication factor sooner, but may copy " +
+			"replicas needlessly after a brief outage."},
 	{name: "rack",
 		usage: "rack or availability zone of this node; replicas are spread across racks",
 		about: "The value is any UTF-8 text of up to 512 bytes. For replica placement, all nodes that " +
@@ -114,15 +115,14 @@ var allSettings = []setting{
 			"network bandwidth for clients."},
 	{name: "client-connections-max", value: "0",
 		usage: "maximum connections to --client-addr; 0 derives the limit from memory and the open file limit",
-		about: "If the value is 0, the connection limit is the node's memory in MiB or half of the open " +
-			"file limit, whichever is lower. Each connection is budgeted at 128 KiB, so the default " +
-			"limit allows connections to use an eighth of the node's memory. A node refuses to start " +
-			"if `client-connections-max` exceeds half of the open file limit. A single client host, " +
-			"such as a gateway or load balancer, can use at most three quarters of the connection " +
-			"limit.\n\nWhen the connection limit is reached, the node still accepts 64 extra " +
-			"connections for admin requests, so that `mrctl` keeps working. The node also accepts 64 " +
-			"connections above the limit from other nodes of the cluster. The connection limit also " +
-			"applies to each Kafka listener separately."},
+		about: "If the value is 0, the node allows one connection per MiB of memory, up to half of " +
+			"the open file limit. The node budgets 128 KiB per connection, so by default connections " +
+			"can use an eighth of its memory. A node refuses to start if `client-connections-max` " +
+			"exceeds half of the open file limit. A single client host, such as a gateway or load " +
+			"balancer, can use at most three quarters of the connection limit.\n\nWhen the connection " +
+			"limit is reached, the node still accepts 64 extra connections for admin requests, so that " +
+			"`mrctl` keeps working. Another 64 extra connections are reserved for other nodes of the " +
+			"cluster. Each Kafka listener has a separate connection limit of the same size."},
 	{name: "memory", value: "auto",
 		usage: "memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit",
 		about: "The limit covers the whole process and must be at least 256MiB. With a limit below 4 " +
@@ -154,41 +154,40 @@ var allSettings = []setting{
 	{name: "trace-ratio",
 		usage: "fraction (0 to 1) of appends to trace when the client sends no trace context",
 		about: "If `trace-ratio` is empty, the `OTEL_TRACES_SAMPLER` environment variable controls " +
-			"sampling. If both are unset, the node traces 1% of appends when it exports traces, and " +
-			"none otherwise. An append that carries a trace context follows the client's sampling " +
-			"decision."},
+			"sampling. If both are unset, a node that exports traces samples 1% of appends. A node " +
+			"that does not export traces samples none. An append that carries a trace context follows " +
+			"the client's sampling decision."},
 	{name: "client-tls-cert", path: true,
 		usage: "PEM certificate file for --client-addr; empty means plaintext",
 		about: "This setting requires `client-tls-key`. The file contains the node's certificate " +
-			"followed by any intermediate certificates. The node presents this certificate to " +
-			"clients. When this node connects to another node's `client-addr`, it presents the same " +
-			"certificate as its client certificate. Connections use TLS 1.3. Enable client TLS on all " +
-			"nodes or on none.\n\nYou can replace a certificate without a restart, because the node " +
-			"checks its certificate, key and CA files for changes at each TLS handshake. See " +
-			"[TLS](tls.md)."},
+			"followed by any intermediate certificates. The node presents this certificate to clients. " +
+			"The node also uses it as a client certificate when connecting to another node's " +
+			"`client-addr`. Connections use TLS 1.3. Enable client TLS on all nodes or on none.\n\nYou " +
+			"can replace a certificate without a restart, because the node checks its certificate, key " +
+			"and CA files for changes at each TLS handshake. See [TLS](tls.md)."},
 	{name: "client-tls-key", path: true,
 		usage: "PEM private key file for --client-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
 	{name: "client-tls-ca", path: true,
 		usage: "PEM file with the CAs that sign client certificates; enables mutual TLS for clients",
-		about: "If `client-tls-ca` is empty, clients need no certificate. When a node connects to the " +
-			"client address of another node, it verifies the server certificate against these CAs. If " +
-			"`client-tls-ca` is empty, the node uses the system's CAs for that check."},
+		about: "A node also uses these CAs to verify another node's certificate when it connects to " +
+			"that node's `client-addr`. If `client-tls-ca` is empty, clients need no certificate, and " +
+			"nodes use the system's CAs for that verification."},
 	{name: "peer-tls-cert", path: true,
 		usage: "PEM certificate file for --peer-addr; empty means plaintext",
-		about: "This setting requires `peer-tls-key` and `peer-tls-ca`. Nodes connect to each other with " +
-			"mutual TLS 1.3 and verify host names. The certificate must be valid for both server and " +
-			"client authentication. A URI subject alternative name such as `multiraftd://node/3` " +
-			"binds the certificate to node 3. A certificate without a `multiraftd://node/` URI is not " +
-			"bound to a node ID, so any node can use it."},
+		about: "This setting requires `peer-tls-key` and `peer-tls-ca`. Nodes connect to each other " +
+			"with mutual TLS 1.3 and verify host names. The certificate must be valid for both server " +
+			"and client authentication. A URI subject alternative name such as `multiraftd://node/3` " +
+			"binds the certificate to node 3. Any node can use a certificate that has no " +
+			"`multiraftd://node/` URI."},
 	{name: "peer-tls-key", path: true,
 		usage: "PEM private key file for --peer-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
 	{name: "peer-tls-ca", path: true,
 		usage: "PEM file with the CAs that sign node certificates",
-		about: "Restrict who can obtain certificates from the CAs in `peer-tls-ca`. The holder of such a " +
-			"certificate can act as a cluster node if the certificate is valid for both server and " +
-			"client authentication."},
+		about: "Restrict who can obtain certificates from the CAs in `peer-tls-ca`. Any certificate " +
+			"from these CAs that allows both server and client authentication lets its holder act as a " +
+			"cluster node."},
 	{name: "authorization", value: "off",
 		usage: "whether a new cluster enforces ACLs: on or off",
 		about: "With `on`, a new cluster starts with authorization enabled and denies requests that no " +
@@ -202,11 +201,12 @@ var allSettings = []setting{
 		about: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
 			"name of a client certificate. Use the same list on all nodes."},
 	{name: "user",
-		usage: "user that this node logs in as to join a cluster with authorization enabled, or the first user to create in a new cluster",
-		about: "A new cluster creates this user only if it is started with `--authorization on`. A node " +
-			"that joins a cluster logs in with `user` and the password. The node stops using the " +
-			"password once it has a TLS certificate that contains its node ID. Both `multiraftd` and " +
-			"`mrctl` read the user name from the `MULTIRAFT_USER` environment variable."},
+		usage: "user name for joining a cluster that has authorization enabled; in a new cluster, the name of the first user to create",
+		about: "A new cluster creates this user only if you start the cluster with `--authorization " +
+			"on`. A joining node logs in with this user name and its password. Once the node has a TLS " +
+			"certificate that contains its node ID, the node stops using the password. Both " +
+			"`multiraftd` and `mrctl` read the user name from the `MULTIRAFT_USER` environment " +
+			"variable."},
 	{name: "password-file", path: true,
 		usage: "`file` that contains the password for --user",
 		about: "The file contains the password on a single line. Without a password file, the node reads " +
@@ -223,9 +223,8 @@ var allSettings = []setting{
 			"enabled, because ACLs then control HTTP access. See [Web console](console.md)."},
 	{name: "metrics-open", value: "false", isSet: true,
 		usage: "serve /metrics without authentication",
-		about: "`metrics-open` has no effect while authorization is disabled. With `metrics-open`, " +
-			"unauthenticated clients can see the names of topics and consumer groups in metric " +
-			"labels."},
+		about: "`metrics-open` matters only when authorization is enabled. With `metrics-open`, " +
+			"unauthenticated clients can see the names of topics and consumer groups in metric labels."},
 	{name: "oauth-keys", path: true,
 		usage: "file or https URL of the JSON Web Key Set (JWKS) used to verify OAuth tokens; empty disables OAuth",
 		about: "When `oauth-keys` is set, Kafka clients can authenticate with SASL/OAUTHBEARER. The " +
@@ -244,15 +243,15 @@ var allSettings = []setting{
 		about: "If the claim has the value `alice`, ACLs refer to the client as `User:alice`."},
 	{name: "tls-optional", value: "false", isSet: true,
 		usage: "accept plaintext as well as TLS, while migrating a cluster to TLS",
-		about: "With `tls-optional`, every TLS listener of the node also accepts plaintext connections. " +
-			"The node also uses plaintext to connect to nodes that have no TLS yet. Without " +
-			"`tls-optional`, client TLS must be enabled on all nodes or on none, and so must peer " +
-			"TLS. See [TLS](tls.md) for the migration steps."},
+		about: "With `tls-optional`, every TLS listener of the node also accepts plaintext " +
+			"connections. The node also uses plaintext to connect to nodes that have no TLS yet. " +
+			"Without `tls-optional`, you must enable client TLS on all nodes or on none. The same rule " +
+			"applies to peer TLS. See [TLS](tls.md) for the migration steps."},
 	{name: "insecure", value: "false", isSet: true,
 		usage: "allow a non-loopback --peer-addr without authentication or encryption",
 		about: "Use `insecure` only on a trusted network, because any host that can reach the peer " +
-			"address can impersonate a node. With peer TLS enabled, you need `insecure` only while " +
-			"`tls-optional` is set, because the peer address then also accepts plaintext."},
+			"address can impersonate a node. You also need `insecure` when you combine peer TLS with " +
+			"`tls-optional`, because the peer address then still accepts plaintext."},
 }
 
 func defineStartFlags(f *pflag.FlagSet) {

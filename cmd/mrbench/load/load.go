@@ -13,7 +13,7 @@ import (
 const progressInterval = 5 * time.Second
 
 // errOver ends a load whose time or input is over.
-var errOver = errors.New("the benchmark's duration or input has ended")
+var errOver = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
 
 // Config says what load. Partitions, Clients and Window are required.
 type Config struct {
