@@ -36,7 +36,7 @@ func (a *applier) openMachine() error {
 	}
 	a.machine, err = a.cfg.OpenMachine(v, store.MachinePrefix(a.cfg.Group, a.log.Generation()))
 	if records, ok := a.machine.(Records); ok && err == nil && records.Discarded() > a.state.Applied {
-		err = fmt.Errorf("%w: retention has discarded Raft entries up to index %d, which is past the last applied index %d", store.ErrDamaged, records.Discarded(), a.state.Applied)
+		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it only through index %d", store.ErrDamaged, records.Discarded(), a.state.Applied)
 	}
 	if _, ok := a.machine.(*coordinator.Machine); ok {
 		a.cfg.Keep = coordinatorKeep

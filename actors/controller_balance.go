@@ -167,7 +167,7 @@ func (l *leadersPlan) explain() {
 		f := Finding{
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicas, n, s.example),
-			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them: each is down, draining, low on disk space or already has a replica of the same Raft group", n, s.reason),
+			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, low on disk space, or already in the same Raft group", n, s.reason),
 			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + l.someAddr(n),
 		}
 		if l.draining(n) {

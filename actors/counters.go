@@ -97,8 +97,8 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 		name string
 		d    *measure.Durations
 	}{{"queue", &c.StageQueue}, {"fsync", &c.StageFsync}, {"commit", &c.StageCommit}, {"apply", &c.StageApply}} {
-		f("append_stage_duration_seconds", "stage", s.name, "Append latency on the leader, by stage: queue (from accepting the append to proposing it to Raft), "+
-			"fsync (from the proposal to the leader's fsync), commit (from the proposal to fsync on a majority), apply (from the commit until the entry is applied).", s.d.Read())
+		f("append_stage_duration_seconds", "stage", s.name, "Append latency on the leader, by stage. queue: from accepting the append to proposing it to "+
+			"Raft. fsync: from the proposal to the leader's fsync. commit: from the proposal to fsync on a majority. apply: from commit to apply.", s.d.Read())
 	}
 	f("replica_entry_appends", "", "", "Number of client appends and internal commands batched into each Raft log entry.", c.EntryAppends.Read())
 	f("replica_replication_duration_seconds", "", "", "Time from sending Raft entries to a follower until the follower has fsynced them. Only one message per follower is timed at a time.", c.Replication.Read())
@@ -123,10 +123,10 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_elections_total", "", "", "Leader elections started by replicas on this node.", c.Elections.Load())
 	f("replica_term_changes_total", "", "", "Raft term changes seen by replicas on this node.", c.TermChanges.Load())
 	f("replica_leaders_gone_total", "", "", "Times a replica on this node stopped following its leader because the leader's process had exited.", c.LeadersGone.Load())
-	f("replica_quiet_starts_total", "", "", "Times an idle replica on this node was quiesced.", c.QuietStarts.Load())
-	f("replica_quiet_ends_total", "", "", "Times a quiesced replica on this node became active again.", c.QuietEnds.Load())
+	f("replica_quiet_starts_total", "", "", "Times an idle replica on this node was quiesced (paused its Raft heartbeats and timers).", c.QuietStarts.Load())
+	f("replica_quiet_ends_total", "", "", "Times a quiesced (idle) replica on this node resumed its Raft heartbeats and timers.", c.QuietEnds.Load())
 	f("kafka_rebalances_total", "", "", "Consumer group rebalances on this node's coordinators.", c.Rebalances.Load())
-	f("replica_leader_messages_held_total", "", "", "Raft heartbeat and append messages that leaders on this node did not send because the disk was stalled (no fsync completed within an election timeout).", c.LeaderMessagesHeld.Load())
+	f("replica_leader_messages_held_total", "", "", "Raft heartbeat and append messages that leaders on this node did not send because no fsync had completed within an election timeout.", c.LeaderMessagesHeld.Load())
 	f("replica_membership_changes_total", "", "", "Raft membership changes proposed by leaders on this node.", c.Changes.Load())
 	f("replica_transfers_total", "", "", "Leadership transfers started by leaders on this node.", c.Transfers.Load())
 	f("replica_transfers_failed_total", "", "", "Leadership transfers that failed because the target replica did not become leader.", c.TransfersLost.Load())
@@ -134,7 +134,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_snapshots_ended_total", "result", "installed", "Finished snapshot transfers from leaders on this node, by result.", c.SnapshotsSent.Load())
 	f("replica_snapshots_ended_total", "result", "failed", "Finished snapshot transfers from leaders on this node, by result.", c.SnapshotsFailed.Load())
 	f("replica_snapshots_begun_total", "", "", "Snapshots that replicas on this node started to receive.", c.SnapshotsBegun.Load())
-	f("replica_snapshot_chunks_total", "", "", "Snapshot chunks that this node received and stored for later installation.", c.SnapshotChunks.Load())
+	f("replica_snapshot_chunks_total", "", "", "Chunks of Raft snapshots that this node received and wrote to disk.", c.SnapshotChunks.Load())
 	f("replica_snapshot_chunks_refused_total", "", "", "Snapshot chunks that this node rejected because their content was invalid.", c.ChunksRefused.Load())
 	f("replica_snapshots_installed_total", "", "", "Snapshots installed by replicas on this node.", c.SnapshotsInstalled.Load())
 	f("replica_snapshots_dropped_total", "", "", "Fully or partly received snapshots that this node discarded without installing them.", c.SnapshotsDropped.Load())
@@ -148,6 +148,6 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("controller_transfers_total", "", "", "Leadership transfers requested by the controller on this node.", c.ControllerTransfers.Load())
 	f("log_commits_total", "", "", "Write batches stored in the Raft logs on this node, with or without an fsync. One batch combines the writes of many Raft groups.", c.Commits.Load())
 	f("log_syncs_total", "", "", "Fsyncs requested for Raft log writes on this node. One fsync covers a batch of writes from many Raft groups.", c.Syncs.Load())
-	f("log_synced_appends_total", "", "", "Raft log writes by replicas on this node that required an fsync. A write can hold many entries, and many writes can share one fsync.", c.SyncedAppends.Load())
+	f("log_synced_appends_total", "", "", "Raft log writes on this node that required an fsync. A write can hold many entries, and many writes can share one fsync.", c.SyncedAppends.Load())
 	f("log_write_failures_total", "", "", "Raft log writes that failed on this node. The node stops after the first failure.", c.WriteFailures.Load())
 }

@@ -28,7 +28,7 @@ var (
 	// ErrDiskStalled: the leader's disk has not synced for an election timeout. Nothing was stored.
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
 	// ErrNoTime: the leader has not heard the clocks of most voters since its node started. Nothing was stored.
-	ErrNoTime = errors.New("the leader cannot accept appends yet: to timestamp records, it first needs the current time from a majority of the voters")
+	ErrNoTime = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
 	// ErrTooLarge: the payload does not fit into an entry. Nothing was stored.
 	ErrTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
 	// ErrStopped: the replica has stopped or failed. For a Propose: before the payload entered the log.

@@ -32,7 +32,7 @@ var (
 	// ErrNoSnapshots: this node sends none, or does not know where to.
 	ErrNoSnapshots = errors.New("cannot send the snapshot: the leader does not know which node hosts the follower, or snapshot transfer is not configured")
 	// ErrSnapshotTooOld: what the store shows does not contain the member that it is for. A later one will.
-	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader has not yet stored the membership change that adds the follower to the Raft group")
+	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader must first store the membership change that adds the follower to the Raft group")
 )
 
 // How the receiving of one may end without an answer.

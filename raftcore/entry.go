@@ -84,7 +84,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	case len(data) > 0 && data[0] == entryEncoding:
 		return 0, data[1:], nil
 	case len(data) == 0 || data[0] != entryEncodingVersioned:
-		return 0, nil, fmt.Errorf("%w: the entry does not start with a known encoding byte", ErrUndecodable)
+		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodable)
 	}
 	number, n := uvarint(data[1:])
 	if n <= 0 || number < uint64(Version3) || number > math.MaxUint32 {

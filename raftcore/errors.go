@@ -30,7 +30,7 @@ var (
 	// in time. Nothing was stepped, and nothing ever will be; the replica must be replaced under a new id.
 	ErrQuarantine = errors.New("raftcore: replica quarantined: its log is missing entries that it acknowledged")
 	// ErrNotLocal says that StepLocal was given a message that is no storage response of this replica.
-	ErrNotLocal = errors.New("raftcore: StepLocal accepts only responses from this replica's own storage, but was given another Raft message")
+	ErrNotLocal = errors.New("raftcore: StepLocal was called with a Raft message that is not a response from this replica's own log storage")
 )
 
 // ApplyConfChange.

@@ -80,7 +80,7 @@ func (c *Counters) Refuse(r Reason) { c.refused[r].Add(1) }
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
 	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
-	f("raft_commits_learned_from_votes_total", "", "", "Committed membership changes that a replica learned about during an election, from another replica's vote message instead of from a leader.", c.CommitsLearned.Load())
+	f("raft_commits_learned_from_votes_total", "", "", "Times a replica learned from a vote message, instead of from a leader, that a Raft membership change was committed.", c.CommitsLearned.Load())
 	for r := admitted + 1; r < reasonCount; r++ {
 		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that failed validation and were dropped.", c.Refused(r))
 	}

@@ -129,7 +129,7 @@ func (b *ballots) learnCommitted(at Position) {
 		err = b.rn.ForgetLeader()
 	}
 	if err != nil {
-		panic("raftcore: cannot apply the commit index from a vote message: " + err.Error()) // etcd/raft refuses neither
+		panic("raftcore: cannot advance to the commit index that a peer sent in its vote message: " + err.Error()) // etcd/raft refuses neither
 	}
 	if b.rn.BasicStatus().GetCommit() > st.GetCommit() {
 		b.cfg.Counters.CommitsLearned.Add(1)

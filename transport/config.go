@@ -155,7 +155,7 @@ func (id *Identity) handshake(to uint64) *raftv1.Handshake {
 // validate: the zero Identity refuses.
 func (id *Identity) validate() error {
 	if id.Cluster == "" || id.StoreID == "" || id.Node == 0 || id.Start.Number == 0 || len(id.Start.ID) != bootIDBytes || !id.Start.Valid() {
-		return fmt.Errorf("%w: the node's Identity must set Cluster, StoreID, Node, and a valid Start with a boot ID of %d bytes", ErrConfig, bootIDBytes)
+		return fmt.Errorf("%w: the Identity fields Cluster, StoreID, Node and Start are required; Start must be valid and have an ID of %d bytes", ErrConfig, bootIDBytes)
 	}
 	return nil
 }

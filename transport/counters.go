@@ -51,13 +51,13 @@ func (c *Counters) plain() []namedCounter {
 		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.", &c.EnvelopesReceived},
 		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.", &c.HeartbeatsSent},
 		{"transport_heartbeats_received_total", "Raft heartbeats and heartbeat responses received from peers.", &c.HeartbeatsReceived},
-		{"transport_heartbeats_folded_total", "Queued Raft heartbeats that were replaced by a newer heartbeat before being sent.", &c.HeartbeatsFolded},
+		{"transport_heartbeats_folded_total", "Raft heartbeats that this node skipped because a newer heartbeat for the same replica was ready to send.", &c.HeartbeatsFolded},
 		{"transport_controls_sent_total", "Control messages (non-Raft messages between nodes) sent to peers.", &c.ControlsSent},
 		{"transport_controls_received_total", "Control messages (non-Raft messages between nodes) received from peers.", &c.ControlsReceived},
-		{"transport_controls_folded_total", "Queued control messages that were replaced by a newer message before being sent.", &c.ControlsFolded},
+		{"transport_controls_folded_total", "Control messages (non-Raft messages between nodes) that this node skipped because a newer version was ready to send.", &c.ControlsFolded},
 		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.ReportsSent},
-		{"transport_reports_folded_total", "Queued status reports that were replaced by a newer report before being sent.", &c.ReportsFolded},
-		{"transport_losses_reported_total", "Notifications to Raft leaders on this node that an AppendEntries message to a follower may have been lost.", &c.LossesReported},
+		{"transport_reports_folded_total", "Periodic node status reports to the metadata leader that this node skipped because a newer report was ready to send.", &c.ReportsFolded},
+		{"transport_losses_reported_total", "Times the network layer warned a Raft leader on this node that an AppendEntries message may not have reached a follower.", &c.LossesReported},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
 		{"transport_connects_total", "Connections that this node opened to peers, counted after a successful handshake.", &c.Connects},
@@ -77,12 +77,12 @@ func (c *Counters) plain() []namedCounter {
 func (c *Counters) inproc() []namedCounter {
 	return []namedCounter{
 		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
-		{"transport_inproc_chunks_lost_total", "Snapshot chunks and responses lost because the in-process test network broke their stream.", &c.SnapshotChunksLost},
-		{"transport_inproc_frames_lost_total", "Frames that the in-process test network deliberately dropped.", &c.FramesLost},
-		{"transport_inproc_frames_doubled_total", "Frames that the in-process test network deliberately delivered twice.", &c.FramesDoubled},
-		{"transport_inproc_frames_late_total", "Frames that the in-process test network deliberately delayed.", &c.FramesLate},
-		{"transport_inproc_frames_overtaken_total", "Frames that the in-process test network delivered out of order.", &c.FramesOvertaken},
-		{"transport_inproc_frames_cut_total", "Frames that were in flight when the in-process test network cut a connection.", &c.FramesCut},
+		{"transport_inproc_chunks_lost_total", "Snapshot chunks and their responses that were lost when the in-process test network interrupted a transfer.", &c.SnapshotChunksLost},
+		{"transport_inproc_frames_lost_total", "Message batches that the in-process test network deliberately dropped.", &c.FramesLost},
+		{"transport_inproc_frames_doubled_total", "Message batches that the in-process test network deliberately delivered twice.", &c.FramesDoubled},
+		{"transport_inproc_frames_late_total", "Message batches that the in-process test network deliberately delayed.", &c.FramesLate},
+		{"transport_inproc_frames_overtaken_total", "Message batches that the in-process test network delivered out of order.", &c.FramesOvertaken},
+		{"transport_inproc_frames_cut_total", "Message batches that were in flight when the in-process test network cut a connection.", &c.FramesCut},
 	}
 }
 
@@ -102,20 +102,20 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f("transport_envelopes_dropped_total", "reason", fate.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[fate].Load())
 	}
 	for fate := NotConnected; fate < fates; fate++ {
-		f("transport_controls_dropped_total", "reason", fate.String(), "Control messages to peers that were dropped before being sent.", c.controlsDropped[fate].Load())
+		f("transport_controls_dropped_total", "reason", fate.String(), "Control messages (non-Raft messages between nodes) that this node dropped instead of sending.", c.controlsDropped[fate].Load())
 	}
 	for fate := NotConnected; fate < fates; fate++ {
-		f("transport_reports_dropped_total", "reason", fate.String(), "Node status reports that were dropped before being sent.", c.reportsDropped[fate].Load())
+		f("transport_reports_dropped_total", "reason", fate.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.reportsDropped[fate].Load())
 	}
 	for i := range refusals {
-		f("transport_refused_total", "reason", refusals[i].reason, "Peer handshakes, frames and unary calls that this node rejected.", c.refused[i].Load())
+		f("transport_refused_total", "reason", refusals[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.refused[i].Load())
 	}
 	c.Shed.Each("transport", f)
 }
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("transport_frame_envelopes", "", "", "Raft messages per frame (batch of messages) sent to a peer. Heartbeats are not counted, and frames with no other Raft message are skipped.", c.FrameEnvelopes.Read())
+	f("transport_frame_envelopes", "", "", "Number of Raft messages in each batch sent to a peer, excluding heartbeats. Only batches with at least one such message are measured.", c.FrameEnvelopes.Read())
 }
 
 // EnvelopesDropped returns how many envelopes and heartbeats met the fate.

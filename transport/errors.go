@@ -27,7 +27,7 @@ var (
 var (
 	ErrSuperseded       = errors.New("the peer replaced this connection with a newer one")
 	ErrHandshakeTimeout = errors.New("peer handshake timed out")
-	ErrForeignFrame     = errors.New("frame header does not match the connection's handshake")
+	ErrForeignFrame     = errors.New("the sender named in a peer's message differs from the sender in the connection's handshake")
 	ErrPeerEnded        = errors.New("peer closed the stream")
 )
 

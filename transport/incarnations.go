@@ -104,13 +104,13 @@ func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
 		return err
 	}
 	if h.GetStoreId() == "" {
-		return fmt.Errorf("%w: the handshake's store_id is empty", ErrMalformed)
+		return fmt.Errorf("%w: the peer's handshake has no data directory ID (store_id)", ErrMalformed)
 	}
 	if n := proto.Size(h); n > handshakeBytesMax {
 		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformed, n, handshakeBytesMax)
 	}
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
-		return fmt.Errorf("%w: the handshake field earlier_boot_ids must contain at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
+		return fmt.Errorf("%w: the peer's restart history (earlier_boot_ids) is invalid: expected at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
 	}
 	if h.GetToNode() != s.self.Node {
 		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.Node)
@@ -121,17 +121,17 @@ func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
 func (s *incarnations) checkSender(h *raftv1.Header) error {
 	switch {
 	case h == nil:
-		return fmt.Errorf("%w: header is missing", ErrMalformed)
+		return fmt.Errorf("%w: the header that identifies the sending node is missing", ErrMalformed)
 	case h.GetClusterId() != s.self.Cluster:
-		return fmt.Errorf("%w: header.cluster_id is %.40q, but this cluster is %q", ErrWrongCluster, h.GetClusterId(), s.self.Cluster)
+		return fmt.Errorf("%w: the peer is in cluster %.40q (header.cluster_id), but this node is in cluster %q", ErrWrongCluster, h.GetClusterId(), s.self.Cluster)
 	case h.GetFromNode() == 0:
-		return fmt.Errorf("%w: header.from_node must not be 0", ErrMalformed)
+		return fmt.Errorf("%w: the sender's node ID (header.from_node) must not be 0", ErrMalformed)
 	case h.GetStartNumber() == 0:
-		return fmt.Errorf("%w: header.start_number must not be 0", ErrMalformed)
+		return fmt.Errorf("%w: the number of times the peer has started (header.start_number) must not be 0", ErrMalformed)
 	case len(h.GetBootId()) != bootIDBytes:
-		return fmt.Errorf("%w: header.boot_id has %d bytes, want %d", ErrMalformed, len(h.GetBootId()), bootIDBytes)
+		return fmt.Errorf("%w: the ID that the peer generated at startup (header.boot_id) has %d bytes, but must have %d", ErrMalformed, len(h.GetBootId()), bootIDBytes)
 	case h.GetFromNode() == s.self.Node:
-		return fmt.Errorf("%w: header.from_node is %d, which is this node's own ID", ErrWrongNode, s.self.Node)
+		return fmt.Errorf("%w: the peer claims node ID %d (header.from_node), which is this node's own ID", ErrWrongNode, s.self.Node)
 	}
 	return s.self.checkRecovery(h.GetFromNode(), h.GetRecovery())
 }
@@ -178,7 +178,7 @@ func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registra
 }
 
 func copied(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: start number %d of node %d used another copy of the data directory; this copy records %d starts, but not that one", ErrCopiedStore, known.Number, node, claim.Number)
+	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedStore, node, known.Number, claim.Number)
 }
 
 func checkSeen(node uint64, seen, claim incarnation) error {

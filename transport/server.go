@@ -89,7 +89,7 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.incarnation.same(h) {
-		return fmt.Errorf("%w: the process that is already connected as node %d has start count %d (the number of times the node was started)", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
+		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
 	}
 	return se.incarnations.checkHeader(h)
 }
@@ -172,7 +172,7 @@ func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, erro
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
-			return nil, fmt.Errorf("%w: the first message of an Exchange stream must be a handshake", ErrMalformed)
+			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake", ErrMalformed)
 		}
 		return r.m.GetHandshake(), r.err
 	case <-late.C:
@@ -191,7 +191,7 @@ func (x *inbound) install(ctx context.Context) error {
 	if old == nil && x.session.incarnations.stranger(x.node) && x.t.strangers(x.session) >= strangersMax {
 		x.t.mu.Unlock()
 		x.session.incarnations.forget(x.node)
-		return fmt.Errorf("%w: the limit is %d unregistered nodes", ErrTooManyNodes, strangersMax)
+		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, strangersMax)
 	}
 	x.t.inbound[x.node] = x
 	x.t.mu.Unlock()
@@ -252,7 +252,7 @@ func (x *inbound) read(stream exchangeServer) {
 
 func (x *inbound) checkFrame(f *raftv1.Frame) error {
 	if f == nil {
-		return fmt.Errorf("%w: every message after the handshake of an Exchange stream must be a frame", ErrMalformed)
+		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformed)
 	}
 	if !sameHeader(f.GetHeader(), x.header) {
 		return ErrForeignFrame

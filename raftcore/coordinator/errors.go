@@ -35,7 +35,7 @@ var (
 	// ErrPattern: what is to match names of topics is no regular expression, or too long a one.
 	ErrPattern = errors.New("the subscription pattern is too long or is not a valid RE2 regular expression")
 	// ErrOtherProtocol: the members of the group assign by themselves.
-	ErrOtherProtocol = errors.New("the consumer group uses the classic group protocol, and its current members cannot be converted to the consumer protocol")
+	ErrOtherProtocol = errors.New("the consumer group uses the classic group protocol, and its current members cannot be converted to the new (KIP-848) protocol")
 	// ErrFull: the coordinator has as many members, groups or offsets as it keeps.
 	ErrFull = errors.New("the coordinator has reached its limit of consumer groups, members or committed offsets")
 	// ErrNoteTooLarge: what the client notes with an offset is too long.

@@ -49,7 +49,7 @@ func (m *Machine) load(v store.View, space byte, add func(key, value []byte) err
 	lo, hi := append(slices.Clone(m.prefix), space), append(slices.Clone(m.prefix), space+1)
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
 		if bad = add(key[len(lo):], value); bad != nil {
-			bad = fmt.Errorf("load coordinator state at key %x: %w", key, bad)
+			bad = fmt.Errorf("load the consumer group record with database key %x: %w", key, bad)
 		}
 		return bad == nil
 	})
@@ -74,7 +74,7 @@ func (m *Machine) loadOffset(key, value []byte) error {
 		return err
 	}
 	if len(key) < 2+1+partitionBytes {
-		return fmt.Errorf("%w: the key of a committed offset is too short to contain a consumer group ID", ErrCorrupt)
+		return fmt.Errorf("%w: the database key of a committed offset is too short to contain a consumer group ID", ErrCorrupt)
 	}
 	group := string(key[2 : len(key)-partitionBytes])
 	if !validGroup(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
@@ -90,11 +90,11 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 		return err
 	}
 	if len(key) < 2 || len(key)-2 < len(c.GetId()) {
-		return fmt.Errorf("%w: the key of a consumer group member is too short to contain a consumer group ID", ErrCorrupt)
+		return fmt.Errorf("%w: the database key of a consumer group member is too short to contain a consumer group ID", ErrCorrupt)
 	}
 	group := string(key[2 : len(key)-len(c.GetId())])
 	if g := m.groups[group]; g == nil || !g.generation.GetBalanced() || c.GetId() == "" || !slices.Equal(consumerKey(nil, group, c.GetId())[1:], key) {
-		return fmt.Errorf("%w: consumer %q is stored under an invalid key, or its consumer group is missing or uses the classic protocol", ErrCorrupt, c.GetId())
+		return fmt.Errorf("%w: cannot load consumer %q: its database key is invalid, or its consumer group is missing or does not use the KIP-848 protocol", ErrCorrupt, c.GetId())
 	}
 	m.groups[group].consumers[c.GetId()] = c
 	return nil
@@ -102,7 +102,7 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != version {
-		return fmt.Errorf("%w: a stored value has an unknown encoding version", ErrCorrupt)
+		return fmt.Errorf("%w: a consumer group record on disk has an unknown format version", ErrCorrupt)
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
 		return fmt.Errorf("%w: %v", ErrCorrupt, err)

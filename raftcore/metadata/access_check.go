@@ -91,7 +91,7 @@ func (m *loader) loadAccess(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
-		return corrupt("the stored revision (%d) and next ID (%d) of the users and ACLs must both be nonzero, and their database key must contain no IDs (found %d)", a.GetRevision(), a.GetNextId(), ids)
+		return corrupt("the stored counters for users and ACLs are invalid: revision %d (must not be 0), next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
 	}
 	m.state.access = &Access{settings: a, rules: new(rights.Rules)}
 	return nil
@@ -105,7 +105,7 @@ func (m *loader) loadUser(ids []uint64, value []byte) error {
 	a := m.state.access
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
-		return corrupt("the stored record of user %d is invalid (IDs in its database key: %d): %v", u.GetUserId(), ids, err)
+		return corrupt("the record of user %d, stored under database key %d, is invalid: %v", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
 	return nil
@@ -118,7 +118,7 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 	}
 	_, twice := m.ruleIDs[RuleOf(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
-		return corrupt("the stored record of ACL %d is invalid (IDs in its database key: %d): %v", r.GetRuleId(), ids, err)
+		return corrupt("the record of ACL %d, stored under database key %d, is invalid: %v", r.GetRuleId(), ids, err)
 	}
 	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
 	return nil

@@ -81,7 +81,7 @@ func (m *loader) loadCoordinators(ids []uint64, value []byte) error {
 		return err
 	}
 	if n := len(t.GetPartitions()); len(ids) > 0 || t.GetTopicId() != 0 || n == 0 || n > PartitionsMax {
-		return corrupt("the stored list of consumer group coordinators is invalid (coordinator count: %d, IDs in its database key: %d, topic ID: %d)", n, ids, t.GetTopicId())
+		return corrupt("the stored list of consumer group coordinators is invalid: %d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

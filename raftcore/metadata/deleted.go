@@ -283,7 +283,7 @@ func (m *loader) loadDeleted(ids []uint64, value []byte) error {
 	}
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("the stored record of deleted topic %d is invalid (IDs in its database key: %d)", t.GetTopicId(), ids)
+		return corrupt("the record of deleted topic %d, stored under database key %d, is invalid", t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

@@ -89,7 +89,7 @@ func (e *NodeInUseError) Error() string {
 		what += " and is a voter in the metadata Raft group"
 	}
 	if e.Deleted != "" {
-		what += fmt.Sprintf("; deleted topic %[1]s cannot be undeleted without this node, so first delete the topic permanently: mrctl topic delete %[1]s --now", e.Deleted)
+		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s. To remove the node, first delete that topic permanently: mrctl topic delete %[1]s --now", e.Deleted)
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }

@@ -73,7 +73,7 @@ func ValidateNode(n *metav1.Node) error {
 	case n.GetNodeId() == 0:
 		return invalid("node_id", "a node cannot register with ID 0")
 	case n.GetStartNumber() == 0:
-		return invalid("start_number", "a node must register with a start count (the number of times it has started) of at least 1")
+		return invalid("start_number", "cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
 	}
 	return ValidateStore(n)
 }
@@ -81,10 +81,10 @@ func ValidateNode(n *metav1.Node) error {
 // ValidateStarts checks the boot ids of a registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalid("boot_id", "the node's boot ID (a random ID for each start) is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
+		return invalid("boot_id", "the random ID that the node generated at startup is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !startOf(n, earlier).Valid() {
-		return invalid("earlier_boot_ids", "a node's registration may list the IDs of at most %d earlier starts, and each ID must be %d bytes long", lineage.EarlierMax, lineage.IDBytes)
+		return invalid("earlier_boot_ids", "cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) erro
 	case known.GetStartNumber() > n.GetStartNumber():
 		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
 	case !startOf(n, earlier).Follows(startOf(known, nil)):
-		return fmt.Errorf("%w: node %d ran from another copy of this data directory (start count %d in that copy, %d in this one)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }

@@ -60,11 +60,11 @@ func (m *loader) loadAllocators(v store.View) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("metadata: read the ID allocators: %w", err)
+		return fmt.Errorf("metadata: read the stored counters for new topic, Raft group, producer and node IDs: %w", err)
 	}
 	var a metav1.Allocators
 	if err := decode(value, &a); err != nil {
-		return fmt.Errorf("decode the ID allocators: %w", err)
+		return fmt.Errorf("decode the stored counters for new topic, Raft group, producer and node IDs: %w", err)
 	}
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
 	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.topicIDsFit(next) || next.Producer < firstIDs.Producer {
@@ -99,7 +99,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != version {
-		return corrupt("a stored metadata value has an unknown encoding version")
+		return corrupt("a cluster metadata record on disk has an unknown format version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
 		return corrupt("%v", err)
@@ -113,7 +113,7 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("the stored record of node %d is invalid (IDs in its database key: %d): %v", n.GetNodeId(), ids, err)
+		return corrupt("the record of node %d, stored under database key %d, is invalid: %v", n.GetNodeId(), ids, err)
 	} // start number 0: joined, and not started since
 	m.state.nodes = append(m.state.nodes, n)
 	m.hosts.put(n)
@@ -143,7 +143,7 @@ func (m *loader) loadVoters(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("the database key of the metadata Raft group's voter list has the unexpected suffix %d", ids)
+		return corrupt("the list of metadata Raft group voters is stored under the wrong database key (unexpected suffix %d)", ids)
 	}
 	if len(m.state.voters.GetNodeIds()) == 0 {
 		return corrupt("the metadata Raft group has no voters")
@@ -184,7 +184,7 @@ func (m *loader) loadRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("the pending removal of replica %d of Raft group %d from node %d is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corrupt("the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
@@ -220,7 +220,7 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("the stored record of topic %d is invalid (IDs in its database key: %d): %v", t.GetTopicId(), ids, err)
+		return corrupt("the record of topic %d, stored under database key %d, is invalid: %v", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
@@ -248,11 +248,11 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 		return corrupt("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corrupt("partition 0 of topic %d must have a Raft group ID of at least %d, because these IDs increase with the topic ID", t.GetTopicId(), lowest.Group)
+		return corrupt("stored Raft group IDs are out of order: partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
-			return corrupt("topic %d partition %d has Raft group ID %d, which is not higher than that of the previous partition", t.GetTopicId(), i, p.GetGroupId())
+			return corrupt("stored Raft group IDs are out of order: topic %d partition %d has ID %d, which must be higher than the previous partition's ID", t.GetTopicId(), i, p.GetGroupId())
 		}
 		if err := checkReplicas(p); err != nil {
 			return err

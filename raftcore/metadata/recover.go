@@ -41,7 +41,7 @@ func (m *Machine) recover(c *metav1.Recover, by raftcore.Version, b *store.Batch
 // mayRecover checks all before anything changes.
 func (m *Machine) mayRecover(c *metav1.Recover) error {
 	if slices.Contains(c.GetLost(), c.GetVoter()) {
-		return invalid("voter", "node %d is listed as lost, so it cannot be the voter of the recovered metadata Raft group", c.GetVoter())
+		return invalid("voter", "node %d is listed as lost, so disaster recovery cannot make it the only voter of the metadata Raft group", c.GetVoter())
 	}
 	if _, err := m.nodeCommands.member(c.GetVoter()); err != nil && !m.nodeCommands.votes(c.GetVoter()) {
 		return err

@@ -50,7 +50,7 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > by:
-		return refused(invalid("version", "cannot raise the cluster version to %d: the command was written to the Raft log in the format of the older version %d", v, by))
+		return refused(invalid("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, by))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
 		return refused(invalid("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():

@@ -272,7 +272,7 @@ func decodeRow(prefix, key, value []byte) (row, error) {
 		f.bad = f.bad || i > 0 && r.refused[i] <= r.refused[i-1]
 	}
 	if !f.done() || r.first < 0 || r.first > offsetMax || r.records == 0 || r.end() > offsetMax {
-		return row{}, corrupt("cannot decode the offset index row with key %x and value %x", key, value)
+		return row{}, corrupt("cannot decode the offset index entry with key %x and value %x", key, value)
 	}
 	return r, nil
 }
@@ -282,7 +282,7 @@ func decodeBlock(prefix, key, value []byte) (end raftcore.Offset, latest int64, 
 	f := open(value, blockVersion, blockVersion)
 	end, latest = raftcore.Offset(idOf(prefix, key)), f.varint()
 	if !f.done() || end <= 0 || end > offsetMax {
-		err = corrupt("cannot decode the time index block with key %x and value %x", key, value)
+		err = corrupt("cannot decode the timestamp index entry with key %x and value %x", key, value)
 	}
 	return end, latest, err
 }

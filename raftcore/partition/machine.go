@@ -76,13 +76,13 @@ func (m *Machine) checkLastRow(v store.View) error {
 		return false
 	})
 	if err != nil {
-		return fmt.Errorf("partition: read the last row of the offset index: %w", err)
+		return fmt.Errorf("partition: read the last entry of the offset index: %w", err)
 	}
 	if undecodable != nil {
 		return undecodable
 	}
 	if end != m.bounds.next {
-		return corrupt("the offset index ends at offset %d, but the partition state ends at offset %d", end, m.bounds.next)
+		return corrupt("the offset index ends at offset %d, but the partition's stored end offset is %d", end, m.bounds.next)
 	}
 	return nil
 }

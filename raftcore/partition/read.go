@@ -104,7 +104,7 @@ func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
 	case undecodable != nil:
 		return row{}, undecodable
 	case o < found.first || o >= found.end() || found.end() > end:
-		return row{}, corrupt("the partition ends at offset %d, but its offset index has no valid row for offset %d", end, o)
+		return row{}, corrupt("the partition ends at offset %d, but its offset index has no valid entry for offset %d", end, o)
 	}
 	return found, nil
 }

@@ -194,7 +194,7 @@ func (l *loading) inOrder() (end raftcore.Offset, err error) {
 	for _, o := range l.order {
 		s := l.all.at(o.place)
 		if o.offset < end {
-			return 0, corrupt("the stored state of producer %d and of another producer both claim offset %d", s.id, o.offset)
+			return 0, corrupt("producer %d and another producer are both recorded as having written offset %d", s.id, o.offset)
 		}
 		end = o.offset + raftcore.Offset(s.last.count)
 		l.link(o.place)

@@ -25,7 +25,7 @@ var (
 	// ErrStranger: the node is no member by what is left of the metadata: it had joined too late, or was removed.
 	ErrStranger = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
 	// ErrTerms: there is no higher term that Kafka's clients could tell from the others.
-	ErrTerms = errors.New("cannot run disaster recovery again: recovery raises the Raft term, and the new term would be too large for a Kafka leader epoch")
+	ErrTerms = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
 )
 
 // Plan is how the cluster goes on.
@@ -102,7 +102,7 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	}
 	meta := d.reportOf(voter.node).Metadata
 	if d.leaveOut(meta); slices.Contains(d.plan.Strangers, voter.node) {
-		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list it as a member", ErrStranger, voter.node)
+		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrStranger, voter.node)
 	}
 	if err := d.account(meta, lost); err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (d *decider) check() error {
 		case r.Cluster != first.Cluster:
 			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
 		case r.Recovery != first.Recovery:
-			return fmt.Errorf("%w: node %d last took part in disaster recovery number %s, but node %d in number %s: the node with the lower number missed a recovery, so treat that node as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
+			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, but node %d is at %s. Treat the node with the lower number as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrReports, r.Node)
 		}
@@ -191,7 +191,7 @@ func (d *decider) account(meta *Metadata, lost []raftcore.NodeID) error {
 		named := slices.Contains(lost, n.ID)
 		switch {
 		case left && named:
-			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from the list or remove its report", ErrReports, n.ID)
+			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from --lost, or leave its recovery report out of --reports", ErrReports, n.ID)
 		case left:
 			d.plan.Left = append(d.plan.Left, n)
 		case named:

@@ -32,11 +32,11 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		name, help string
 		v          *atomic.Uint64
 	}{
-		{"store_commits_total", "Write batches committed to the store.", &c.Commits},
-		{"store_syncs_total", "Write batches committed to the store with an fsync.", &c.Syncs},
+		{"store_commits_total", "Write batches committed to this node's storage engine.", &c.Commits},
+		{"store_syncs_total", "Write batches committed to this node's storage engine with an fsync.", &c.Syncs},
 		{"store_ops_total", "Set and delete operations committed to the key-value store.", &c.Ops},
-		{"store_committed_bytes_total", "Bytes of keys and values committed to the store.", &c.CommittedBytes},
-		{"store_commit_failures_total", "Write batches that the store failed to commit.", &c.CommitFailures},
+		{"store_committed_bytes_total", "Bytes of keys and values committed to this node's storage engine.", &c.CommittedBytes},
+		{"store_commit_failures_total", "Write batches that this node's storage engine failed to commit.", &c.CommitFailures},
 		{"store_views_total", "Point-in-time read snapshots opened on the key-value store.", &c.Views},
 		{"store_write_stalls_total", "Times the embedded key-value database (Pebble) paused writes until its flushes or compactions caught up.", &c.WriteStalls},
 		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.Reclaims},

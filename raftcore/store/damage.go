@@ -86,7 +86,7 @@ func Marks(v View) (marks []Mark, err error) {
 	var fault error
 	err = v.Scan(nodeKey(kindDamage), nodeKey(kindDamage+1), false, func(key, value []byte) bool {
 		if len(key) != len(markKey(0)) {
-			fault = fmt.Errorf("%w: the database key that marks a replica as corrupt has an invalid length of %d bytes", ErrDamaged, len(key))
+			fault = fmt.Errorf("%w: cannot read the list of corrupt replicas: a database key has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
 		}
 		d := decode("corrupt-replica marker", value)

@@ -181,7 +181,7 @@ func IndexedPosition(index KV) (journal.Position, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%w: the stored position from which to replay the Raft log files at startup is %d bytes long instead of 8", ErrDamaged, len(value))
+		return 0, fmt.Errorf("%w: cannot tell where to start replaying the Raft log files: the stored position is %d bytes long instead of 8", ErrDamaged, len(value))
 	}
 	return journal.Position(binary.BigEndian.Uint64(value)), nil
 }

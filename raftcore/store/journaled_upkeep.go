@@ -51,7 +51,7 @@ func (k *JournaledKV) Vouch() error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
 	if err := k.journal.Vouch(); err != nil {
-		return k.fail("sync the idle journal: %w", err)
+		return k.fail("fsync the Raft log files while the node is idle: %w", err)
 	}
 	return nil
 }

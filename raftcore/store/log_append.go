@@ -79,7 +79,7 @@ func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 func (l *Log) PutState(b *Batch, s State) {
 	old := l.state
 	if s.Applied < old.Applied || s.Applied > l.last || s.Truncated.Index < old.Truncated.Index || s.Truncated.Index > s.Applied {
-		panic(fmt.Sprintf("Raft group %d: new applied index %d and truncated index %d are invalid after applied index %d and truncated index %d (last log index %d)",
+		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.Applied, s.Truncated.Index, old.Applied, old.Truncated.Index, l.last))
 	}
 	if s.Truncated.Index > old.Truncated.Index {

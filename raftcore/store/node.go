@@ -164,7 +164,7 @@ func (n *Node) loadStarts(v View) error {
 		return err
 	}
 	if len(ids) == 0 || !(lineage.Start{ID: ids[0], Earlier: ids[1:]}).Valid() {
-		return fmt.Errorf("%w: the stored history of this node's starts (boot IDs) is invalid", ErrDamaged)
+		return fmt.Errorf("%w: the restart history in this node's data directory is invalid", ErrDamaged)
 	}
 	if number == n.Start {
 		n.BootID, n.EarlierBootIDs = ids[0], ids[1:]
@@ -196,7 +196,7 @@ func loadFormat(v View) (uint32, error) {
 
 func decodeFormat(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
-		return 0, fmt.Errorf("%w: the record that holds the store's format version is not recognized", ErrForeign)
+		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeign)
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.VersionKnown) {

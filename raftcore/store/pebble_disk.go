@@ -42,7 +42,7 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	onFatal := o.OnFatal
 	o.OnFatal = func(err error) {
 		if k := opened.Load(); k != nil { // else it is on its way: the index returns its failure from each call
-			_ = k.fail("the journal index failed: %w", err) // recorded there, and told to onFatal
+			_ = k.fail("the Pebble database that indexes the Raft log files failed: %w", err) // recorded there, and told to onFatal
 		}
 	}
 	o.barrier = func() error {

@@ -59,7 +59,7 @@ type manifestFile struct {
 
 func (f *manifestFile) Write(p []byte) (int, error) {
 	if err := f.kv.barrier(); err != nil {
-		f.kv.stop("cannot fsync the Raft log files before updating the key-value database's manifest: %w", err)
+		f.kv.stop("cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
 	}
 	f.kv.counters.Written.Add(uint64(len(p)))
 	return f.File.Write(p)

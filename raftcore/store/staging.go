@@ -151,7 +151,7 @@ func (s *Staging) record(b *Batch, suffix, value []byte) error {
 		return content("snapshot keys are not in ascending order: key %x follows key %x", suffix, s.lastKey)
 	}
 	if (suffix[0] == kindApplied) != (s.lastKey == nil) {
-		return content("snapshot key %x is misplaced: the record that holds the applied index and membership must come first, and only once", suffix)
+		return content("snapshot key %x is out of place: a snapshot must start with exactly one header record (applied index and membership)", suffix)
 	}
 	var err error
 	switch suffix[0] {
@@ -179,7 +179,7 @@ func (s *Staging) takeState(suffix, value []byte) error {
 		return content("%v", err)
 	}
 	if len(suffix) != 1 {
-		return content("the snapshot record that holds the applied index and membership has the invalid key %x", suffix)
+		return content("the snapshot's header record has the invalid key %x", suffix)
 	}
 	if at := (raftcore.Position{Index: state.Applied, Term: state.AppliedTerm}); at != s.at {
 		return content("the snapshot's last applied Raft entry is %+v, but the leader announced %+v", at, s.at)
@@ -223,7 +223,7 @@ func (s *Staging) end() error {
 	case len(s.rest) > 0:
 		return content("the snapshot ends in the middle of a record")
 	case s.expected == 0:
-		return content("the snapshot is missing the record that holds its applied index and membership")
+		return content("the snapshot is missing its header record (applied index and membership)")
 	case s.expected != s.at.Index+1:
 		return content("the snapshot is incomplete: Raft entries %d to %d are missing", s.expected, s.at.Index)
 	case s.lastTerm != s.at.Term:
@@ -244,7 +244,7 @@ func (s *Staging) Position() raftcore.Position { return s.at }
 func (l *Log) activate(b *Batch, at raftcore.Position) {
 	s := l.staging
 	if s == nil || !s.complete || s.at != at || at.Index <= l.state.Applied {
-		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at %+v: it is outdated, or the received snapshot %+v is incomplete or different", l.group, at, s))
+		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at log position %+v: it is already applied or was not fully received (received: %+v)", l.group, at, s))
 	}
 	old := dataKey(l.group, l.generation, 0)[:dataKeyBytes-1]
 	identity := StoredGroup{Group: l.group, Replica: l.replica, Generation: l.generation + 1}

@@ -144,7 +144,7 @@ func (l *Listener) complain(c *conn) {
 	theirs, why := 0, status.Convert(l.above.Refusal).Message()
 	if h := l.hosts[c.host]; h != nil {
 		if theirs = h.conns; h.resets.left < 0 || h.offences.left < 0 {
-			why = "the connecting host exceeded the rate limit on canceled gRPC calls or on protocol violations"
+			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
 		}
 	}
 	due := now.Sub(l.complainedAt) >= complaintInterval

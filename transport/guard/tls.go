@@ -38,7 +38,7 @@ type opening struct {
 }
 
 var (
-	errForeign       = errors.New("guard: cannot start the handshake: the connection did not come from this Listener")
+	errForeign       = errors.New("guard: cannot start the handshake: the connection was accepted by a different listener")
 	errNoHTTP2       = errors.New("the client does not offer HTTP/2 (ALPN h2)")
 	errLongHandshake = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
 )
