@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 
@@ -30,28 +31,33 @@ type diary struct {
 
 func at(partition int32, offset int64) string { return fmt.Sprintf("%d/%d", partition, offset) }
 
-// member reads and commits exactly what it has read, until there is enough or ctx ends. Whoever has no position would begin at the end,
-// and skip what there is.
-func (j *diary) member(ctx context.Context, c *cluster, enough int) (committed map[int32]int64) {
+// End offsets by partition, for member. The first half includes all of partition 0.
+var (
+	firstHalf  = [resumedPartitions]int64{1000, 300, 200}
+	allRecords = [resumedPartitions]int64{1000, 1000, 1000}
+)
+
+// member reads and commits each partition up to its offset in ends, or until ctx ends. A member
+// without a committed offset would start at the end of the log and skip records.
+func (j *diary) member(ctx context.Context, c *cluster, ends [resumedPartitions]int64) (committed map[int32]int64) {
 	cl := c.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll()) // what was read is committed before another member gets the partition
 	defer cl.CloseAllowingRebalance()
 	committed = map[int32]int64{}
-	for n := 0; n < enough; {
-		records := cl.PollRecords(ctx, 100).Records()
+	for reached := [resumedPartitions]int64{}; reached != ends; {
+		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool { return r.Offset >= ends[r.Partition] })
 		if ctx.Err() != nil {
 			return committed
 		}
 		j.mu.Lock()
 		for _, r := range records {
 			j.read[at(r.Partition, r.Offset)] = append(j.read[at(r.Partition, r.Offset)], string(r.Value))
-			committed[r.Partition] = r.Offset + 1
+			committed[r.Partition], reached[r.Partition] = r.Offset+1, r.Offset+1
 		}
 		if len(records) > 0 && len(j.read) == resumedRecords {
 			close(j.all)
 		}
 		j.mu.Unlock()
-		n += len(records)
 		if err := cl.CommitRecords(ctx, records...); err != nil && ctx.Err() == nil {
 			c.t.Error(err)
 		}
@@ -66,7 +72,7 @@ func (j *diary) finish(c *cluster, values map[string]string, committed map[int32
 	ctx, cancel := context.WithCancel(c.ctx)
 	var members sync.WaitGroup
 	for range 2 {
-		members.Go(func() { j.member(ctx, c, resumedRecords) })
+		members.Go(func() { j.member(ctx, c, allRecords) })
 	}
 	select {
 	case <-j.all:
@@ -142,7 +148,7 @@ func TestConsumersGoOnInARestoredClusterWithTheNextRecord(t *testing.T) {
 		must(t, from.ours.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
 	}
 	values := produced(from)
-	committed := j.member(from.ctx, from, resumedRecords/2)
+	committed := j.member(from.ctx, from, firstHalf)
 	starts := map[int32]int64{}
 	for p, next := range committed {
 		starts[p] = next - int64(p) // in the first partition none stays that has been read, in the others some do

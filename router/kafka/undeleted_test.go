@@ -28,7 +28,7 @@ func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
 	for _, p := range before.GetPartitions() {
 		must(t, c.ours.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
 	}
-	committed := j.member(c.ctx, c, resumedRecords/2)
+	committed := j.member(c.ctx, c, firstHalf)
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	name := "orders"
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
