@@ -239,15 +239,15 @@ func (c countedView) Close() error {
 	return c.View.Close()
 }
 
-// stuffed is a node with a topic of some MiB.
-func stuffed(t *testing.T, views *atomic.Int64) (n *testNode, topic uint64) {
+// stuffed starts a node with a topic that holds the given number of 1000-byte records.
+func stuffed(t *testing.T, views *atomic.Int64, records int64) (n *testNode, topic uint64) {
 	t.Helper()
 	c := newSilentCluster(t)
 	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return countedViews{kv, views} })
 	ctx := testkit.Context(t)
 	n.register(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
-	n.stuff(ctx, topic)
+	n.stuff(ctx, topic, records)
 	// Records become readable shortly after they are acknowledged. A read that starts earlier gets
 	// responses of other sizes than the tests expect.
 	g := firstHosted(n).Board.Load().Group
@@ -259,20 +259,20 @@ func stuffed(t *testing.T, views *atomic.Int64) (n *testNode, topic uint64) {
 		must(t, err)
 		_, high, err := partition.ReadBounds(v, store.MachinePrefix(g, generation))
 		must(t, err)
-		return high == stuffedRecords
+		return int64(high) == records
 	})
 	return n, topic
 }
 
 const stuffedRecords = 3000 // of 1000 bytes
 
-func (n *testNode) stuff(ctx context.Context, topic uint64) {
+func (n *testNode) stuff(ctx context.Context, topic uint64, records int64) {
 	n.t.Helper()
 	rpc, err := n.log.Append(ctx)
 	must(n.t, err)
 	record := strings.Repeat("x", testRecordBytesMax)
 	b := batch(n.t, recordbatch.None, record, record, record)
-	for i := range uint64(stuffedRecords / 3) {
+	for i := range uint64(records / 3) {
 		must(n.t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, b)}}))
 	}
 	must(n.t, rpc.CloseSend())
@@ -303,7 +303,7 @@ func (o *outflow) snapshot() (bytes int64, sending int) {
 func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	n, topic := stuffed(t, &views)
+	n, topic := stuffed(t, &views, stuffedRecords)
 	ctx := testkit.Context(t)
 	rpc := n.slow(ctx, topic)
 	testkit.Eventually(t, "the reader is stuck", func() bool {
@@ -333,25 +333,29 @@ func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
 func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	n, topic := stuffed(t, &views)
+	// These fit in one response, which is larger than queuedBytesMin however they were batched.
+	const records = 600
+	n, topic := stuffed(t, &views, records)
 	ctx := testkit.Context(t)
 	rpc := n.slow(ctx, topic)
-	for next := int64(0); next < stuffedRecords; {
-		resp, err := rpc.Recv()
-		must(t, err)
-		next = resp.GetNextOffset()
-	}
-	// The response behind the last one tells the node; it says what the last one said.
+	_, err := rpc.Recv() // reports the start position
+	must(t, err)
 	resp, err := rpc.Recv()
 	must(t, err)
-	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != stuffedRecords || resp.GetHighWatermark() != stuffedRecords || resp.GetEndOffset() != -1 {
+	if resp.GetNextOffset() != records {
+		t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
+	}
+	// The node sends an empty response with the same offsets to learn that the client has the records.
+	resp, err = rpc.Recv()
+	must(t, err)
+	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
 		t.Errorf("%v", resp)
 	}
 	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.services.outflow.snapshot(); return bytes == 0 && sending == 0 })
 	n.append(ctx, topic, 0, "one more")
 	resp, err = rpc.Recv()
 	must(t, err)
-	if len(resp.GetBatches()) != 1 || resp.GetNextOffset() != stuffedRecords+1 {
+	if len(resp.GetBatches()) != 1 || resp.GetNextOffset() != records+1 {
 		t.Errorf("%v", resp)
 	}
 }
@@ -361,7 +365,7 @@ func TestAReadThatIsPassedOnCountsToo(t *testing.T) {
 	c := newCluster(t, 2)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
-	c.nodes[1].stuff(ctx, topic)
+	c.nodes[1].stuff(ctx, topic, stuffedRecords)
 	var at, other *testNode
 	for _, n := range c.nodes {
 		if _, ok := n.core.Table().Hosted(2); ok {
