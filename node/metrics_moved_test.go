@@ -115,7 +115,6 @@ func newMovement(t *testing.T) *movement {
 		a.change = func(cfg *Config) {
 			id := cfg.ID
 			cfg.groupSeries, cfg.ClientConnectionsMax, cfg.metadataKeep = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
-			cfg.ElectionTimeout = 250 * time.Millisecond // most scenarios wait for several of them
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if cfg.DataDir == "" {
