@@ -105,7 +105,7 @@ func (m *loader) loadUser(ids []uint64, value []byte) error {
 	a := m.state.access
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
-		return corrupt("the record of user %d, stored under database key %d, is invalid: %v", u.GetUserId(), ids, err)
+		return corruptRecord("user", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
 	return nil
@@ -118,7 +118,7 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 	}
 	_, twice := m.ruleIDs[RuleOf(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
-		return corrupt("the record of ACL %d, stored under database key %d, is invalid: %v", r.GetRuleId(), ids, err)
+		return corruptRecord("ACL", r.GetRuleId(), ids, err)
 	}
 	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
 	return nil

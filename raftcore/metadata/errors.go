@@ -130,3 +130,12 @@ func invalid(field, format string, args ...any) error {
 func corrupt(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }
+
+// corruptRecord reports a stored record that failed validation with err or, if err is nil, does not
+// agree with its key or with the other records.
+func corruptRecord(kind string, id uint64, key []uint64, err error) error {
+	if err == nil {
+		return corrupt("the record of %s %d conflicts with its database key %d or with another record", kind, id, key)
+	}
+	return corrupt("the record of %s %d, stored under database key %d, is invalid: %v", kind, id, key, err)
+}

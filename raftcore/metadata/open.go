@@ -113,7 +113,7 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("the record of node %d, stored under database key %d, is invalid: %v", n.GetNodeId(), ids, err)
+		return corruptRecord("node", n.GetNodeId(), ids, err)
 	} // start number 0: joined, and not started since
 	m.state.nodes = append(m.state.nodes, n)
 	m.hosts.put(n)
@@ -220,7 +220,7 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("the record of topic %d, stored under database key %d, is invalid: %v", t.GetTopicId(), ids, err)
+		return corruptRecord("topic", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
