@@ -8,9 +8,10 @@ SHELL := /bin/bash
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
 # alone cannot be, with Pebble's zstd in Go, as it is without cgo, and without the paths of this machine. We stamp the version
-# ourselves: Go's own stamping fails where git refuses to look into a checkout of another user.
+# ourselves: Go's own stamping fails where git refuses to look into a checkout of another user. The linker drops debug information,
+# so the compiler is told not to generate it.
 export CGO_ENABLED := 0
-export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath -tags=pebblegozstd
+export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath -tags=pebblegozstd -gcflags=all=-dwarf=false
 
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X main.version=$(VERSION)
