@@ -101,7 +101,7 @@ func TestEveryFaultOfAConfigIsReportedAtOnce(t *testing.T) {
 	if !errors.As(err, &usage) {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address", "ConsumerSessionTimeout 1s is out of range: 6s to 30m0s"} {
+	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address", "ConsumerSessionTimeout 1s is out of range: the timeout must be between 6s and 30m0s"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %s in: %v", want, err)
 		}

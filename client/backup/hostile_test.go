@@ -183,7 +183,7 @@ func manifestDamages() map[string]func(v *victim) {
 			v.manifest(func(m *Manifest) { a0(m).End, m.Topics[0].Partitions[0].End = 999, 999 })
 		},
 		`consumer group "" has an invalid name`: func(v *victim) { v.positions(Position{}) },
-		"offset metadata (4097 bytes)":          func(v *victim) { v.positions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
+		"is too large (4097 bytes)":             func(v *victim) { v.positions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
 		`"g" is listed after "g"`:               func(v *victim) { v.positions(Position{Group: "g"}, Position{Group: "g"}) },
 		`"g" has committed offset 314`:          func(v *victim) { v.positions(Position{Group: "g", Offset: 314}) },
 		`"g" has committed offset -1`:           func(v *victim) { v.positions(Position{Group: "g", Offset: -1}) },

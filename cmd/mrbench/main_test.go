@@ -229,7 +229,7 @@ func TestWhatCannotBeDoneIsSaidBeforeTheLoad(t *testing.T) {
 	cluster.SetRecordBytesMax(1000)
 	for line, want := range map[string]string{
 		"append --topic u":                                      "UNKNOWN_TOPIC",
-		"append --topic t --partitions 4":                       "3 partitions, not 4",
+		"append --topic t --partitions 4":                       "has 3 partitions, but --partitions is 4",
 		"append --topic t --size 1001":                          "maximum record size of 1000",
 		"append --topic v --create --partitions 1 --replicas 4": "NOT_ENOUGH_NODES",
 		"read --topic u":                                        "UNKNOWN_TOPIC",

@@ -126,7 +126,7 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		args []string
 	}{
 		"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
-		"restore": {to, false, "To resume it, rerun the command. To undo it, delete the topics that it created with mrctl topic delete. Topics created: a b", []string{"restore", dir}},
+		"restore": {to, false, "To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created: a b", []string{"restore", dir}},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		writes := 0

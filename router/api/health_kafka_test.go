@@ -28,7 +28,7 @@ func TestHealthNamesNodesThatKafkasClientsCantBeSentTo(t *testing.T) {
 	}
 	c.nodes[0].KafkaAddrs = []string{"kafka-1:9092"}
 	reasons, notes := c.kafkaReasons()
-	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") || !strings.Contains(reasons[0].GetWhy(), "reach 2 ") || !strings.Contains(reasons[0].GetTry(), "kafka-1:9092") {
+	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") || !strings.Contains(reasons[0].GetWhy(), "leads 2 Raft groups") || !strings.Contains(reasons[0].GetTry(), "kafka-1:9092") {
 		t.Errorf("of a node that leads something without an address health says %v", reasons)
 	}
 	if len(notes) != 1 || !strings.HasPrefix(notes[0].GetWhat(), "node 3 ") {
