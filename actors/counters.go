@@ -140,7 +140,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_snapshots_dropped_total", "", "", "Fully or partly received snapshots that this node discarded without installing them.", c.SnapshotsDropped.Load())
 	f("replica_entries_discarded_total", "", "", "Applied Raft entries that replicas on this node discarded to limit the size of their logs.", c.Discarded.Load())
 	f("replica_stall_handovers_total", "", "", "Leadership transfers that this node started because its disk was stalled (no fsync completed within an election timeout).", c.StallHandovers.Load())
-	f("replica_truncations_proposed_total", "", "", "Log truncations that leaders on this node proposed to enforce retention.", c.Truncations.Load())
+	f("replica_truncations_proposed_total", "", "", "Raft proposals to delete old records for retention, made by partition leaders on this node.", c.Truncations.Load())
 	f("replica_entries_repaired_total", "", "", "Corrupt log entries on this node that were replaced with a copy from another node.", c.EntriesRepaired.Load())
 	f("replica_log_discards_total", "", "", "Raft log compactions: times a replica on this node discarded the oldest entries of its Raft log.", c.Discards.Load())
 	f("replica_appends_short_of_space_total", "", "", "Raft append messages that followers on this node did not store because the disk was nearly full.", c.AppendsShort.Load())

@@ -68,7 +68,7 @@ func (m *loader) loadAllocators(v store.View) error {
 	}
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
 	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.topicIDsFit(next) || next.Producer < firstIDs.Producer {
-		return corrupt("the stored counters for the next topic, Raft group, producer and node IDs are out of range: %+v", next)
+		return corrupt("the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
 	}
 	m.state.allocators = next
 	return nil
