@@ -110,7 +110,7 @@ func (a *applier) applyAs(e *raftcore.Entry, at raftcore.Position, b *store.Batc
 	e.Version = a.state.Version
 	before := len(b.Ops())
 	outcomes := a.machine.Apply(at, e, b)
-	if a.state.Version >= raftcore.Version3 {
+	if a.state.Version.Has(raftcore.FeatureVersionedState) {
 		a.state.MachineHash = store.ChainOps(a.state.MachineHash, b.Ops()[before:], store.MachinePrefix(a.cfg.Group, a.log.Generation()))
 	}
 	return outcomes

@@ -14,7 +14,7 @@ const coordinatorsMade = 16
 // coordinators makes the groups that coordinate consumer groups. It waits for the nodes that found the cluster: else the first one
 // would get all of them.
 func (p *plan) coordinators() {
-	if p.c.cfg.Coordinators < 0 || p.meta.Version() < raftcore.Version4 || p.meta.Coordinators() != nil || len(p.commands) > 0 {
+	if p.c.cfg.Coordinators < 0 || !p.meta.Version().Has(raftcore.FeatureCoordinators) || p.meta.Coordinators() != nil || len(p.commands) > 0 {
 		return
 	}
 	voters, recorded := p.meta.Target(raftcore.MetadataGroup)

@@ -53,7 +53,7 @@ type healPlan struct{ *survey }
 // replica stops voting immediately, so a majority of sound, caught-up voters must remain.
 func (h *healPlan) heal(g metadata.Group, members []metadata.Member) bool {
 	news := h.c.leader(g.ID)
-	if h.meta.Version() < raftcore.Version4 || news == nil {
+	if !h.meta.Version().Has(raftcore.FeatureReplaceCorrupt) || news == nil {
 		return false
 	}
 	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(news.GetLeaderId()), news); needed {

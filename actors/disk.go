@@ -31,7 +31,7 @@ func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	w.Sync = eff.Sync
 	w.vote = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
-	if d.leading == 0 && d.cfg.Gate.Version() >= raftcore.Version7 { // clients read from the leader
+	if d.leading == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) { // clients read from the leader
 		w.Batch.MarkCold()
 	}
 	done := &Persisted{Incarnation: d.cfg.Incarnation, Activated: m.GetSnapshot() != nil}

@@ -104,7 +104,7 @@ func (c *Config) loggedIn(ctx context.Context) context.Context {
 
 // foundsAccess says that nobody can log in yet: the first user is on its way.
 func (h *host) foundsAccess() bool {
-	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version() >= raftcore.Version5 && h.core.Table().Meta.Access().Revision() == 0
+	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
 }
 
 // foundAccess has a new cluster ask rules from its first moment on, and makes its first user. All nodes that founded it try, and one of them
@@ -121,7 +121,7 @@ func (n *Node) foundAccess(ctx context.Context) {
 			}
 			return
 		}
-		if n.core.Version() >= raftcore.Version5 && n.registered(n.core.Table().Meta) {
+		if n.core.Version().Has(raftcore.FeatureAccessControl) && n.registered(n.core.Table().Meta) {
 			if err := n.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
 				n.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}

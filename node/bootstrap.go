@@ -157,7 +157,7 @@ func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiti
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
-	if version >= raftcore.Version3 { // all founders know it: the cluster begins with it
+	if version.Has(raftcore.FeatureVersionedState) { // all founders know it: the cluster begins with it
 		if f.raise != nil {
 			if err := f.raise(version); err != nil {
 				return "", err

@@ -66,12 +66,12 @@ func (h *host) KafkaAddrs() []string { return slices.Clone(h.cfg.AdvertiseKafka)
 
 // kafkaRecorded says whether metadata have the node's addresses for Kafka's clients. Before Version4 they need not.
 func (r *registration) kafkaRecorded(rec *metav1.Node) bool {
-	return r.core.Version() < raftcore.Version4 || slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
+	return !r.core.Version().Has(raftcore.FeatureKafkaListener) || slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
 }
 
 // kafkaAddrs are those to register.
 func (r *registration) kafkaAddrs() []string {
-	if r.core.Version() < raftcore.Version4 {
+	if !r.core.Version().Has(raftcore.FeatureKafkaListener) {
 		return nil
 	}
 	return r.cfg.AdvertiseKafka
@@ -82,7 +82,7 @@ var errKafkaClosed = errors.New("the Kafka listeners are not open yet")
 
 // kafkaOpen says whether the node serves Kafka's clients, if it is to.
 func (r *registration) kafkaOpen() bool {
-	return len(r.cfg.KafkaAddrs) == 0 || r.core.Version() < raftcore.Version4 || r.kafkaServed.Load()
+	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaServed.Load()
 }
 
 // serveKafka serves Kafka's clients from when others can tell them of this node until Close.
@@ -114,13 +114,13 @@ func (n *Node) awaitKafka(ctx context.Context) bool {
 	defer t.Stop()
 	for told := false; ; {
 		v, meta := n.core.Version(), n.core.Table().Meta
-		if v >= raftcore.Version4 && n.registered(meta) {
+		if v.Has(raftcore.FeatureKafkaListener) && n.registered(meta) {
 			return true
 		}
-		if known, behind := meta.KnownByAll(); !told && v < raftcore.Version4 && len(meta.Nodes()) > 0 {
+		if known, behind := meta.KnownByAll(); !told && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
 			told = true
 			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
-				"version", v, "needs", raftcore.Version4, "known_by_all", known, "earlier_builds", behind)
+				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known, "earlier_builds", behind)
 		}
 		select {
 		case <-ctx.Done():

@@ -34,7 +34,7 @@ func (r *registration) raise(v raftcore.Version) error {
 // keepRaised makes the fence of an earlier start stand again.
 func (r *registration) keepRaised() error {
 	v := r.id.Version()
-	if v < raftcore.Version3 {
+	if !v.Has(raftcore.FeatureVersionedState) {
 		return nil
 	}
 	r.peers.RequireVersion(uint32(v))

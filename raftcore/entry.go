@@ -42,7 +42,7 @@ var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 // AppendTo appends the encoding of e to dst: a byte for the encoding, and the version if that has one; origin, first
 // sequence, time and the number of payloads as uvarints; then each payload after its length.
 func (e *Entry) AppendTo(dst []byte) []byte {
-	if e.Version < Version3 {
+	if !e.Version.Has(FeatureVersionedState) {
 		dst = append(dst, entryEncoding)
 	} else {
 		dst = binary.AppendUvarint(append(dst, entryEncodingVersioned), uint64(e.Version))
@@ -87,7 +87,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodable)
 	}
 	number, n := uvarint(data[1:])
-	if n <= 0 || number < uint64(Version3) || number > math.MaxUint32 {
+	if n <= 0 || number < uint64(FeatureVersionedState.Version()) || number > math.MaxUint32 {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
 	}
 	if Version(number) > VersionKnown {

@@ -2,38 +2,87 @@ package raftcore
 
 import "fmt"
 
-// Version says what the nodes of a cluster may use: one number for all of them. The metadata group replicates it, it never
-// falls, and it is at most what every node knows (metadata.State.Version). A group that has applied an entry of a version goes
-// by the rules of that version from there on, on all its replicas alike.
-//
-// Whoever adds to a log, a state machine's rules, a stored value or a message something that an earlier build would get wrong
-// takes the next number for it, and uses it from that version on only. Beside its constant stands what each version has.
+// Version is the cluster version: one number that determines which features all nodes may use. The
+// metadata group replicates it. It never decreases and never exceeds the version that every node
+// supports (metadata.State.Version). Once a Raft group has applied an entry of some version, all of
+// its replicas follow the rules of that version.
 type Version uint32
 
-// The versions.
+// Cluster versions. Each release adds at most one.
 const (
-	// Version2 is that of all builds from before clusters had a version. Their stores have format 1.
+	// Version2 is the version of all builds that predate cluster versions. Their stores have format 1.
 	Version2 Version = 2
-	// Version3 has the version itself in entries and in the state of machines.
 	Version3 Version = 3
-	// Version4 has nodes with addresses for Kafka's clients, which leaders of earlier builds would leave out, compressed
-	// batches, which earlier builds would send to readers that can't read them, and Kafka's settings of topics, which they would
-	// drop with the next change of a retention. Partitions have the records' own times in their index, and truncations to any
-	// offset. Topics are given more partitions, or begin at other offsets than 0, and there are coordinators of consumer groups.
 	Version4 Version = 4
-	// Version5 has users, and rules for who may do what.
 	Version5 Version = 5
-	// Version6 has topics whose data wait after they were deleted, and clusters that were recovered from a minority.
 	Version6 Version = 6
-	// Version7 has frames in the journal whose values are not in the order of their keys: those of followers lie at the end.
 	Version7 Version = 7
-	// Version8 starts producer ids at a number that depends on the cluster. A node that knows it also serves log entries for
-	// the repair of its peers, even before the upgrade is finalized: that stores nothing new.
 	Version8 Version = 8
-
-	// VersionKnown is the latest one that this build knows.
+	// VersionKnown is the latest version that this build supports.
 	VersionKnown = Version8
 )
+
+// Feature is a change to a log, a state machine, a stored value or a message that an earlier build
+// would misread. Its value is the cluster version that introduced it. Code checks for a feature
+// with Version.Has instead of comparing version numbers.
+type Feature Version
+
+// All features. A new one takes the latest version that has not been released.
+const (
+	// FeatureVersionedState stores the cluster version in log entries, state machines and the data
+	// directory.
+	FeatureVersionedState = Feature(Version3)
+	// FeatureProducerExpiry lets the partition leader decide when producer state expires.
+	FeatureProducerExpiry = Feature(Version3)
+	// FeatureAlterReplicationFactor allows changing the replication factor of a topic.
+	FeatureAlterReplicationFactor = Feature(Version3)
+
+	// FeatureKafkaListener records each node's Kafka addresses, which an earlier leader would drop.
+	FeatureKafkaListener = Feature(Version4)
+	// FeatureCompression stores compressed batches, which an earlier build would send to readers
+	// that cannot decompress them.
+	FeatureCompression = Feature(Version4)
+	// FeatureTopicSettings stores Kafka topic settings, which an earlier build would drop with the
+	// next retention change.
+	FeatureTopicSettings = Feature(Version4)
+	// FeatureTimeIndex indexes record timestamps.
+	FeatureTimeIndex = Feature(Version4)
+	// FeatureDeleteRecords allows deleting the records before any offset.
+	FeatureDeleteRecords = Feature(Version4)
+	// FeatureAddPartitions allows adding partitions to a topic.
+	FeatureAddPartitions = Feature(Version4)
+	// FeatureFirstOffsets lets a new partition start at an offset other than 0.
+	FeatureFirstOffsets = Feature(Version4)
+	// FeatureCoordinators adds the consumer group coordinators.
+	FeatureCoordinators = Feature(Version4)
+	// FeatureReplaceCorrupt lets the controller replace a corrupt replica.
+	FeatureReplaceCorrupt = Feature(Version4)
+	// FeatureJournal stores log entries in the journal.
+	FeatureJournal = Feature(Version4)
+
+	// FeatureAccessControl adds users and ACLs.
+	FeatureAccessControl = Feature(Version5)
+
+	// FeatureUndelete keeps the data of a deleted topic for a while.
+	FeatureUndelete = Feature(Version6)
+	// FeatureRecovery allows recovering a cluster from a minority of its nodes.
+	FeatureRecovery = Feature(Version6)
+
+	// FeatureColdValues puts followers' values at the end of a journal frame, out of key order.
+	FeatureColdValues = Feature(Version7)
+
+	// FeatureClusterProducerIDs starts producer IDs at a number that depends on the cluster.
+	FeatureClusterProducerIDs = Feature(Version8)
+	// FeatureEntryRepair serves log entries to repair other replicas. It stores nothing new, so a
+	// node that supports it serves them even before the upgrade is finalized.
+	FeatureEntryRepair = Feature(Version8)
+)
+
+// Version returns the cluster version that introduced f.
+func (f Feature) Version() Version { return Version(f) }
+
+// Has reports whether f may be used at version v.
+func (v Version) Has(f Feature) bool { return v >= f.Version() }
 
 // NewerError says that something was made by the rules of a version that this build does not know. Nothing may be guessed
 // about it: a replica that skips what others apply has another state than theirs.

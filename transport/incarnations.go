@@ -186,7 +186,7 @@ func checkSeen(node uint64, seen, claim incarnation) error {
 	case claim.store != "" && claim.store != seen.store:
 		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
 	case claim.start.Number < seen.start.Number:
-		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d; it may have been restored from an old copy", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
+		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):
 		return copied(node, seen.start, claim.start)
 	}

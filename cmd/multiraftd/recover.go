@@ -182,7 +182,7 @@ func readReport(file string) (*recovery.Report, error) {
 
 // write changes the disk here, all at once.
 func (r *recoverer) write() (err error) {
-	if err := node.RaiseOffline(r.dataDir, raftcore.Version6); err != nil {
+	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureRecovery.Version()); err != nil {
 		return err
 	}
 	kv, err := node.OpenOffline(r.dataDir, true)

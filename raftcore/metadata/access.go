@@ -193,7 +193,7 @@ func (m *accessCommands) putRule(a *Access, r *metav1.Rule, b *store.Batch) {
 
 // mayChange judges a command. What goes in it makes no room for what comes: that takes another one.
 func (a *Access) mayChange(c *metav1.ChangeAccess, by raftcore.Version) error {
-	if by < raftcore.Version5 {
+	if !by.Has(raftcore.FeatureAccessControl) {
 		return invalid("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {

@@ -43,7 +43,7 @@ func (s *State) coordinatorCopies() (n int) {
 
 // createCoordinators makes them, once.
 func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if by < raftcore.Version4 {
+	if !by.Has(raftcore.FeatureCoordinators) {
 		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", by))
 	}
 	if m.state.coordinators != nil {

@@ -43,7 +43,7 @@ type topicCommands struct {
 // mayHave says whether the partitions of t may get so many replicas each. Builds of before Version3 would pass over that and
 // alter the rest, so it stands in no entry that they read. Fewer than there are may be asked for however few nodes take new ones.
 func (m *topicCommands) mayHave(t *metav1.Topic, replicas uint32, by raftcore.Version) error {
-	if by < raftcore.Version3 {
+	if !by.Has(raftcore.FeatureAlterReplicationFactor) {
 		return invalid("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), replicas); err != nil {

@@ -13,7 +13,7 @@ import (
 // must not vote. It is a target like any other, so that the old one stays a voter until the new one can take over. Meanwhile the
 // node has two replicas by these records, of which only the new one runs.
 func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if by < raftcore.Version4 {
+	if !by.Has(raftcore.FeatureReplaceCorrupt) {
 		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", by))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))

@@ -36,7 +36,7 @@ func inRange(offsets []int64) error {
 
 // mayBegin keeps first offsets out of entries that earlier builds read: they would begin at 0.
 func mayBegin(c *metav1.CreateTopic, by raftcore.Version) error {
-	if len(c.GetFirstOffsets()) > 0 && by < raftcore.Version4 {
+	if len(c.GetFirstOffsets()) > 0 && !by.Has(raftcore.FeatureFirstOffsets) {
 		return invalid("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())

@@ -141,7 +141,7 @@ func (m *Machine) execute(payload []byte, by raftcore.Version, b *store.Batch) r
 
 // executeLater has the commands from Version6 on. An entry of an earlier version holds none of them: earlier builds would pass over it.
 func (m *Machine) executeLater(command any, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if by < raftcore.Version6 {
+	if !by.Has(raftcore.FeatureUndelete) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := command.(type) {

@@ -18,7 +18,7 @@ const firstProducerIDMax = 1 << 52
 // mistaken for one of its producers.
 func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
-	if v >= raftcore.Version8 {
+	if v.Has(raftcore.FeatureClusterProducerIDs) {
 		c.FirstId = 1 + int64(xxhash.Sum64String("producers of "+cluster)%firstProducerIDMax)
 	}
 	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
@@ -29,7 +29,7 @@ func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Ver
 	if count < 1 || count > ProducersMax {
 		return refused(invalid("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
 	}
-	if by >= raftcore.Version8 { // earlier builds ignore the field
+	if by.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore the field
 		if c.GetFirstId() > firstProducerIDMax {
 			return refused(invalid("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
 		}

@@ -19,7 +19,7 @@ const noWish = math.MaxUint64
 // on. The groups' own state says the same already, so nothing is a target here. All other replicas are ordered deleted, as far as their
 // nodes are there, and the Controller brings the partitions back to the number that their topics should have.
 func (m *Machine) recover(c *metav1.Recover, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if by < raftcore.Version6 {
+	if !by.Has(raftcore.FeatureRecovery) {
 		return refused(invalid("recover", "cluster version %d does not support disaster recovery", by))
 	}
 	if err := m.mayRecover(c); err != nil {

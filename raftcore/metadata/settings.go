@@ -70,7 +70,7 @@ func followRetention(c *metav1.TopicConfig) {
 
 // maySet keeps settings out of entries that earlier builds read: they would pass over them.
 func maySet(settings []*metav1.TopicSetting, by raftcore.Version) error {
-	if len(settings) > 0 && by < raftcore.Version4 {
+	if len(settings) > 0 && !by.Has(raftcore.FeatureTopicSettings) {
 		return invalid("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	return nil

@@ -103,7 +103,7 @@ func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Versi
 }
 
 func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcore.Version) error {
-	if by < raftcore.Version4 {
+	if !by.Has(raftcore.FeatureAddPartitions) {
 		return invalid("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", by)
 	}
 	have := len(t.GetPartitions())
@@ -133,7 +133,7 @@ func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, by raftcore.Version, 
 	case !ok:
 		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
-	waits := c.GetWaits() && by >= raftcore.Version6 && m.state.KeepDeletedMillis() > 0
+	waits := c.GetWaits() && by.Has(raftcore.FeatureUndelete) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
 		if m.hosts.count(p, -1); !waits {
 			m.placementCommands.orderDeleted(p, nil, b)

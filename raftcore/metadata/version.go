@@ -92,5 +92,5 @@ func (m *Machine) loadVersion(v store.View) error {
 
 // topicIDsFit says whether so many topics can have been created: each has a group at least, unless ids have begun anew.
 func (t *table) topicIDsFit(a Allocators) bool {
-	return t.state.version >= raftcore.Version3 || a.Topic-firstIDs.Topic <= uint64(a.Group-firstIDs.Group)
+	return t.state.version.Has(raftcore.FeatureVersionedState) || a.Topic-firstIDs.Topic <= uint64(a.Group-firstIDs.Group)
 }

@@ -53,7 +53,7 @@ func (m *Machine) IdleMillis() int64 { return m.limits.IdleMillis }
 func (m *Machine) Forgetting(idle raftcore.Offset) (Forgetting, bool) {
 	f := Forgetting{Before: m.bounds.forgotten, Short: m.bounds.short}
 	oldest := m.sessions.first()
-	if m.bounds.version < raftcore.Version3 || oldest == nil || oldest.last.offset < m.bounds.forgotten {
+	if !m.bounds.version.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.last.offset < m.bounds.forgotten {
 		return f, false // an earlier order is still being carried out
 	}
 	if m.sessions.len() > m.limits.Sessions || m.age(oldest) > sessionMillisMax+sessionMillisMax/slack {
@@ -122,7 +122,7 @@ func Repeated(payload []byte, since raftcore.Offset) []byte {
 func (m *Machine) newcomer(info *recordbatch.Info) raftcore.Outcome {
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
 	switch {
-	case m.bounds.version < raftcore.Version3:
+	case !m.bounds.version.Has(raftcore.FeatureProducerExpiry):
 	case info.BaseOffset < 0 && raftcore.Offset(^info.BaseOffset) < m.bounds.forgotten:
 		o.Verdict = raftcore.UnknownProducer // it may have been stored, and forgotten since
 	case m.sessions.len() >= m.limits.SessionsMost:

@@ -95,9 +95,9 @@ func blockKey(prefix []byte, end raftcore.Offset) []byte {
 // recordVersionOf is the version in which a machine writes its record.
 func recordVersionOf(v raftcore.Version) byte {
 	switch {
-	case v < raftcore.Version3:
+	case !v.Has(raftcore.FeatureVersionedState):
 		return recordVersion2
-	case v < raftcore.Version4:
+	case !v.Has(raftcore.FeatureTimeIndex):
 		return recordVersion3
 	default:
 		return recordVersion
@@ -217,7 +217,7 @@ func (f *fields) done() bool { return !f.bad && len(f.rest) == 0 }
 // PutBirth adds to the first batch of a group that the first record of the partition gets another offset than 0. It takes a cluster of
 // raftcore.Version4.
 func PutBirth(b *store.Batch, prefix []byte, first raftcore.Offset) {
-	b.Set(recordKey(prefix), appendRecord(nil, bounds{next: first, logStart: first, version: raftcore.Version4}))
+	b.Set(recordKey(prefix), appendRecord(nil, bounds{next: first, logStart: first, version: raftcore.FeatureFirstOffsets.Version()}))
 }
 
 // loadBounds returns the zero bounds for a partition that has never applied an entry and begins at 0.
@@ -235,11 +235,11 @@ func loadBounds(v store.View, prefix []byte) (bounds, error) {
 	if f.version >= recordVersion3 {
 		b.version = raftcore.Version(f.upTo(uint64(raftcore.VersionKnown)))
 		b.forgotten, b.short = raftcore.Offset(f.upTo(uint64(b.next))), raftcore.Offset(f.upTo(uint64(b.next)))
-		f.bad = f.bad || b.version < raftcore.Version3 || b.forgotten > b.short
+		f.bad = f.bad || !b.version.Has(raftcore.FeatureProducerExpiry) || b.forgotten > b.short
 	}
 	if f.version >= recordVersion {
 		b.open = block{rows: f.upTo(math.MaxInt32), latest: b.timeMillis + f.varint()}
-		f.bad = f.bad || b.version < raftcore.Version4
+		f.bad = f.bad || !b.version.Has(raftcore.FeatureTimeIndex)
 	}
 	if !f.done() || b.logStart > b.next || b.startBytes > b.endBytes || b.logStart == b.next && b.bytes() != 0 {
 		return bounds{}, corrupt("cannot decode the stored partition state %x", value)

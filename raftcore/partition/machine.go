@@ -157,7 +157,7 @@ func (m *Machine) follow(v raftcore.Version) {
 	if v <= m.bounds.version {
 		return
 	}
-	if m.bounds.version < raftcore.Version3 {
+	if !m.bounds.version.Has(raftcore.FeatureProducerExpiry) {
 		m.bounds.forgotten = m.bounds.next
 		if s := m.sessions.first(); s != nil {
 			m.bounds.forgotten = s.last.offset
@@ -169,13 +169,13 @@ func (m *Machine) follow(v raftcore.Version) {
 
 // obey carries out what the leader's replica orders, if a payload is an order. One that is used from a later version on is none.
 func (m *Machine) obey(payload []byte, at raftcore.Index, first raftcore.Offset, b *store.Batch) (o raftcore.Outcome, ok bool) {
-	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.bounds.version >= raftcore.Version4) {
+	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.bounds.version.Has(raftcore.FeatureDeleteRecords)) {
 		return m.truncate(t, at, first), true
 	}
-	if f, ok := decodeForgetting(payload); ok && m.bounds.version >= raftcore.Version3 {
+	if f, ok := decodeForgetting(payload); ok && m.bounds.version.Has(raftcore.FeatureProducerExpiry) {
 		return m.forget(f, first), true
 	}
-	if s, ok := decodeSummary(payload); ok && m.bounds.version >= raftcore.Version4 {
+	if s, ok := decodeSummary(payload); ok && m.bounds.version.Has(raftcore.FeatureTimeIndex) {
 		return m.sumUp(s, first, b), true
 	}
 	return o, false
@@ -227,7 +227,7 @@ func (m *Machine) accept(info *recordbatch.Info, session place) raftcore.Offset 
 // dropSessions removes sessions before anything of the entry is judged. Before Version3, what it does for the sake of time is
 // bounded per entry, and what it does for the sake of number by what earlier entries added.
 func (m *Machine) dropSessions(payloads int, b *store.Batch) {
-	if m.bounds.version >= raftcore.Version3 {
+	if m.bounds.version.Has(raftcore.FeatureProducerExpiry) {
 		m.dropForgotten(payloads, b)
 		return
 	}
@@ -259,7 +259,7 @@ func (m *Machine) store(at raftcore.Position, before bounds, b *store.Batch) {
 	buf := make([]byte, 0, recordBytesMax+2*key+rowBytesMax+blockBytesMax+len(m.refused)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
 	if first != m.bounds.next {
 		r := row{first: first, index: at.Index, timeMillis: m.bounds.timeMillis, records: int64(m.bounds.next - first), startBytes: before.endBytes, refused: m.refused}
-		if m.bounds.version >= raftcore.Version4 {
+		if m.bounds.version.Has(raftcore.FeatureTimeIndex) {
 			r.timed, r.latest = true, m.latest
 		}
 		buf = appendID(buf, m.prefix, rowSpace, uint64(first))
@@ -284,7 +284,7 @@ func (m *Machine) store(at raftcore.Position, before bounds, b *store.Batch) {
 // deleteRows deletes what is before the log start: not the row that it is inside of.
 func (m *Machine) deleteRows(b *store.Batch) {
 	b.DeleteRange(rowKey(m.prefix, 0), rowKey(m.prefix, m.rows))
-	if m.bounds.version >= raftcore.Version4 {
+	if m.bounds.version.Has(raftcore.FeatureTimeIndex) {
 		b.DeleteRange(blockKey(m.prefix, 0), blockKey(m.prefix, m.bounds.logStart+1))
 	}
 }

@@ -44,9 +44,9 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 		}
 	}
 	self.Recovery, self.Contacts = uint64(p.Number), peers
-	self.Format = uint32(max(self.Version(), raftcore.Version6))
+	self.Format = uint32(max(self.Version(), raftcore.FeatureRecovery.Version()))
 	store.PutNode(b, self)
-	b.Require(raftcore.Version6)
+	b.Require(raftcore.FeatureRecovery.Version())
 	return nil
 }
 
@@ -68,9 +68,9 @@ func (p *Plan) putAlone(kv store.KV, g *Decision, now int64, b *store.Batch) err
 	if err != nil {
 		return err
 	}
-	entry := raftcore.Entry{Time: now, Version: max(raftcore.Version6, log.State().Version)}
+	entry := raftcore.Entry{Time: now, Version: max(raftcore.FeatureRecovery.Version(), log.State().Version)}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = encode(metadata.Raising(raftcore.Version6, p.Cluster), p.command())
+		entry.Payloads = encode(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.command())
 	} else if g.Topic == 0 {
 		entry.Payloads = p.takenBack(g.Group)
 	}

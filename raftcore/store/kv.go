@@ -90,7 +90,7 @@ func (b *Batch) SetParts(key, head, value []byte) {
 
 // MarkCold says that nobody is expected to read the values in b soon. A KV may keep them out of its caches. That requires Version7.
 func (b *Batch) MarkCold() {
-	b.Require(raftcore.Version7)
+	b.Require(raftcore.FeatureColdValues.Version())
 	for i := range b.ops {
 		b.ops[i].Cold = true
 	}

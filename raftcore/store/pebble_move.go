@@ -12,7 +12,7 @@ import (
 
 const (
 	// journalVersion is from which version of the cluster on a store has a journal. Before, it must open in earlier builds, too.
-	journalVersion = raftcore.Version4
+	journalVersion = raftcore.Version(raftcore.FeatureJournal)
 	// movedBytesMax is how much may have been committed to a store that is moved over while it is in use: that takes some
 	// milliseconds then. Others are moved over when they are opened.
 	movedBytesMax = 32 << 20

@@ -64,10 +64,10 @@ func (s *State) encode() []byte {
 		v = binary.AppendUvarint(v, uint64(id))
 		v = binary.AppendUvarint(v, uint64(s.Members[id]))
 	}
-	if s.FollowedTarget != 0 || s.Version >= raftcore.Version3 {
+	if s.FollowedTarget != 0 || s.Version.Has(raftcore.FeatureVersionedState) {
 		v = binary.AppendUvarint(v, s.FollowedTarget)
 	}
-	if s.Version >= raftcore.Version3 {
+	if s.Version.Has(raftcore.FeatureVersionedState) {
 		v = binary.BigEndian.AppendUint64(binary.AppendUvarint(v, uint64(s.Version)), s.MachineHash)
 	}
 	return v
@@ -104,7 +104,7 @@ func decodeState(value []byte) (State, error) {
 			return State{}, &raftcore.NewerError{What: "reading this Raft group's stored state", Has: s.Version}
 		}
 		s.MachineHash = d.uint64()
-		d.bad = d.bad || s.Version < raftcore.Version3 // absent then
+		d.bad = d.bad || !s.Version.Has(raftcore.FeatureVersionedState) // absent then
 	}
 	if err := d.err(); err != nil {
 		return State{}, err

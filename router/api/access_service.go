@@ -24,8 +24,8 @@ type accessService struct{ *viewService }
 // changed has the node that leads the metadata group make a change, from what it knows, and returns what was before. When somebody else has
 // made another one meanwhile, it begins anew.
 func (s *accessService) changed(ctx context.Context, h *dispatch.Hosted, make func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
-	if s.core.Version() < raftcore.Version5 {
-		return nil, s.notYet(usersKept, raftcore.Version5)
+	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
+		return nil, s.notYet(usersKept, raftcore.FeatureAccessControl)
 	}
 	for {
 		before := s.core.Table().Meta.Access()
@@ -60,8 +60,8 @@ func manage[T any](ctx context.Context, s *accessService, here func(context.Cont
 	defer s.exit()
 	ctx, cancel := bounded(ctx)
 	defer cancel()
-	if known, _ := s.core.Table().Meta.KnownByAll(); known < raftcore.Version5 { // the leader may be of a build that knows no such call
-		return none, s.notYet(usersKept, raftcore.Version5)
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) { // the leader may be of a build that knows no such call
+		return none, s.notYet(usersKept, raftcore.FeatureAccessControl)
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown, here, func(ctx context.Context, conn *grpc.ClientConn) (T, error) {
 		return there(ctx, multiraftv1.NewAccessServiceClient(conn))
@@ -184,8 +184,8 @@ func (s *accessService) SetAuthorization(ctx context.Context, req *multiraftv1.S
 
 // found has a new cluster ask rules, with a first user if there is one. Of the nodes that found it one is first.
 func (s *accessService) found(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
-	if s.core.Version() < raftcore.Version5 {
-		return s.notYet(usersKept, raftcore.Version5)
+	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
+		return s.notYet(usersKept, raftcore.FeatureAccessControl)
 	}
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	if *c.Authorization = true; first.GetName() != "" {

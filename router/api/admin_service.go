@@ -61,8 +61,8 @@ func (s *topicService) createHere(ctx context.Context, h *dispatch.Hosted, req *
 	if err != nil {
 		return nil, err
 	}
-	if len(req.GetFirstOffsets()) > 0 && s.core.Version() < raftcore.Version4 {
-		return nil, s.notYet(beginningKept, raftcore.Version4)
+	if len(req.GetFirstOffsets()) > 0 && !s.core.Version().Has(raftcore.FeatureFirstOffsets) {
+		return nil, s.notYet(beginningKept, raftcore.FeatureFirstOffsets)
 	}
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
@@ -83,8 +83,8 @@ func (s *topicService) configOf(req *multiraftv1.CreateTopicRequest) (*metav1.To
 	switch {
 	case len(req.GetSettings()) == 0:
 		return config, nil
-	case s.core.Version() < raftcore.Version4:
-		return nil, s.notYet(settingsKept, raftcore.Version4)
+	case !s.core.Version().Has(raftcore.FeatureTopicSettings):
+		return nil, s.notYet(settingsKept, raftcore.FeatureTopicSettings)
 	}
 	return s.judge(config, req.GetReplicas(), settingsOf(req.GetSettings()))
 }

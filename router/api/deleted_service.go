@@ -45,7 +45,7 @@ func (s *topicService) deleteHere(ctx context.Context, h *dispatch.Hosted, req *
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
 	if _, waits := meta.DeletedTopic(id); waits && req.GetNow() {
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
-	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.core.Version() >= raftcore.Version6 && meta.KeepDeletedMillis() > 0 {
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.core.Version().Has(raftcore.FeatureUndelete) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.agreedTime(), s.recordBytes(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
@@ -104,8 +104,8 @@ func (s *topicService) recordBytes(ctx context.Context, t *metav1.Topic) (bytes 
 
 // mayUndelete keeps calls that earlier builds do not know away from a leader that might be of one.
 func (s *topicService) mayUndelete() error {
-	if known, _ := s.core.Table().Meta.KnownByAll(); known < raftcore.Version6 {
-		return s.notYet(deletedKept, raftcore.Version6)
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
+		return s.notYet(deletedKept, raftcore.FeatureUndelete)
 	}
 	return nil
 }
@@ -131,8 +131,8 @@ func (s *topicService) UndeleteTopic(ctx context.Context, req *multiraftv1.Undel
 }
 
 func (s *topicService) undeleteHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
-	if s.core.Version() < raftcore.Version6 {
-		return nil, s.notYet(deletedKept, raftcore.Version6)
+	if !s.core.Version().Has(raftcore.FeatureUndelete) {
+		return nil, s.notYet(deletedKept, raftcore.FeatureUndelete)
 	}
 	table := s.core.Table()
 	id, err := deletedIDOf(table, req)
@@ -197,7 +197,7 @@ func (s *topicService) ListDeletedTopics(ctx context.Context, req *multiraftv1.L
 	}
 	meta := s.core.Table().Meta
 	resp := &multiraftv1.ListDeletedTopicsResponse{}
-	if s.core.Version() >= raftcore.Version6 {
+	if s.core.Version().Has(raftcore.FeatureUndelete) {
 		resp.KeepMs = meta.KeepDeletedMillis()
 	}
 	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), byNameLatestFirst) {
@@ -229,8 +229,8 @@ func (s *topicService) KeepDeletedTopics(ctx context.Context, req *multiraftv1.K
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-			if s.core.Version() < raftcore.Version6 {
-				return nil, s.notYet(deletedKept, raftcore.Version6)
+			if !s.core.Version().Has(raftcore.FeatureUndelete) {
+				return nil, s.notYet(deletedKept, raftcore.FeatureUndelete)
 			}
 			_, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
 			return &multiraftv1.KeepDeletedTopicsResponse{}, err

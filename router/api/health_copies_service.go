@@ -26,7 +26,8 @@ const (
 )
 
 // notYet refuses what takes a cluster of a version, with what makes it one.
-func (s *seam) notYet(what string, v raftcore.Version) error {
+func (s *seam) notYet(what string, f raftcore.Feature) error {
+	v := f.Version()
 	meta := s.core.Table().Meta
 	if known, behind := meta.KnownByAll(); known < v {
 		return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
@@ -37,29 +38,29 @@ func (s *seam) notYet(what string, v raftcore.Version) error {
 // mayResize keeps a wish for replicas away from a leader that might be of a build that passes over it. One that is not judges
 // for itself: this node may not have heard yet what the cluster may use.
 func (s *topicService) mayResize(req *multiraftv1.AlterTopicRequest) error {
-	if known, _ := s.core.Table().Meta.KnownByAll(); req.Replicas != nil && known < raftcore.Version3 {
-		return s.notYet(replicasAltered, raftcore.Version3)
+	if known, _ := s.core.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
+		return s.notYet(replicasAltered, raftcore.FeatureAlterReplicationFactor)
 	}
 	return nil
 }
 
 // maySet does the same for Kafka's settings.
 func (s *topicService) maySet(settings []*multiraftv1.TopicSetting) error {
-	if known, _ := s.core.Table().Meta.KnownByAll(); len(settings) > 0 && known < raftcore.Version4 {
-		return s.notYet(settingsKept, raftcore.Version4)
+	if known, _ := s.core.Table().Meta.KnownByAll(); len(settings) > 0 && !known.Has(raftcore.FeatureTopicSettings) {
+		return s.notYet(settingsKept, raftcore.FeatureTopicSettings)
 	}
 	return nil
 }
 
 // mayBegin does the same for first offsets, and checks them.
 func (s *topicService) mayBegin(req *multiraftv1.CreateTopicRequest) error {
-	if known, _ := s.core.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && known < raftcore.Version4 {
-		return s.notYet(beginningKept, raftcore.Version4)
+	if known, _ := s.core.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureFirstOffsets) {
+		return s.notYet(beginningKept, raftcore.FeatureFirstOffsets)
 	}
 	return s.refused(metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
 
-func (c *census) mayResize() bool { return max(c.meta.Version(), c.raised) >= raftcore.Version3 }
+func (c *census) mayResize() bool { return max(c.meta.Version(), c.raised).Has(raftcore.FeatureAlterReplicationFactor) }
 
 // fewCopies lists the partitions with fewer replicas than their topic is meant to have.
 func (c *census) fewCopies() []*multiraftv1.HealthReason {

@@ -40,7 +40,7 @@ func (c *census) damagedTry(g *groupState, st *multiraftv1.ReplicaStatus) string
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
-	case max(c.meta.Version(), c.raised) < raftcore.Version4:
+	case !max(c.meta.Version(), c.raised).Has(raftcore.FeatureReplaceCorrupt):
 		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))

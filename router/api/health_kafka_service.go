@@ -64,17 +64,17 @@ func (c *census) kafkaWaits() []*multiraftv1.HealthReason {
 			waiting = append(waiting, id)
 		}
 	}
-	if max(c.meta.Version(), c.raised) >= raftcore.Version4 || len(waiting) == 0 {
+	if max(c.meta.Version(), c.raised).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
 		return nil
 	}
 	known, behind := c.meta.KnownByAll()
 	try := "mrctl cluster finalize"
-	if known < raftcore.Version4 {
+	if !known.Has(raftcore.FeatureKafkaListener) {
 		try = fmt.Sprintf("upgrade nodes %v, then run mrctl cluster finalize", behind)
 	}
 	return []*multiraftv1.HealthReason{{
 		What: "Kafka clients are rejected until the upgrade is finalized",
-		Why:  fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. Serving Kafka clients requires cluster version %d, and the cluster is at version %d", waiting, raftcore.Version4, c.meta.Version()),
+		Why:  fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. Serving Kafka clients requires cluster version %d, and the cluster is at version %d", waiting, raftcore.FeatureKafkaListener.Version(), c.meta.Version()),
 		Try:  try,
 	}}
 }

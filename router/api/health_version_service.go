@@ -35,7 +35,7 @@ func differing(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Replic
 		if st.GetFailure() != "" || st.GetApplied() != leader.GetApplied() {
 			continue
 		}
-		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.Version3)
+		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.FeatureVersionedState.Version())
 		if st.GetHash() != leader.GetHash() || hashed && st.GetMachineHash() != leader.GetMachineHash() {
 			nodes = append(nodes, raftcore.NodeID(st.GetNodeId()))
 		}

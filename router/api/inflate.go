@@ -20,13 +20,13 @@ func inflate(b []byte) ([]byte, error) {
 }
 
 // takesCompressed says whether compressed batches are taken: readers that ask an earlier build would get them as they are.
-func (s *seam) takesCompressed() bool { return s.core.Version() >= raftcore.Version4 }
+func (s *seam) takesCompressed() bool { return s.core.Version().Has(raftcore.FeatureCompression) }
 
 // checkCompressed looks into a compressed batch, which then is stored as it came. Its header says how many records there are, and so
 // which offsets they get: were that wrong, no reader would get past it. It returns what was unpacked.
 func (s *recordService) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if !s.takesCompressed() {
-		return nil, fail(refusal.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.Version4, s.core.Version())
+		return nil, fail(refusal.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
 	}
 	if len(b) > lim.BatchBytesMax {
 		return nil, s.sized(recordbatch.ErrBatchTooLarge, lim)

@@ -20,8 +20,8 @@ func (s *topicService) AddPartitions(ctx context.Context, req *multiraftv1.AddPa
 	defer s.exit()
 	ctx, cancel := bounded(ctx)
 	defer cancel()
-	if known, _ := s.core.Table().Meta.KnownByAll(); known < raftcore.Version4 { // the leader may be of a build that knows no such call
-		return nil, s.notYet(partitionsAdded, raftcore.Version4)
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) { // the leader may be of a build that knows no such call
+		return nil, s.notYet(partitionsAdded, raftcore.FeatureAddPartitions)
 	}
 	return atLeader(ctx, s.seam, raftcore.MetadataGroup, lostUnknown,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
@@ -37,8 +37,8 @@ func (s *topicService) addHere(ctx context.Context, h *dispatch.Hosted, req *mul
 	if err != nil {
 		return nil, err
 	}
-	if s.core.Version() < raftcore.Version4 {
-		return nil, s.notYet(partitionsAdded, raftcore.Version4)
+	if !s.core.Version().Has(raftcore.FeatureAddPartitions) {
+		return nil, s.notYet(partitionsAdded, raftcore.FeatureAddPartitions)
 	}
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
 		TopicId: id, Partitions: req.GetPartitions(), Away: s.away()}}})

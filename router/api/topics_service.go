@@ -101,8 +101,8 @@ func (s *topicService) alterHere(ctx context.Context, h *dispatch.Hosted, req *m
 	if err != nil {
 		return nil, err
 	}
-	if req.Replicas != nil && s.core.Version() < raftcore.Version3 {
-		return nil, s.notYet(replicasAltered, raftcore.Version3)
+	if req.Replicas != nil && !s.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+		return nil, s.notYet(replicasAltered, raftcore.FeatureAlterReplicationFactor)
 	}
 	change, err := s.change(id, req)
 	if err != nil {
@@ -130,8 +130,8 @@ func (s *topicService) change(id uint64, req *multiraftv1.AlterTopicRequest) (*m
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		return c, nil // the machine judges the rest
 	}
-	if len(req.GetSettings()) > 0 && s.core.Version() < raftcore.Version4 {
-		return nil, s.notYet(settingsKept, raftcore.Version4)
+	if len(req.GetSettings()) > 0 && !s.core.Version().Has(raftcore.FeatureTopicSettings) {
+		return nil, s.notYet(settingsKept, raftcore.FeatureTopicSettings)
 	}
 	before := topic.GetConfig()
 	next, err := s.judge(before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())

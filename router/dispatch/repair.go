@@ -42,7 +42,7 @@ func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, 
 	all = len(nodes) > 0
 	for _, n := range nodes {
 		switch node, _ := meta.Node(n); {
-		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || raftcore.Version(node.GetRules()) < raftcore.Version8:
+		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || !raftcore.Version(node.GetRules()).Has(raftcore.FeatureEntryRepair):
 		case r.gone(n):
 			all = false
 		default:

@@ -47,7 +47,7 @@ func (w *world) resize(l *node, r *topicRequest) {
 	if w.keeping.drains {
 		most--
 	}
-	if r.topic == 0 || r.deleting || r.away || r.create.GetReplicas() < 3 || most < 3 || l.core.Version() < raftcore.Version3 {
+	if r.topic == 0 || r.deleting || r.away || r.create.GetReplicas() < 3 || most < 3 || !l.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return
 	}
 	replicas := uint32(3 + w.copies.rnd.IntN(min(most, metadata.ReplicasMax)-2))

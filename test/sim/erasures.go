@@ -38,7 +38,7 @@ func (w *world) erase() {
 	r := w.requests[rnd.IntN(len(w.requests))]
 	if r.topic != 0 && !r.deleting {
 		l := r.ledgers[rnd.IntN(len(r.ledgers))]
-		if n := w.leaderOf(l.group); n != nil && !n.paused && n.core.Version() >= raftcore.Version4 {
+		if n := w.leaderOf(l.group); n != nil && !n.paused && n.core.Version().Has(raftcore.FeatureDeleteRecords) {
 			w.eraseAt(n, l)
 		}
 	}

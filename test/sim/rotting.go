@@ -46,7 +46,7 @@ func (w *world) rot() {
 	if g == w.parting.group && w.parting.index > 0 { // its leader is about to go for good
 		return
 	}
-	if l == nil || l.core.Table().Meta.Version() < raftcore.Version4 || len(l.status(g).Voters) < 3 {
+	if l == nil || !l.core.Table().Meta.Version().Has(raftcore.FeatureReplaceCorrupt) || len(l.status(g).Voters) < 3 {
 		return
 	}
 	s := l.status(g)
