@@ -120,7 +120,7 @@ cc:
 # These packages start no goroutines (test/layers enforces that for raftcore), or only wait for other
 # programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
-	$(addprefix ./raftcore,/ /coordinator /measure /metadata /partition /recovery /rights) \
+	$(addprefix ./raftcore,/ /coordinator /measure /metadata /partition /recovery /acl) \
 	$(addprefix ./test/,bench layers manifests peers ports programs prometheus protocol systemd trial)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
 # Above this block size the race detector maps new shadow pages instead of clearing the old ones. With

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/node/httpapi"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -255,5 +255,5 @@ func (p *pages) overview(ctx context.Context) error { return p.services.MayOverv
 
 // operates is for pages that show the process itself.
 func (p *pages) operates(ctx context.Context) error {
-	return p.gate.May(ctx, rights.Alter, rights.TheCluster)
+	return p.gate.May(ctx, acl.Alter, acl.TheCluster)
 }

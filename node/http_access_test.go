@@ -14,7 +14,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -132,7 +132,7 @@ func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
 	get(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
 	get(t, o.client("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
 	root := access.With(t.Context(), access.Caller{User: "root", Host: "10.0.0.9"})
-	must(t, n.gate.May(root, rights.Delete, rights.Resource{Kind: rights.Topic, Name: "orders"}))
+	must(t, n.gate.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
 	_, err := n.services.ChangeRules(root, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}})
 	must(t, err)
 	want := []string{

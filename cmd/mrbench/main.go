@@ -12,14 +12,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/built"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/buildinfo"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // version is set by the build: -ldflags "-X main.version=v1.2.3"; release is what this build is called.
 var (
 	version string
-	release = built.Version(version, "devel")
+	release = buildinfo.Version(version, "devel")
 )
 
 // gcPercent trades memory for processor time, which the load shares with the nodes on a small machine.
@@ -66,7 +66,7 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage(typed.Args(cobra.NoArgs)(cmd, args))
+				return usage(cliutil.Args(cobra.NoArgs)(cmd, args))
 			}
 			cmd.SetOut(cmd.ErrOrStderr()) // stdout is for results
 			if err := cmd.Help(); err != nil {
@@ -79,7 +79,7 @@ func newRoot() *cobra.Command {
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(typed.Flag(cmd, err)) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cliutil.Flag(cmd, err)) })
 	root.AddCommand(
 		newCommand("append", "Produce records from many clients, and measure throughput and latency",
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
@@ -113,5 +113,5 @@ func newCommand(name, short, exampleFlags string, appends bool, f func(context.C
 }
 
 func noArgs(cmd *cobra.Command, args []string) error {
-	return usage(typed.Args(cobra.NoArgs)(cmd, args))
+	return usage(cliutil.Args(cobra.NoArgs)(cmd, args))
 }

@@ -2,6 +2,6 @@
 
 package main
 
-import "github.com/multiraftd/multiraftd/cmd/manual"
+import "github.com/multiraftd/multiraftd/cmd/internal/mangen"
 
-func init() { manual.Main(newRoot()) }
+func init() { mangen.Main(newRoot()) }

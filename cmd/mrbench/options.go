@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
-	"github.com/multiraftd/multiraftd/cmd/typed"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -34,7 +34,7 @@ const (
 type options struct {
 	addrs, tlsServerName string
 	tls                  tlsfiles.Paths
-	login                typed.Login
+	login                cliutil.Login
 	topic                string
 	create               bool
 	partitions, replicas uint32
@@ -56,9 +56,9 @@ type options struct {
 
 func (o *options) bind(f *pflag.FlagSet) {
 	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnv+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnv+"CA)")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
 	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
@@ -66,7 +66,7 @@ func (o *options) bind(f *pflag.FlagSet) {
 	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions for --create; an existing topic must have exactly this many (0 accepts any count)")
 	f.Uint32Var(&o.replicas, "replicas", 3, "replication factor for --create")
 	f.Uint64Var(&o.records, "records", 0, "stop after this many records, across all clients")
-	typed.DurationVar(f, &o.duration, "duration", 0, "how long to run the benchmark (default for the append and mixed commands: 10s, unless --records or --until-eof is set)")
+	cliutil.DurationVar(f, &o.duration, "duration", 0, "how long to run the benchmark (default for the append and mixed commands: 10s, unless --records or --until-eof is set)")
 	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed commands only)")
 	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
 	f.IntVar(&o.clients, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
@@ -77,8 +77,8 @@ func (o *options) bind(f *pflag.FlagSet) {
 	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
 	f.BoolVar(&o.text, "text", false, "fill record values with text that resembles application logs, instead of incompressible random bytes")
 	f.StringVar(&o.compress, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
-	typed.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
-	typed.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
+	cliutil.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
+	cliutil.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
 	f.StringVarP(&o.output, "output", "o", "text", "output format: text or json")
 }
 
@@ -129,7 +129,7 @@ func (o *options) open() (*client.Client, error) {
 	for a := range strings.SplitSeq(o.addrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
-	if err := typed.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
+	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
 		return nil, usage(err)
 	}
 	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -90,7 +90,7 @@ func newAppend(o *options) *cobra.Command {
 	f.BoolVar(&a.receipt, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
 	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", tracesMax))
 	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
-	typed.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
+	cliutil.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
 

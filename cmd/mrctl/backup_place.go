@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/client/backup/bucket"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // whereBackupsAre is what commands call their argument.
@@ -27,7 +27,7 @@ func (f *placeFlags) bind(flags *pflag.FlagSet) {
 // open returns the folder, or the part of a bucket, that somebody has typed.
 func (f *placeFlags) open(where string) (backup.Place, error) {
 	if !bucket.IsURL(where) {
-		dir, err := typed.Path(where)
+		dir, err := cliutil.Path(where)
 		return backup.Folder(dir), usage(err)
 	}
 	c := bucket.Config{URL: where,
@@ -37,7 +37,7 @@ func (f *placeFlags) open(where string) (backup.Place, error) {
 	if f.credentials == "" {
 		c.AccessKey, c.SecretKey, c.SessionToken = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
 	}
-	if err := typed.Paths(&c.CredentialsFile); err != nil {
+	if err := cliutil.Paths(&c.CredentialsFile); err != nil {
 		return nil, usage(err)
 	}
 	if home, err := os.UserHomeDir(); err == nil && c.CredentialsFile == "" {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -57,7 +57,7 @@ group resumes from 15 minutes ago.`,
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
 	f.StringVar(&r.to, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
-	typed.Require(cmd, "topic", "to")
+	cliutil.Require(cmd, "topic", "to")
 	return cmd
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 func main() {
@@ -85,7 +85,7 @@ stderr.`,
 		Version:       versionString(),
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(typed.Flag(cmd, foreign(cmd, err))) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cliutil.Flag(cmd, foreign(cmd, err))) })
 	o.bind(root.PersistentFlags())
 	root.AddCommand(newTopic(o), newAppend(o), newRead(o), newConsumer(o), newCluster(o), newNode(o), newPartition(o), newGroup(o),
 		newUser(o), newACL(o), newBackup(o), newRestore(o), newTrace(o), newCert(o), newVersion(o))
@@ -108,7 +108,7 @@ func finish(cmd *cobra.Command) {
 		cmd.RunE = needCommand
 	}
 	if rule := cmd.Args; rule != nil {
-		check := typed.Args(rule)
+		check := cliutil.Args(rule)
 		cmd.Args = func(cmd *cobra.Command, args []string) error { return usage(check(cmd, args)) }
 	}
 	cmd.SuggestFor = otherWords[cmd.CommandPath()]

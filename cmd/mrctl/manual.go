@@ -2,10 +2,10 @@
 
 package main
 
-import "github.com/multiraftd/multiraftd/cmd/manual"
+import "github.com/multiraftd/multiraftd/cmd/internal/mangen"
 
 func init() {
 	root := newRoot(&options{})
 	addBuiltins(root)
-	manual.Main(root)
+	mangen.Main(root)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // momentForms are ways to write a time, with a zone and without.
@@ -41,7 +41,7 @@ func parseMoment(s string, here *time.Location) (time.Time, error) {
 
 // parseInterval reads how often something is to be done.
 func parseInterval(s string) (time.Duration, error) {
-	d, err := typed.Duration(s)
+	d, err := cliutil.Duration(s)
 	if err != nil || d < time.Second {
 		return 0, errors.New("the value must be a duration of at least 1s, such as 30m, 1h or 1d")
 	}

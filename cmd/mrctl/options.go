@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -35,7 +35,7 @@ type options struct {
 	tls   tlsfiles.Paths
 
 	tlsServerName string
-	login         typed.Login
+	login         cliutil.Login
 
 	timeout time.Duration
 	output  string
@@ -47,12 +47,12 @@ type options struct {
 
 func (o *options) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), typed.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
-	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), typed.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
-	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), typed.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
+	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
 	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
 	o.login.Bind(flags)
-	typed.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
+	cliutil.DurationVar(flags, &o.timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
 	flags.StringVarP(&o.output, "output", "o", "text", "output `format`: text or json")
 }
 
@@ -77,7 +77,7 @@ func (o *options) openTraced(ctx context.Context, tracer *firstTraces) (*client.
 	for a := range strings.SplitSeq(o.addrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
-	if err := typed.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
+	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
 		return nil, usage(err)
 	}
 	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)

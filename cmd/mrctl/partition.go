@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -272,6 +272,6 @@ func newPartitionTransfer(o *options) *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "ID of the `node` that should become the leader; the node must have a replica (required)")
-	typed.Require(cmd, "to")
+	cliutil.Require(cmd, "to")
 	return cmd
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 const (
@@ -147,7 +147,7 @@ func parsePosition(flag, s string) (client.Position, error) {
 	if err == nil {
 		return at, nil
 	}
-	if ago, err := typed.Duration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
+	if ago, err := cliutil.Duration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
 		return client.Time(time.Now().Add(-ago)), nil
 	}
 	t, errTime := parseMoment(s, time.Local)

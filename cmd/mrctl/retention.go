@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // unlimited is how a limit is taken away.
@@ -45,7 +45,7 @@ func parseAge(s string) (time.Duration, error) {
 	if strings.EqualFold(s, unlimited) {
 		return 0, nil
 	}
-	d, err := typed.Duration(s)
+	d, err := cliutil.Duration(s)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%w, or %s", err, unlimited)
@@ -60,7 +60,7 @@ func parseSize(s string) (int64, error) {
 	if strings.EqualFold(s, unlimited) {
 		return 0, nil
 	}
-	n, err := typed.Size(s)
+	n, err := cliutil.Size(s)
 	if err != nil {
 		return 0, fmt.Errorf("%w, or %s", err, unlimited)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -50,7 +50,7 @@ func (p *newPassword) get(ctx context.Context, user string) (password string, ma
 	case p.generate:
 		return rand.Text(), true, nil
 	case p.file != "":
-		password, err = typed.Password(p.file)
+		password, err = cliutil.Password(p.file)
 		return password, false, usage(err)
 	}
 	password, err = p.o.ask(ctx, "New password for "+user+" (leave empty to generate one): ")

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/built"
+	"github.com/multiraftd/multiraftd/cmd/internal/buildinfo"
 )
 
 // version is set by the build: -ldflags "-X main.version=v1.2.3".
 var version = ""
 
-func versionString() string { return built.Version(version, "(devel)") }
+func versionString() string { return buildinfo.Version(version, "(devel)") }
 
 func versionLine(version string) string {
 	return fmt.Sprintf("mrctl %s (%s)\n", version, runtime.Version())

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -45,7 +45,7 @@ func gather(flags *pflag.FlagSet) (e effective, faults []string, unread string) 
 	if f := flags.Lookup("config"); f.Changed {
 		file = f.Value.String()
 	}
-	if path, err := typed.Path(file); err == nil { // else expandPaths says why not
+	if path, err := cliutil.Path(file); err == nil { // else expandPaths says why not
 		file = path
 	}
 	if file != "" {
@@ -120,12 +120,12 @@ func build(k effective, stderr io.Writer) (cfg node.Config, logger *slog.Logger,
 		}
 	}
 	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.addrs("join"), k.addrs("kafka-addr"), k.addrs("advertise-kafka")
-	if cfg.ReplaceAfter, err = typed.Duration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
+	if cfg.ReplaceAfter, err = cliutil.Duration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
 		bad("%s %q: want a duration such as 5m, or 0 for never", k.at("replace-after"), k.String("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
-	if cfg.ElectionTimeout, err = typed.Duration(k.String("election-timeout")); err != nil {
+	if cfg.ElectionTimeout, err = cliutil.Duration(k.String("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", k.at("election-timeout"), k.String("election-timeout"))
 	}
 	if cfg.RecordBytesMax, err = parseBytes(k.String("record-bytes-max")); err != nil {
@@ -177,7 +177,7 @@ const sizeMax = 1 << 40
 
 // parseBytes reads a size.
 func parseBytes(s string) (int, error) {
-	n, err := typed.Size(s)
+	n, err := cliutil.Size(s)
 	if err == nil && (n > sizeMax || int64(int(n)) != n) {
 		err = errors.New("the size is out of range: the maximum is 1TiB")
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -32,7 +32,7 @@ func (e effective) access(cfg *node.Config) (faults []string) {
 		}
 		return faults
 	}
-	password, err := typed.Password(file)
+	password, err := cliutil.Password(file)
 	if err != nil {
 		faults = append(faults, fmt.Sprintf("%s: %v", e.at("password-file"), err))
 	}

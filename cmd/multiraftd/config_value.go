@@ -5,7 +5,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // nearKeys ends the complaint about a key with those that are like it.
@@ -14,7 +14,7 @@ func nearKeys(key string) string {
 	for _, s := range allSettings {
 		names = append(names, s.name)
 	}
-	if meant := typed.Meant(strings.ReplaceAll(key, "_", "-"), names); meant != "" {
+	if meant := cliutil.Meant(strings.ReplaceAll(key, "_", "-"), names); meant != "" {
 		return meant
 	}
 	return "; valid configuration keys are the flags of multiraftd start"
@@ -26,7 +26,7 @@ func nearVariables(name string) string {
 	for _, s := range allSettings {
 		names = append(names, envPrefix+strings.ToUpper(strings.ReplaceAll(s.name, "-", "_")))
 	}
-	return typed.Meant(name, names)
+	return cliutil.Meant(name, names)
 }
 
 // textOf returns a value as it is written, as the environment and a flag give it: to YAML a rack called 1.10

@@ -16,7 +16,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -84,7 +84,7 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	o.lost = linesLost(stderr)
 	logger, err := o.validate(stderr)
 	if err == nil {
-		err = typed.Paths(&o.dataDir)
+		err = cliutil.Paths(&o.dataDir)
 	}
 	if err != nil {
 		return err

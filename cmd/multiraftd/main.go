@@ -14,15 +14,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/built"
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/buildinfo"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 )
 
 // version is set by the linker; release is what this build is called.
 var (
 	version string
-	release = built.Version(version, "devel")
+	release = buildinfo.Version(version, "devel")
 )
 
 // Exit codes; see docs/deploy.md.
@@ -81,7 +81,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	root.InitDefaultCompletionCmd() // it remembers stdout
 	started := false
-	root.Args = typed.Args(root.Args)
+	root.Args = cliutil.Args(root.Args)
 	for _, c := range root.Commands() {
 		markStarted(c, &started)
 	}
@@ -117,7 +117,7 @@ func newRoot() *cobra.Command {
 	}
 	root.SetVersionTemplate("multiraftd {{.Version}} " + runtime.Version() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return &node.UsageError{Faults: []string{typed.Flag(cmd, err).Error()}}
+		return &node.UsageError{Faults: []string{cliutil.Flag(cmd, err).Error()}}
 	})
 	root.AddCommand(startCommand(), devCommand(), openCommand(), joinCommand(), recoverCommand(), configCommand(), versionCommand())
 	return root
@@ -137,7 +137,7 @@ func markStarted(c *cobra.Command, started *bool) {
 		c.RunE = needCommand(c.Name() + " needs a command")
 	}
 	if c.Args != nil {
-		c.Args = typed.Args(c.Args)
+		c.Args = cliutil.Args(c.Args)
 	}
 	if wrapped := c.RunE; wrapped != nil {
 		c.RunE = func(cmd *cobra.Command, args []string) error {

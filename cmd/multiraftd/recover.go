@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -56,9 +56,9 @@ func recoverCommand() *cobra.Command {
 	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.apply, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
-	typed.Require(cmd, "data-dir")
+	cliutil.Require(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := typed.Paths(&o.dataDir, &o.report); err != nil {
+		if err := cliutil.Paths(&o.dataDir, &o.report); err != nil {
 			return err
 		}
 		return o.run(cmd.Context(), cmd.OutOrStdout())
@@ -166,7 +166,7 @@ func (r *recoverer) gather() (all []*recovery.Report, err error) {
 }
 
 func readReport(file string) (*recovery.Report, error) {
-	if err := typed.Paths(&file); err != nil {
+	if err := cliutil.Paths(&file); err != nil {
 		return nil, err
 	}
 	text, err := os.ReadFile(file)

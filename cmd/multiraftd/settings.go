@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/multiraftd/multiraftd/cmd/typed"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // setting is one thing that can be configured: by a flag, in the environment, and in the file of --config.
@@ -317,7 +317,7 @@ func (e effective) expandPaths() (faults []string) {
 			continue
 		}
 		v := e[s.name]
-		path, err := typed.Path(v.text)
+		path, err := cliutil.Path(v.text)
 		if err != nil {
 			faults = append(faults, fmt.Sprintf("%s %s: %v", e.at(s.name), v.text, err))
 		}

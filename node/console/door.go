@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -21,11 +21,11 @@ type visitor struct {
 }
 
 func (v *visitor) seesTopic(name string) bool {
-	return v.all || v.gate.Sees(v.ctx, rights.Resource{Kind: rights.Topic, Name: name})
+	return v.all || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
 func (v *visitor) seesGroup(name string) bool {
-	return v.all || v.gate.Sees(v.ctx, rights.Resource{Kind: rights.Group, Name: name})
+	return v.all || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 // errOutside is for who may look, and no more.

@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 const (
@@ -51,7 +51,7 @@ func (c *Console) find(r *http.Request, v *visitor, t *metav1.Topic, split []par
 	if !v.inside {
 		return nil, errOutside.Error()
 	}
-	if err := c.cfg.Gate.May(v.ctx, rights.Read, rights.Resource{Kind: rights.Topic, Name: t.GetName()}); err != nil {
+	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, reason(err)
 	}
 	f := &finding{Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition"), Count: len(split), Older: -1, Newer: -1}

@@ -17,8 +17,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
@@ -72,7 +72,7 @@ func (p topicPage) On(place string) template.URL {
 // named finds the topic that a request is about. Who may not describe it hears the same as if there were none.
 func (c *Console) named(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
-	if err := c.cfg.Gate.May(v.ctx, rights.Describe, rights.Resource{Kind: rights.Topic, Name: name}); err != nil {
+	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
 		return nil, err
 	}
 	t, ok := c.cfg.Meta().TopicByName(name)

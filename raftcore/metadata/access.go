@@ -9,7 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -19,17 +19,17 @@ func PrincipalOf(user string) string { return "User:" + user }
 // UserOf is the way back; ok is false for what names no single user.
 func UserOf(principal string) (user string, ok bool) {
 	user, ok = strings.CutPrefix(principal, "User:")
-	return user, ok && principal != rights.Everybody
+	return user, ok && principal != acl.Everybody
 }
 
 // Access is who may do what, at one revision. Like State it never changes.
 type Access struct {
 	settings *metav1.Access
 	users    []*metav1.User // by name
-	rules    *rights.Rules
+	rules    *acl.Rules
 }
 
-var noAccess = &Access{settings: &metav1.Access{NextId: 1}, rules: new(rights.Rules)}
+var noAccess = &Access{settings: &metav1.Access{NextId: 1}, rules: new(acl.Rules)}
 
 // Access returns who may do what.
 func (s *State) Access() *Access { return s.access }
@@ -41,7 +41,7 @@ func (a *Access) Authorization() bool { return a.settings.GetAuthorization() }
 func (a *Access) Revision() uint64 { return a.settings.GetRevision() }
 
 // Rules returns all rules.
-func (a *Access) Rules() *rights.Rules { return a.rules }
+func (a *Access) Rules() *acl.Rules { return a.rules }
 
 // Users returns all users, by name.
 func (a *Access) Users() []*metav1.User { return a.users }
@@ -86,13 +86,13 @@ func (a *Access) QuotaOf(name string) *metav1.Quota {
 func compareUser(u *metav1.User, name string) int { return strings.Compare(u.GetName(), name) }
 
 // RuleOf is a rule of a command as package rights has it; RuleProto is the way back.
-func RuleOf(r *metav1.Rule) rights.Rule {
-	return rights.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: rights.Operation(r.GetOperation()), Deny: r.GetDeny(),
-		Pattern: rights.Pattern{Resource: rights.Resource{Kind: rights.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
+func RuleOf(r *metav1.Rule) acl.Rule {
+	return acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 }
 
 // RuleProto is a rule as commands have it.
-func RuleProto(r rights.Rule) *metav1.Rule {
+func RuleProto(r acl.Rule) *metav1.Rule {
 	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny}
 }
 
@@ -171,7 +171,7 @@ func (m *accessCommands) putUser(a *Access, u *metav1.User, b *store.Batch) {
 	set(b, m.idKey(userSpace, u.GetUserId()), u)
 }
 
-func (m *accessCommands) dropRule(a *Access, r rights.Rule, b *store.Batch) {
+func (m *accessCommands) dropRule(a *Access, r acl.Rule, b *store.Batch) {
 	if !a.rules.Has(r) {
 		return
 	}

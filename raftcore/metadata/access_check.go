@@ -7,7 +7,7 @@ import (
 	"unicode"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 // Mechanisms are those by which a password is kept, with the bytes of their keys.
@@ -61,9 +61,9 @@ func ValidateRule(r *metav1.Rule) error {
 	rule := RuleOf(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
 	if !isUser {
-		return invalid("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, rights.Everybody)
+		return invalid("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.Everybody)
 	}
-	if rule.Principal != rights.Everybody {
+	if rule.Principal != acl.Everybody {
 		if err := ValidateUserName(name); err != nil {
 			return err
 		}
@@ -73,12 +73,12 @@ func ValidateRule(r *metav1.Rule) error {
 		return invalid("kind", "ACL resource type %d is not topic, group or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
 		return invalid("operation", "the ACL operation with code %d does not apply to resource type %s", r.GetOperation(), rule.Kind)
-	case rule.Name == "" || len(rule.Name) > rights.NameBytesMax:
-		return invalid("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), rights.NameBytesMax)
-	case rule.Kind == rights.Cluster && (rule.Name != rights.ClusterName || rule.Prefixed):
-		return invalid("name", "an ACL on the cluster resource must use the literal resource name %s", rights.ClusterName)
+	case rule.Name == "" || len(rule.Name) > acl.NameBytesMax:
+		return invalid("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), acl.NameBytesMax)
+	case rule.Kind == acl.Cluster && (rule.Name != acl.ClusterName || rule.Prefixed):
+		return invalid("name", "an ACL on the cluster resource must use the literal resource name %s", acl.ClusterName)
 	case rule.Host == "" || len(rule.Host) > hostBytesMax:
-		return invalid("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, rights.AnyHost)
+		return invalid("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, acl.AnyHost)
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func (m *loader) loadAccess(ids []uint64, value []byte) error {
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
 		return corrupt("the stored counters for users and ACLs are invalid: revision %d (must not be 0), next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
 	}
-	m.state.access = &Access{settings: a, rules: new(rights.Rules)}
+	m.state.access = &Access{settings: a, rules: new(acl.Rules)}
 	return nil
 }
 
@@ -127,6 +127,6 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 // loadedRules makes the rules of all that were loaded.
 func (m *loader) loadedRules() {
 	if len(m.ruleIDs) > 0 {
-		m.state.access.rules = rights.New(slices.Collect(maps.Keys(m.ruleIDs)))
+		m.state.access.rules = acl.New(slices.Collect(maps.Keys(m.ruleIDs)))
 	}
 }

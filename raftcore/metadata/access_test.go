@@ -10,7 +10,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -24,7 +24,7 @@ func user(name string) *metav1.User {
 }
 
 func mayRead(name, topics string) *metav1.Rule {
-	return RuleProto(rights.Rule{Principal: PrincipalOf(name), Host: rights.AnyHost, Operation: rights.Read, Pattern: rights.Pattern{Resource: rights.Resource{Kind: rights.Topic, Name: topics}, Prefixed: true}})
+	return RuleProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
 // someUser, someRevision, someNames and someRules make of a number something that may be wrong.

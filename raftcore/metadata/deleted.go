@@ -8,7 +8,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -221,7 +221,7 @@ func (m *topicCommands) freeRequest(id []byte) []byte {
 // topic of its old name; but what was denied since is denied.
 func (m *accessCommands) bring(d *metav1.DeletedTopic, name string, b *store.Batch) error {
 	before := m.state.access
-	var all []rights.Rule
+	var all []acl.Rule
 	for _, r := range before.RulesOn(d.GetTopic().GetName()) {
 		if r.Deny || m.ruleIDs[r] < d.GetNextRuleId() {
 			all = append(all, r)
@@ -243,9 +243,9 @@ func (m *accessCommands) bring(d *metav1.DeletedTopic, name string, b *store.Bat
 }
 
 // RulesOn returns the rules that name a topic, and no others with it.
-func (a *Access) RulesOn(topic string) []rights.Rule {
-	only := rights.Pattern{Resource: rights.Resource{Kind: rights.Topic, Name: topic}}
-	return slices.DeleteFunc(a.rules.List(), func(r rights.Rule) bool { return r.Pattern != only })
+func (a *Access) RulesOn(topic string) []acl.Rule {
+	only := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}}
+	return slices.DeleteFunc(a.rules.List(), func(r acl.Rule) bool { return r.Pattern != only })
 }
 
 // alterCluster changes settings of the whole cluster.

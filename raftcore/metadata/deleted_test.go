@@ -10,7 +10,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 func layAside(id uint64, at int64) []byte {
@@ -103,8 +103,8 @@ func TestADeletedTopicWhoseNameIsTakenComesBackUnderAnother(t *testing.T) {
 func TestRulesFollowADeletedTopicToItsNewName(t *testing.T) {
 	w := withGroupNow(t)
 	on := func(who, topic string, prefixed, deny bool) *metav1.Rule {
-		return RuleProto(rights.Rule{Principal: "User:" + who, Host: "*", Operation: rights.Read, Deny: deny,
-			Pattern: rights.Pattern{Resource: rights.Resource{Kind: rights.Topic, Name: topic}, Prefixed: prefixed}})
+		return RuleProto(acl.Rule{Principal: "User:" + who, Host: "*", Operation: acl.Read, Deny: deny,
+			Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}, Prefixed: prefixed}})
 	}
 	rules := func(add, lift []*metav1.Rule) {
 		w.accepted(changeAccess(&metav1.ChangeAccess{Rules: add, Lifted: lift}))

@@ -9,7 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -53,12 +53,12 @@ type table struct {
 	state    *State
 	hosts    hosts
 	requests map[string]uint64 // request id -> topic id
-	ruleIDs  map[rights.Rule]uint64
+	ruleIDs  map[acl.Rule]uint64
 }
 
 // newMachine returns one without a cluster, and gives each part what it works with.
 func newMachine(prefix []byte) *Machine {
-	m := &Machine{table: table{prefix: bytes.Clone(prefix), state: Empty(), requests: map[string]uint64{}, ruleIDs: map[rights.Rule]uint64{}}}
+	m := &Machine{table: table{prefix: bytes.Clone(prefix), state: Empty(), requests: map[string]uint64{}, ruleIDs: map[acl.Rule]uint64{}}}
 	b := &m.table
 	m.nodeCommands.table = b
 	m.placementCommands.table = b

@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -62,17 +62,17 @@ func withPassword(t *testing.T, name, password string) *metav1.User {
 	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: string(scram.SHA512), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server}}}
 }
 
-func rule(user string, op rights.Operation, on rights.Resource) *metav1.Rule {
-	return metadata.RuleProto(rights.Rule{Principal: "User:" + user, Host: rights.AnyHost, Operation: op, Pattern: rights.Pattern{Resource: on}})
+func rule(user string, op acl.Operation, on acl.Resource) *metav1.Rule {
+	return metadata.RuleProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: on}})
 }
 
-var orders = rights.Resource{Kind: rights.Topic, Name: "orders"}
+var orders = acl.Resource{Kind: acl.Topic, Name: "orders"}
 
 func TestWithoutAuthorizationEverybodyMayEverything(t *testing.T) {
 	c := newCluster(t)
 	var none *Gate
 	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.m.State})} {
-		if err := g.May(With(t.Context(), Caller{}), rights.Write, orders); err != nil {
+		if err := g.May(With(t.Context(), Caller{}), acl.Write, orders); err != nil {
 			t.Error(err)
 		}
 	}
@@ -80,22 +80,22 @@ func TestWithoutAuthorizationEverybodyMayEverything(t *testing.T) {
 
 func TestWhoHasNoRuleIsToldWhichOneIsMissing(t *testing.T) {
 	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{rule("billing", rights.Read, orders)}})
+	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{rule("billing", acl.Read, orders)}})
 	var noted []string
 	informed := true
 	g := NewGate(Config{Meta: c.m.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
 		Noted: func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
 	as := func(user string) context.Context { return With(t.Context(), Caller{User: user, Host: "10.0.0.1"}) }
 	for _, user := range []string{"billing", "root"} {
-		if err := g.May(as(user), rights.Read, orders); err != nil {
+		if err := g.May(as(user), acl.Read, orders); err != nil {
 			t.Errorf("%s: %v", user, err)
 		}
 	}
-	err := g.May(as("billing"), rights.Write, orders)
+	err := g.May(as("billing"), acl.Write, orders)
 	if err == nil || !strings.Contains(err.Error(), "mrctl acl allow User:billing write topic:orders") {
 		t.Errorf("got %v", err)
 	}
-	if err := g.May(as("a 'b; c"), rights.Write, orders); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
+	if err := g.May(as("a 'b; c"), acl.Write, orders); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
 		t.Errorf("a name that a shell would not take for one: %v", err)
 	}
 	if !g.Sees(as("billing"), orders) || g.Sees(as("else"), orders) || !g.Sees(t.Context(), orders) {
@@ -103,10 +103,10 @@ func TestWhoHasNoRuleIsToldWhichOneIsMissing(t *testing.T) {
 	}
 	informed = false
 	var denied *Denied
-	if err := g.May(as("billing"), rights.Read, orders); !errors.As(err, &denied) || !denied.Unsure {
+	if err := g.May(as("billing"), acl.Read, orders); !errors.As(err, &denied) || !denied.Unsure {
 		t.Errorf("the node has heard nothing, and says %v", err)
 	}
-	if err := errors.Join(g.May(as("root"), rights.Read, orders), g.May(as("root"), rights.Delete, orders)); err != nil {
+	if err := errors.Join(g.May(as("root"), acl.Read, orders), g.May(as("root"), acl.Delete, orders)); err != nil {
 		t.Errorf("an admin, on a node that has heard nothing: %v", err)
 	}
 	if want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"; strings.Join(noted, ", ") != want {
@@ -117,11 +117,11 @@ func TestWhoHasNoRuleIsToldWhichOneIsMissing(t *testing.T) {
 func TestANodeThatInsistsAsksRulesBeforeThereAreAny(t *testing.T) {
 	c := newCluster(t)
 	g := NewGate(Config{Meta: c.m.State, Insists: true})
-	if err := g.May(With(t.Context(), Caller{}), rights.Read, orders); err == nil {
+	if err := g.May(With(t.Context(), Caller{}), acl.Read, orders); err == nil {
 		t.Error("anybody may read")
 	}
 	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": With(t.Context(), Caller{Node: 2})} {
-		if err := g.May(ctx, rights.Read, orders); err != nil {
+		if err := g.May(ctx, acl.Read, orders); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -131,7 +131,7 @@ func TestANodeThatHasJustStartedDoesNotBelieveThatNoRulesAreAsked(t *testing.T) 
 	c := newCluster(t)
 	caughtUp := false
 	g := NewGate(Config{Meta: c.m.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
-	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), rights.Read, orders) }
+	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), acl.Read, orders) }
 	var denied *Denied
 	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
 		t.Errorf("it knows nothing yet, and says %v", err)
@@ -186,7 +186,7 @@ func TestWhoIsNoUserIsChallengedAsUsersAre(t *testing.T) {
 
 func TestAnotherPasswordEndsWhatTheOldOneHasBegun(t *testing.T) {
 	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{withPassword(t, "ada", "one")}, Rules: []*metav1.Rule{rule("ada", rights.Read, orders)}})
+	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{withPassword(t, "ada", "one")}, Rules: []*metav1.Rule{rule("ada", acl.Read, orders)}})
 	p, g := NewPasswords(c.m.State), NewGate(Config{Meta: c.m.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {
@@ -196,13 +196,13 @@ func TestAnotherPasswordEndsWhatTheOldOneHasBegun(t *testing.T) {
 	quota := proto.CloneOf(login)
 	quota.Quota = &metav1.Quota{ReadBytes: 1}
 	c.change(&metav1.ChangeAccess{Users: []*metav1.User{quota}})
-	if err := g.May(ctx, rights.Read, orders); err != nil {
+	if err := g.May(ctx, acl.Read, orders); err != nil {
 		t.Errorf("only the quota has changed: %v", err)
 	}
 	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{withPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
 		c.change(change)
 		var denied *Denied
-		if err := g.May(ctx, rights.Read, orders); !errors.As(err, &denied) || !denied.Ended {
+		if err := g.May(ctx, acl.Read, orders); !errors.As(err, &denied) || !denied.Ended {
 			t.Errorf("got %v", err)
 		}
 	}

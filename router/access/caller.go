@@ -4,8 +4,8 @@ import (
 	"context"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // Nobody is what callers are called in rules that have not said who they are, as in Kafka.
@@ -34,7 +34,7 @@ func (c Caller) Principal() string {
 	return metadata.PrincipalOf(c.User)
 }
 
-func (c Caller) asRule() rights.Caller { return rights.Caller{Principal: c.Principal(), Host: c.Host} }
+func (c Caller) asRule() acl.Caller { return acl.Caller{Principal: c.Principal(), Host: c.Host} }
 
 type callerKey struct{}
 

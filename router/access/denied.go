@@ -6,18 +6,18 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // Denied is the refusal of what somebody may not do.
 type Denied struct {
 	Who       string // a principal
-	Operation rights.Operation
-	On        rights.Resource // without a name: any of the kind would do
-	By        *rights.Rule    // nil = no rule allows it
-	Unsure    bool            // the node may lack the latest rules
-	Ended     bool            // the user has another password since, or is gone: who calls has to log in again
+	Operation acl.Operation
+	On        acl.Resource // without a name: any of the kind would do
+	By        *acl.Rule    // nil = no rule allows it
+	Unsure    bool         // the node may lack the latest rules
+	Ended     bool         // the user has another password since, or is gone: who calls has to log in again
 }
 
 func (d *Denied) Error() string {
@@ -37,7 +37,7 @@ func (d *Denied) Error() string {
 			d.Who, d.Operation, d.On.Kind, quoted(d.Who), d.Operation, d.On.Kind)
 	}
 	line := fmt.Sprintf("mrctl acl allow %s %s %s", quoted(d.Who), d.Operation, quoted(d.On.String()))
-	if d.Operation == rights.Describe && d.On.Kind == rights.Topic {
+	if d.Operation == acl.Describe && d.On.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line

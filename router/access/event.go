@@ -1,6 +1,6 @@
 package access
 
-import "github.com/multiraftd/multiraftd/raftcore/rights"
+import "github.com/multiraftd/multiraftd/raftcore/acl"
 
 // Decision is what became of what somebody wanted.
 type Decision string
@@ -21,9 +21,9 @@ type Event struct {
 }
 
 // administrative says whether an operation is one on the cluster, rather than one with records.
-func administrative(op rights.Operation) bool {
+func administrative(op acl.Operation) bool {
 	switch op {
-	case rights.Create, rights.Delete, rights.Alter, rights.AlterConfigs, rights.ClusterAction:
+	case acl.Create, acl.Delete, acl.Alter, acl.AlterConfigs, acl.ClusterAction:
 		return true
 	default:
 		return false

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // Config says what a Gate goes by.
@@ -43,8 +43,8 @@ func (g *Gate) On() bool {
 
 // May returns nil when the caller in ctx may do something with a resource, else a *Denied. The node itself may everything. The right to any
 // of the others does as well.
-func (g *Gate) May(ctx context.Context, op rights.Operation, on rights.Resource, or ...rights.Resource) error {
-	return g.ask(ctx, op, on, func(r *rights.Rules, who rights.Caller) rights.Decision {
+func (g *Gate) May(ctx context.Context, op acl.Operation, on acl.Resource, or ...acl.Resource) error {
+	return g.ask(ctx, op, on, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		for _, other := range or {
 			if d := r.Decide(who, op, other); d.Allowed {
 				return d
@@ -55,34 +55,34 @@ func (g *Gate) May(ctx context.Context, op rights.Operation, on rights.Resource,
 }
 
 // MayAll is May for all resources of a kind, those included that there are not yet.
-func (g *Gate) MayAll(ctx context.Context, op rights.Operation, kind rights.Kind) error {
-	return g.ask(ctx, op, rights.Resource{Kind: kind, Name: rights.Everything}, func(r *rights.Rules, who rights.Caller) rights.Decision {
+func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
+	return g.ask(ctx, op, acl.Resource{Kind: kind, Name: acl.Everything}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Everywhere(who, op, kind)
 	})
 }
 
 // MaySome is May for any resource of a kind.
-func (g *Gate) MaySome(ctx context.Context, op rights.Operation, kind rights.Kind) error {
-	return g.ask(ctx, op, rights.Resource{Kind: kind}, func(r *rights.Rules, who rights.Caller) rights.Decision {
+func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) error {
+	return g.ask(ctx, op, acl.Resource{Kind: kind}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Somewhere(who, op, kind)
 	})
 }
 
 // Allows is May for who only asks: what is left out of a list was not refused, and nobody is told of it.
-func (g *Gate) Allows(ctx context.Context, op rights.Operation, on rights.Resource) bool {
+func (g *Gate) Allows(ctx context.Context, op acl.Operation, on acl.Resource) bool {
 	who, outside := Of(ctx)
-	return !g.On() || !outside || g.decide(who, op, on, func(r *rights.Rules, as rights.Caller) rights.Decision { return r.Decide(as, op, on) }) == nil
+	return !g.On() || !outside || g.decide(who, op, on, func(r *acl.Rules, as acl.Caller) acl.Decision { return r.Decide(as, op, on) }) == nil
 }
 
 // Sees says whether the caller may know that there is something.
-func (g *Gate) Sees(ctx context.Context, on rights.Resource) bool {
-	return g.Allows(ctx, rights.Describe, on)
+func (g *Gate) Sees(ctx context.Context, on acl.Resource) bool {
+	return g.Allows(ctx, acl.Describe, on)
 }
 
 // judge is one of the questions that rules answer.
-type judge func(*rights.Rules, rights.Caller) rights.Decision
+type judge func(*acl.Rules, acl.Caller) acl.Decision
 
-func (g *Gate) ask(ctx context.Context, op rights.Operation, on rights.Resource, decide judge) error {
+func (g *Gate) ask(ctx context.Context, op acl.Operation, on acl.Resource, decide judge) error {
 	who, outside := Of(ctx)
 	if !g.On() || !outside {
 		return nil
@@ -98,7 +98,7 @@ func (g *Gate) ask(ctx context.Context, op rights.Operation, on rights.Resource,
 	return d
 }
 
-func (g *Gate) decide(who Caller, op rights.Operation, on rights.Resource, decide judge) *Denied {
+func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide judge) *Denied {
 	if who.Node != 0 {
 		return nil
 	}
@@ -126,9 +126,9 @@ func (g *Gate) IsAdmin(who Caller) bool {
 }
 
 // Explain is the decision about somebody who need not be there, and whether it comes from being an admin.
-func (g *Gate) Explain(who Caller, op rights.Operation, on rights.Resource) (d rights.Decision, admin bool) {
+func (g *Gate) Explain(who Caller, op acl.Operation, on acl.Resource) (d acl.Decision, admin bool) {
 	if g.IsAdmin(who) {
-		return rights.Decision{Allowed: true}, true
+		return acl.Decision{Allowed: true}, true
 	}
 	return g.cfg.Meta().Access().Rules().Decide(who.asRule(), op, on), false
 }

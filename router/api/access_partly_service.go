@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // alterPartly changes what a request names, and makes the user if there is none: so do Kafka's requests, which know keys and bounds one by
@@ -51,7 +51,7 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 	gone := len(c.GetStoredKey()) == 0
 	switch {
 	case gone && !ok:
-		return fail(refusal.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
+		return fail(reason.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
 	case gone:
 		u.Credentials = slices.Delete(u.Credentials, i, i+1)
 	case ok:

@@ -5,7 +5,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords is about the right that Kafka asks for quotas.
@@ -14,7 +14,7 @@ func TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords(t *testing.T) {
 	g := newGuarded(t)
 	quota := &multiraftv1.UserQuota{AppendBytes: 5}
 	_, err := g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
-	wantReason(t, err, refusal.NotAllowed)
+	wantReason(t, err, reason.NotAllowed)
 	g.change([]*multiraftv1.AccessRule{parsed("alter-configs cluster", false)}, nil)
 	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	must(t, err)
@@ -23,7 +23,7 @@ func TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords(t *testing.T) {
 		"a password beside a quota": {Name: "root", Keys: keysOf(string(scram.SHA256)), Quota: quota},
 		"one password of several":   {Name: "ada", Keys: keysOf(string(scram.SHA512)), Partly: true},
 	} { // in any order
-		if _, err := g.access.AlterUser(g.as("ada"), req); err == nil || fromStatus(err).reason != refusal.NotAllowed {
+		if _, err := g.access.AlterUser(g.as("ada"), req); err == nil || fromStatus(err).reason != reason.NotAllowed {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

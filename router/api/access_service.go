@@ -11,11 +11,11 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // accessService looks after users and rules.
@@ -204,14 +204,14 @@ func (s *accessService) found(ctx context.Context, h *dispatch.Hosted, first *mu
 // mayAuthorize keeps a cluster from locking out its own nodes, or whoever asks for it.
 func (s *accessService) mayAuthorize(ctx context.Context) error {
 	if unproven := s.unproven(ctx); len(unproven) > 0 {
-		return fail(refusal.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unproven)
+		return fail(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unproven)
 	}
 	who, outside := access.Of(ctx)
 	if !outside || who.Node != 0 {
 		return nil
 	}
-	if d, _ := s.cfg.Gate.Explain(who, rights.Alter, rights.TheCluster); !d.Allowed {
-		return fail(refusal.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", who.Principal())
+	if d, _ := s.cfg.Gate.Explain(who, acl.Alter, acl.TheCluster); !d.Allowed {
+		return fail(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", who.Principal())
 	}
 	return nil
 }

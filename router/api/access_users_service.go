@@ -10,11 +10,11 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // CreateUser makes a user, and rules with it.
@@ -26,7 +26,7 @@ func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateU
 		}
 		_, err = s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); ok {
-				return nil, fail(refusal.UserExists, "user %.80q already exists", req.GetName())
+				return nil, fail(reason.UserExists, "user %.80q already exists", req.GetName())
 			}
 			user := &metav1.User{Name: req.GetName(), Credentials: credentialsOf(req.GetKeys()), Quota: quotaOf(req.GetQuota())}
 			return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
@@ -71,7 +71,7 @@ func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
 
-func unknownUser(name string) error { return fail(refusal.UnknownUser, "no user named %.80q", name) }
+func unknownUser(name string) error { return fail(reason.UnknownUser, "no user named %.80q", name) }
 
 // DeleteUser deletes a user, and its rules.
 func (s *accessService) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
@@ -94,7 +94,7 @@ func (s *accessService) DeleteUser(ctx context.Context, req *multiraftv1.DeleteU
 // ListUsers lists users: as the metadata leader knows them, or, when it can't be asked, as this node does.
 func (s *accessService) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
 	if req.GetWithKeys() && !s.mayHaveKeys(ctx) {
-		return nil, fail(refusal.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
+		return nil, fail(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
 	return look(ctx, s, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}
@@ -156,21 +156,21 @@ func rulesOf(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 }
 
 func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
-	kind, ok := rights.KindNamed(r.GetKind())
+	kind, ok := acl.KindNamed(r.GetKind())
 	if !ok {
 		return nil, badField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
 	}
-	operation, ok := rights.OperationNamed(r.GetOperation())
+	operation, ok := acl.OperationNamed(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
 		return nil, badField("operation", "%.40q is not a valid ACL operation for resource type %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
-	rule := rights.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
-		Pattern: rights.Pattern{Resource: rights.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
-	if kind == rights.Cluster {
-		rule.Pattern = rights.Pattern{Resource: rights.TheCluster}
+	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
+	if kind == acl.Cluster {
+		rule.Pattern = acl.Pattern{Resource: acl.TheCluster}
 	}
 	if rule.Host == "" {
-		rule.Host = rights.AnyHost
+		rule.Host = acl.AnyHost
 	}
 	made := metadata.RuleProto(rule)
 	if err := metadata.ValidateRule(made); err != nil {
@@ -179,12 +179,12 @@ func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	return made, nil
 }
 
-func ruleProto(r rights.Rule) *multiraftv1.AccessRule {
+func ruleProto(r acl.Rule) *multiraftv1.AccessRule {
 	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
-	if r.Host == rights.AnyHost {
+	if r.Host == acl.AnyHost {
 		p.Host = ""
 	}
-	if r.Kind == rights.Cluster {
+	if r.Kind == acl.Cluster {
 		p.Name = ""
 	}
 	return p

@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // How CreateTopic waits for leaders.
@@ -72,7 +72,7 @@ func (s *topicService) createHere(ctx context.Context, h *dispatch.Hosted, req *
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for CreateTopic", o.Value)
+		return nil, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for CreateTopic", o.Value)
 	}
 	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.awaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
 }
@@ -311,7 +311,7 @@ func (s *statusService) DescribeGroup(ctx context.Context, req *multiraftv1.Desc
 	if g != raftcore.MetadataGroup {
 		topic, partition, ok := t.Meta.Partition(g)
 		if !ok {
-			return nil, fail(refusal.UnknownGroup, "no Raft group with id %d", g)
+			return nil, fail(reason.UnknownGroup, "no Raft group with id %d", g)
 		}
 		resp.Topic, resp.Partition = topic.GetName(), partition
 		for _, c := range t.Meta.Cuts(g) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Limits of what is admitted and not yet ended; the services' configuration may say otherwise about bytes. Mailboxes
@@ -147,7 +147,7 @@ type proposalEnd interface{ ended(actors.ProposeResult) }
 // Proposed, or through answer and release.
 func (p *proposal) admit(now time.Time) error {
 	if !p.node.take(p.bytes, p.node.bytesMax, nodeAppendsMax) {
-		return fail(refusal.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.node.items.Load(), p.node.bytes.Load())
+		return fail(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.node.items.Load(), p.node.bytes.Load())
 	}
 	p.since = now
 	if p.hosted == nil {
@@ -156,7 +156,7 @@ func (p *proposal) admit(now time.Time) error {
 	l := loadOf(p.hosted)
 	if !l.take(p.bytes, p.node.partitionBytesMax, partitionAppendsMax) {
 		p.node.put(p.bytes)
-		return fail(refusal.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.items.Load(), l.bytes.Load())
+		return fail(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.items.Load(), l.bytes.Load())
 	}
 	p.load = l
 	l.add(p)

@@ -14,7 +14,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -245,7 +245,7 @@ func (st *appendStream) start(t *dispatch.Table, sl *slot, it *multiraftv1.Appen
 	if err != nil {
 		return err
 	}
-	if err := mayTopic(st.ctx, s.seam, rights.Write, it.GetTopicId()); err != nil {
+	if err := mayTopic(st.ctx, s.seam, acl.Write, it.GetTopicId()); err != nil {
 		return err
 	}
 	r, err := s.leaderOf(t, g, st.origin)

@@ -20,7 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -366,13 +366,13 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 		"the idle stream": func() error { _, err := idle.Recv(); return err },
 		"the follower":    func() error { _, err := reading.Recv(); return err },
 	} {
-		if err := recv(); fromStatus(err).reason != refusal.Stopping {
+		if err := recv(); fromStatus(err).reason != reason.Stopping {
 			t.Errorf("%s ended with %v", what, err)
 		}
 	}
 	<-closed
 	_, err = n.services.ListTopics(ctx, nil)
-	wantReason(t, err, refusal.Stopping)
+	wantReason(t, err, reason.Stopping)
 }
 
 func TestCloseWaitsForNobodyForLong(t *testing.T) {
@@ -390,7 +390,7 @@ func TestCloseWaitsForNobodyForLong(t *testing.T) {
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	n.services.patience = time.Millisecond
 	n.services.Close()
-	wantReason(t, <-once, refusal.OutcomeUnknown)
+	wantReason(t, <-once, reason.OutcomeUnknown)
 }
 
 func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
@@ -404,16 +404,16 @@ func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
 	first, err := admit(h, partitionBytesMax-1)
 	must(t, err)
 	_, err = admit(h, 2)
-	wantReason(t, err, refusal.Overloaded)
+	wantReason(t, err, reason.Overloaded)
 	second, err := admit(h, 1)
 	must(t, err)
 	_, err = admit(nil, nodeBytesMax)
-	wantReason(t, err, refusal.Overloaded)
+	wantReason(t, err, reason.Overloaded)
 	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
 	must(t, err)
 	loadOf(h).items.Store(partitionAppendsMax)
 	_, err = admit(h, 0)
-	wantReason(t, err, refusal.Overloaded)
+	wantReason(t, err, reason.Overloaded)
 	loadOf(h).items.Store(2)
 	for _, p := range []*proposal{second, other, first} { // from the middle, the end and the front of the list
 		p.Proposed(actors.ProposeResult{})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -48,7 +48,7 @@ func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error)
 		return who, claimed, err
 	}
 	if !shown.Encrypted && !net.ParseIP(who.Host).IsLoopback() {
-		return who, claimed, fail(refusal.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
+		return who, claimed, fail(reason.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
 	}
 	user, err := s.cfg.Passwords.Check(claimed, password)
 	switch {
@@ -56,9 +56,9 @@ func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error)
 		who.User, who.Login = claimed, user
 		return who, claimed, nil
 	case s.core.Table().Meta.Access().Revision() == 0: // it is being founded, and its first user on the way
-		return who, claimed, fail(refusal.NoLeader, "cannot log in: the cluster has no users yet")
+		return who, claimed, fail(reason.NoLeader, "cannot log in: the cluster has no users yet")
 	default:
-		return who, claimed, fail(refusal.LoginFailed, "%v", err)
+		return who, claimed, fail(reason.LoginFailed, "%v", err)
 	}
 }
 
@@ -68,7 +68,7 @@ func basic(header string) (name, password string, err error) {
 	plain, err := base64.StdEncoding.Strict().DecodeString(token)
 	name, password, ok := strings.Cut(string(plain), ":")
 	if !strings.EqualFold(scheme, "basic") || err != nil || !ok {
-		return "", "", fail(refusal.LoginFailed, "malformed %s header: expected Basic followed by NAME:PASSWORD in base64", loginKey)
+		return "", "", fail(reason.LoginFailed, "malformed %s header: expected Basic followed by NAME:PASSWORD in base64", loginKey)
 	}
 	return name, password, nil
 }

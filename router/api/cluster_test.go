@@ -12,7 +12,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -153,7 +153,7 @@ func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
 		}
 	}
 	_, err := c.nodes[3].services.linearizable(ctx, 99, nil, 0)
-	wantReason(t, err, refusal.NotLeader)
+	wantReason(t, err, reason.NotLeader)
 }
 
 func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {

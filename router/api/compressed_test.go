@@ -11,7 +11,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -98,7 +98,7 @@ func TestWhatACompressedBatchHoldsIsCheckedBeforeItIsStored(t *testing.T) {
 	must(t, err)
 	cut := compressed(t, recordbatch.Gzip)
 	cut[len(cut)-1] ^= 1
-	for want, b := range map[refusal.Reason][]byte{refusal.RecordTooLarge: big, refusal.CorruptBatch: cut} {
+	for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
 		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
 		wantReason(t, err, want)
 	}

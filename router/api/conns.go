@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -105,14 +105,14 @@ func (c *conns) dialOptions() []grpc.DialOption {
 func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
 	rec, ok := s.core.Table().Meta.Node(n)
 	if !ok {
-		return nil, fail(refusal.NoLeader, "the address of node %d is not known yet", n)
+		return nil, fail(reason.NoLeader, "the address of node %d is not known yet", n)
 	}
 	conn, err := s.conns.get(n, rec.GetClientAddr())
 	if errors.Is(err, errConnsClosed) {
 		return nil, errStopping()
 	}
 	if err != nil {
-		return nil, fail(refusal.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
+		return nil, fail(reason.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
 	}
 	wait, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -121,7 +121,7 @@ func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn
 		case connectivity.Ready:
 			return conn, nil
 		case connectivity.TransientFailure, connectivity.Shutdown:
-			return nil, fail(refusal.NoLeader, "node %d at %s cannot be reached", n, rec.GetClientAddr())
+			return nil, fail(reason.NoLeader, "node %d at %s cannot be reached", n, rec.GetClientAddr())
 		case connectivity.Idle:
 			conn.Connect()
 			fallthrough
@@ -132,7 +132,7 @@ func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn
 			if ctx.Err() != nil {
 				return nil, fromStatus(ctx.Err())
 			}
-			return nil, fail(refusal.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
+			return nil, fail(reason.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 var groupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
@@ -53,7 +53,7 @@ func (s *consumerService) describeGroupHere(ctx context.Context, h *dispatch.Hos
 		return nil, err
 	}
 	if d.State == coordinator.Dead {
-		return nil, fail(refusal.UnknownConsumerGroup, "no consumer group named %.80q", group)
+		return nil, fail(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
 	committed, err := consult(ctx, s.seam, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: group, Reply: reply}

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -85,9 +85,9 @@ func memberFailure(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch), errors.Is(err, coordinator.ErrStaleEpoch),
 		errors.Is(err, coordinator.ErrOldGeneration): // of a group that has forgotten its members
-		return fail(refusal.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
+		return fail(reason.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrOtherProtocol):
-		return fail(refusal.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
+		return fail(reason.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
 	}
 	return err
 }

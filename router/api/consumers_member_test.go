@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -90,12 +90,12 @@ func (r *errorRig) addMembers(asked multiraftv1.ConsumerServiceClient, group str
 	}
 	unchanged := func(*multiraftv1.ConsumerHeartbeatRequest) {}
 	r.addReplicaErrors("ConsumerService.ConsumerHeartbeat", member(unchanged))
-	r.add("ConsumerService.CommitOffsets", refusal.ConsumerReplaced, func() error {
+	r.add("ConsumerService.CommitOffsets", reason.ConsumerReplaced, func() error {
 		_, err := asked.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(r.topic, 0, 1)}})
 		return err
 	})
-	r.add("ConsumerService.ConsumerHeartbeat", refusal.ConsumerReplaced, member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))
-	r.add("ConsumerService.ConsumerHeartbeat", refusal.ConsumerGroupInUse, r.answering(coordinator.ErrOtherProtocol, member(unchanged)))
+	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerReplaced, member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))
+	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse, r.answering(coordinator.ErrOtherProtocol, member(unchanged)))
 	for _, change := range []func(*multiraftv1.ConsumerHeartbeatRequest){
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.Group = "" },
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberId = "" },
@@ -104,6 +104,6 @@ func (r *errorRig) addMembers(asked multiraftv1.ConsumerServiceClient, group str
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.ReleaseTimeoutMs = 0 },
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.ClientId = strings.Repeat("x", 2000) },
 	} {
-		r.add("ConsumerService.ConsumerHeartbeat", refusal.InvalidArgument, member(change))
+		r.add("ConsumerService.ConsumerHeartbeat", reason.InvalidArgument, member(change))
 	}
 }

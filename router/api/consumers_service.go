@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // consumerService looks after groups of consumers, whatever they speak.
@@ -191,13 +191,13 @@ func groupFailure(err error) error {
 	case errors.Is(err, coordinator.ErrNoteTooLarge):
 		return badField("metadata", "%v", err)
 	case errors.Is(err, coordinator.ErrUnknownGroup):
-		return fail(refusal.UnknownConsumerGroup, "%v", err)
+		return fail(reason.UnknownConsumerGroup, "%v", err)
 	case errors.Is(err, coordinator.ErrNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
-		return fail(refusal.ConsumerGroupInUse, "%v", coordinator.ErrNotEmpty)
+		return fail(reason.ConsumerGroupInUse, "%v", coordinator.ErrNotEmpty)
 	case errors.Is(err, coordinator.ErrFull):
-		return fail(refusal.Overloaded, "%v", err)
+		return fail(reason.Overloaded, "%v", err)
 	case errors.Is(err, coordinator.ErrNotStored):
-		return fail(refusal.OutcomeUnknown, "%v", err)
+		return fail(reason.OutcomeUnknown, "%v", err)
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -64,7 +64,7 @@ func TestAnyNodeSaysHowFarConsumerGroupsHaveComeAndForgetsIt(t *testing.T) {
 	_, err := asked.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
 	must(t, err)
 	_, err = asked.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "a"})
-	wantReason(t, err, refusal.UnknownConsumerGroup)
+	wantReason(t, err, reason.UnknownConsumerGroup)
 }
 
 // TestHealthAndStatusKnowOfCoordinators: without one its consumer groups stand still.
@@ -128,7 +128,7 @@ func (r *errorRig) addConsumers() {
 		}
 	}
 	beyond := uint32(1000)
-	r.add("ConsumerService.ListConsumerGroups", refusal.InvalidArgument, func() error {
+	r.add("ConsumerService.ListConsumerGroups", reason.InvalidArgument, func() error {
 		coordinated(r.t, r.testNode)
 		return list(&beyond)()
 	})
@@ -138,18 +138,18 @@ func (r *errorRig) addConsumers() {
 	} {
 		r.addReplicaErrors(rpc, call)
 	}
-	r.add("ConsumerService.MeasureLag", refusal.InvalidArgument, func() error {
+	r.add("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
 		_, err := asked.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lagQuestionsMax+1)})
 		return err
 	})
-	r.add("ConsumerService.DescribeConsumerGroup", refusal.UnknownConsumerGroup, describe("nobody"))
-	r.add("ConsumerService.DeleteConsumerGroup", refusal.UnknownConsumerGroup, forget("nobody"))
-	r.add("ConsumerService.DeleteConsumerGroup", refusal.ConsumerGroupInUse, r.answering(coordinator.ErrNotEmpty, forget(group)))
-	r.add("ConsumerService.CommitOffsets", refusal.ConsumerGroupInUse, r.answering(coordinator.ErrUnknownMember, commit(group, offsetAt(r.topic, 0, 1))))
-	r.add("ConsumerService.CommitOffsets", refusal.UnknownTopic, commit(group, offsetAt(99, 0, 1)))
-	r.add("ConsumerService.CommitOffsets", refusal.UnknownPartition, commit(group, offsetAt(r.topic, 7, 1)))
-	r.add("ConsumerService.CommitOffsets", refusal.InvalidArgument, commit(group))
-	r.add("ConsumerService.CommitOffsets", refusal.InvalidArgument, commit("", offsetAt(r.topic, 0, 1)))
-	r.add("ConsumerService.CommitOffsets", refusal.InvalidArgument, commit(group, offsetAt(r.topic, 0, -1)))
+	r.add("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
+	r.add("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, forget("nobody"))
+	r.add("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.answering(coordinator.ErrNotEmpty, forget(group)))
+	r.add("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.answering(coordinator.ErrUnknownMember, commit(group, offsetAt(r.topic, 0, 1))))
+	r.add("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetAt(99, 0, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetAt(r.topic, 7, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group))
+	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit("", offsetAt(r.topic, 0, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group, offsetAt(r.topic, 0, -1)))
 	r.addMembers(asked, group)
 }

@@ -12,10 +12,10 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // DeleteTopic deletes a topic. If it can be taken back its replicas stop, else the nodes delete them when they have applied the order.
@@ -141,21 +141,21 @@ func (s *topicService) undeleteHere(ctx context.Context, h *dispatch.Hosted, req
 	}
 	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli()) // without a time, retention could empty the topic immediately
 	// Who may make rules brings them along to another name.
-	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, rights.Alter, rights.TheCluster)}
+	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, acl.Alter, acl.TheCluster)}
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
-		return nil, fail(refusal.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
+		return nil, fail(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
 	case errors.Is(err, metadata.ErrNotDeleted):
-		return nil, fail(refusal.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
+		return nil, fail(reason.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
 	case err != nil:
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
+		return nil, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
 	}
 	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.awaitLeaders(ctx, topic)}
 	if was != nil && !c.GetRules() && old != topic.GetName() {

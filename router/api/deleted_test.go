@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -27,14 +27,14 @@ func (r *errorRig) undeletions() map[string]func() error {
 
 func (r *errorRig) addUndeletionsTooEarly() {
 	for rpc, call := range r.undeletions() {
-		r.add(rpc, refusal.UpgradeIncomplete, call)
+		r.add(rpc, reason.UpgradeIncomplete, call)
 	}
 }
 
 func (r *errorRig) addUndeletions() {
 	calls := r.undeletions()
 	undelete := calls["AdminService.UndeleteTopic"]
-	r.add("AdminService.UndeleteTopic", refusal.UnknownTopic, func() error {
+	r.add("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
 		r.core.Raise(raftcore.Version6)
 		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 }) // an earlier row may have finalized it
 		return undelete()
@@ -43,15 +43,15 @@ func (r *errorRig) addUndeletions() {
 		r.addReplicaErrors(rpc, call)
 	}
 	r.refusing("AdminService.UndeleteTopic", undelete, metadata.ErrTopicExists)
-	r.add("AdminService.UndeleteTopic", refusal.InvalidArgument, func() error {
+	r.add("AdminService.UndeleteTopic", reason.InvalidArgument, func() error {
 		_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{})
 		return err
 	})
-	r.add("AdminService.UndeleteTopic", refusal.UnknownTopic, func() error {
+	r.add("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
 		_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "nobody"}})
 		return err
 	})
-	r.add("AdminService.KeepDeletedTopics", refusal.InvalidArgument, func() error {
+	r.add("AdminService.KeepDeletedTopics", reason.InvalidArgument, func() error {
 		_, err := r.admin.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: -1})
 		return err
 	})
@@ -85,7 +85,7 @@ func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
 	newer := n.createTopic(ctx, "t", 1, 1)
 	byName := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "t"}}
 	_, err = n.admin.UndeleteTopic(ctx, byName)
-	wantReason(t, err, refusal.TopicExists)
+	wantReason(t, err, reason.TopicExists)
 	byName.NewName = "back"
 	back, err := n.admin.UndeleteTopic(ctx, byName)
 	must(t, err)
@@ -103,7 +103,7 @@ func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
 	_, err = n.admin.DeleteTopic(ctx, now)
 	must(t, err)
 	_, err = n.admin.UndeleteTopic(ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: old}})
-	wantReason(t, err, refusal.UnknownTopic)
+	wantReason(t, err, reason.UnknownTopic)
 }
 
 func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
@@ -118,7 +118,7 @@ func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
 		return g.admin.UndeleteTopic(g.as(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topic}, NewName: as})
 	}
 	_, err = undelete("ada", "")
-	wantReason(t, err, refusal.UnknownTopic) // she may not even know it
+	wantReason(t, err, reason.UnknownTopic) // she may not even know it
 	list, err := g.admin.ListDeletedTopics(g.as("ada"), &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if len(list.GetTopics()) != 0 {
@@ -126,7 +126,7 @@ func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
 	}
 	g.change([]*multiraftv1.AccessRule{parsed("delete topic:orders", false)}, nil)
 	_, err = undelete("ada", "new")
-	wantReason(t, err, refusal.NotAllowed)
+	wantReason(t, err, reason.NotAllowed)
 	g.change([]*multiraftv1.AccessRule{parsed("create topic:new", false)}, nil)
 	back, err := undelete("ada", "new")
 	must(t, err)

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Describe resolves a topic and says where its partitions are led.
@@ -61,8 +61,8 @@ func (s *recordService) unconfirmed(err error) error {
 		return nil
 	}
 	f := s.explain(err)
-	if f.reason == refusal.NotLeader || f.reason == refusal.ReplicaFailed {
-		return fail(refusal.NoLeader, "cannot get the log end offset from the partition leader: %s", f.message)
+	if f.reason == reason.NotLeader || f.reason == reason.ReplicaFailed {
+		return fail(reason.NoLeader, "cannot get the log end offset from the partition leader: %s", f.message)
 	}
 	return f
 }
@@ -87,7 +87,7 @@ func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav
 // describedByLeader asks the metadata leader about a topic that this node does not know: it may have been
 // created a moment ago. nil when that does not help.
 func (s *recordService) describedByLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
-	if r := fromStatus(missing).reason; r != refusal.UnknownTopic && r != refusal.NoLeader {
+	if r := fromStatus(missing).reason; r != reason.UnknownTopic && r != reason.NoLeader {
 		return nil
 	}
 	resp, _ := askMetadataLeader(ctx, s.seam, func(ctx context.Context, conn *grpc.ClientConn) (*multiraftv1.DescribeResponse, error) {
@@ -207,7 +207,7 @@ func (s *viewService) confirm(ctx context.Context, topic *metav1.Topic, infos []
 	for _, info := range infos {
 		switch n := raftcore.NodeID(info.GetLeader()); {
 		case n == 0:
-			return fail(refusal.NoLeader, "partition %d of topic %s has no leader", info.GetPartition(), topic.GetName())
+			return fail(reason.NoLeader, "partition %d of topic %s has no leader", info.GetPartition(), topic.GetName())
 		case n == s.core.Node():
 			here = append(here, info)
 		case !o.mayForward():
@@ -256,7 +256,7 @@ func (s *viewService) confirmAt(ctx context.Context, o origin, n raftcore.NodeID
 		return err
 	}
 	if len(resp.GetPartitions()) != len(infos) {
-		return fail(refusal.NoLeader, "unexpected response: node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
+		return fail(reason.NoLeader, "unexpected response: node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
 	}
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
@@ -282,7 +282,7 @@ func (s *recordService) linearizable(ctx context.Context, g raftcore.GroupID, to
 				return bounds{}, err
 			}
 			if len(resp.GetPartitions()) != 1 {
-				return bounds{}, fail(refusal.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
+				return bounds{}, fail(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
 			return bounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // KafkaAddrsMax is how many addresses for Kafka's clients a node may have.
@@ -37,7 +37,7 @@ func (s *Services) Direct(requestBytesMax int) *Direct {
 }
 
 // ReasonOf says why a request failed.
-func ReasonOf(err error) refusal.Reason { return fromStatus(err).reason }
+func ReasonOf(err error) reason.Reason { return fromStatus(err).reason }
 
 // Enter counts a request in, or refuses it because the node is stopping. Every request that has entered exits.
 func (d *Direct) Enter() error { return d.s.enter() }
@@ -158,7 +158,7 @@ const admissionRetryInterval = 5 * time.Millisecond
 func (l *Led) beginWhenAdmitted(ctx context.Context, batch []byte) (awaited, error) {
 	for {
 		end, err := l.s.begin(ctx, l.hosted, batch, 0)
-		if err == nil || ReasonOf(err) != refusal.Overloaded || l.s.sleep(ctx, admissionRetryInterval) != nil {
+		if err == nil || ReasonOf(err) != reason.Overloaded || l.s.sleep(ctx, admissionRetryInterval) != nil {
 			return end, err
 		}
 	}
@@ -261,7 +261,7 @@ func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err erro
 // reading is for a leader that has applied an entry of its own term, and so all that was committed before.
 func (l *Led) reading(ctx context.Context) (*reading, error) {
 	if st := l.hosted.Board.Load(); st.AppliedTerm != st.Term {
-		return nil, fail(refusal.NoLeader, "the leader of Raft group %d was just elected and is not ready yet", l.hosted.Group)
+		return nil, fail(reason.NoLeader, "the leader of Raft group %d was just elected and is not ready yet", l.hosted.Group)
 	}
 	return &reading{s: l.s, ctx: ctx, h: l.hosted, partition: l.number, end: -1}, nil
 }

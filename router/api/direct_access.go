@@ -4,8 +4,8 @@ import (
 	"context"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -18,7 +18,7 @@ func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, err
 }
 
 // Rules are all rules.
-func (d *Direct) Rules(ctx context.Context) (all []rights.Rule, err error) {
+func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 	resp, err := d.users.ListRules(access.AsNode(ctx), &multiraftv1.ListRulesRequest{})
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func (d *Direct) Rules(ctx context.Context) (all []rights.Rule, err error) {
 }
 
 // ChangeRules adds rules and removes others, all or none.
-func (d *Direct) ChangeRules(ctx context.Context, add, remove []rights.Rule) error {
+func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
 	return d.showing(ctx, func() error {
 		_, err := d.users.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: ruleProtos(add), Remove: ruleProtos(remove)})
 		return err
@@ -58,7 +58,7 @@ func (d *Direct) showing(ctx context.Context, change func() error) error {
 	return err
 }
 
-func ruleProtos(rules []rights.Rule) (all []*multiraftv1.AccessRule) {
+func ruleProtos(rules []acl.Rule) (all []*multiraftv1.AccessRule) {
 	for _, r := range rules {
 		all = append(all, ruleProto(r))
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Coordinate brings a request about a consumer group to its coordinator, if that is led here. Else it ends at once.
@@ -55,7 +55,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 		return leader != 0 && !d.s.core.Liveness().MayBeDown(leader)
 	})
 	if leader == 0 {
-		return 0, fail(refusal.NoLeader, "the consumer group's coordinator is unavailable: a leader election is in progress")
+		return 0, fail(reason.NoLeader, "the consumer group's coordinator is unavailable: a leader election is in progress")
 	}
 	return leader, nil
 }
@@ -68,5 +68,5 @@ func (d *Direct) Coordinates(group string) bool {
 }
 
 func errNoCoordinators() error {
-	return fail(refusal.NoLeader, "consumer group coordinators are not available yet: they are created once all of the cluster's initial nodes have started")
+	return fail(reason.NoLeader, "consumer group coordinators are not available yet: they are created once all of the cluster's initial nodes have started")
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -53,7 +53,7 @@ func (s *recordService) confirmLeaders(ctx context.Context, partitions ...*Led) 
 		case b := <-answers[i]:
 			l.confirmed = &b
 		case <-ctx.Done():
-			l.confirmed = &bounds{err: fail(refusal.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
+			l.confirmed = &bounds{err: fail(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
 		case <-s.closed.Done():
 			l.confirmed = &bounds{err: errStopping()}
 		}

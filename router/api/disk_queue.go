@@ -7,7 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Limits of what waits for the log.
@@ -145,7 +145,7 @@ func (q *diskQueue) take() []*proposal {
 func (q *diskQueue) expire(now time.Time) {
 	for _, p := range q.late(now.Add(-queueTimeout)) {
 		if q.depart(p) {
-			actors.End(&p.msg, fail(refusal.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
+			actors.End(&p.msg, fail(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
 		}
 	}
 }

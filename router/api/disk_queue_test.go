@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // slowLog takes appends and ends them when it is told to.
@@ -156,8 +156,8 @@ func TestWhatHasWaitedForTooLongIsRefusedWithAllBehindItOfTheSamePartition(t *te
 		t.Fatalf("refused early: %v", q.ends)
 	}
 	q.disk.expire(q.now.Add(queueTimeout - time.Second/2))
-	wantReason(t, q.ends["b"], refusal.Overloaded)
-	wantReason(t, q.ends["d"], refusal.Overloaded)
+	wantReason(t, q.ends["b"], reason.Overloaded)
+	wantReason(t, q.ends["d"], reason.Overloaded)
 	q.log.write(1)
 	q.log.want("c")
 	q.log.write(1)

@@ -25,7 +25,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // errorDomain is the ErrorInfo domain of multiraftd.
@@ -33,63 +33,63 @@ const errorDomain = "multiraft"
 
 // reasons is the one table of codes. retry is the pause that RetryInfo asks for; 0 = sending the request again
 // unchanged does not help.
-var reasons = [refusal.Count]struct {
+var reasons = [reason.Count]struct {
 	code  codes.Code
 	retry time.Duration
 }{
-	refusal.Plain:            {codes.Unknown, 0},
-	refusal.NotLeader:        {codes.Unavailable, 10 * time.Millisecond},
-	refusal.NoLeader:         {codes.Unavailable, 50 * time.Millisecond},
-	refusal.Stopping:         {codes.Unavailable, 100 * time.Millisecond},
-	refusal.ReplicaFailed:    {codes.Unavailable, 100 * time.Millisecond},
-	refusal.OutcomeUnknown:   {codes.Aborted, 0},
-	refusal.Overloaded:       {codes.ResourceExhausted, 50 * time.Millisecond},
-	refusal.DiskFull:         {codes.ResourceExhausted, time.Second},
-	refusal.SequenceGap:      {codes.FailedPrecondition, 0},
-	refusal.UnknownProducer:  {codes.FailedPrecondition, 0},
-	refusal.ProducerFenced:   {codes.FailedPrecondition, 0},
-	refusal.RecordTooLarge:   {codes.InvalidArgument, 0},
-	refusal.BatchTooLarge:    {codes.InvalidArgument, 0},
-	refusal.InvalidBatch:     {codes.InvalidArgument, 0},
-	refusal.CorruptBatch:     {codes.DataLoss, 0},
-	refusal.UnknownTopic:     {codes.NotFound, 0},
-	refusal.UnknownPartition: {codes.NotFound, 0},
-	refusal.UnknownGroup:     {codes.NotFound, 0},
-	refusal.OffsetOutOfRange: {codes.OutOfRange, 0},
-	refusal.TopicExists:      {codes.AlreadyExists, 0},
-	refusal.NotEnoughNodes:   {codes.FailedPrecondition, 0},
-	refusal.InvalidArgument:  {codes.InvalidArgument, 0},
-	refusal.StoreChanged:     {codes.FailedPrecondition, 0},
-	refusal.StaleStart:       {codes.FailedPrecondition, 0},
-	refusal.StoreCopied:      {codes.FailedPrecondition, 0},
-	refusal.UnknownNode:      {codes.NotFound, 0},
-	refusal.NodeRemoved:      {codes.FailedPrecondition, 0},
-	refusal.NodeDraining:     {codes.FailedPrecondition, 0},
-	refusal.NodeInUse:        {codes.FailedPrecondition, 0},
-	refusal.MoveUnderWay:     {codes.FailedPrecondition, 0},
-	refusal.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
-	refusal.NoSuccessor:      {codes.FailedPrecondition, 0},
-	refusal.WrongCluster:     {codes.FailedPrecondition, 0},
+	reason.Plain:            {codes.Unknown, 0},
+	reason.NotLeader:        {codes.Unavailable, 10 * time.Millisecond},
+	reason.NoLeader:         {codes.Unavailable, 50 * time.Millisecond},
+	reason.Stopping:         {codes.Unavailable, 100 * time.Millisecond},
+	reason.ReplicaFailed:    {codes.Unavailable, 100 * time.Millisecond},
+	reason.OutcomeUnknown:   {codes.Aborted, 0},
+	reason.Overloaded:       {codes.ResourceExhausted, 50 * time.Millisecond},
+	reason.DiskFull:         {codes.ResourceExhausted, time.Second},
+	reason.SequenceGap:      {codes.FailedPrecondition, 0},
+	reason.UnknownProducer:  {codes.FailedPrecondition, 0},
+	reason.ProducerFenced:   {codes.FailedPrecondition, 0},
+	reason.RecordTooLarge:   {codes.InvalidArgument, 0},
+	reason.BatchTooLarge:    {codes.InvalidArgument, 0},
+	reason.InvalidBatch:     {codes.InvalidArgument, 0},
+	reason.CorruptBatch:     {codes.DataLoss, 0},
+	reason.UnknownTopic:     {codes.NotFound, 0},
+	reason.UnknownPartition: {codes.NotFound, 0},
+	reason.UnknownGroup:     {codes.NotFound, 0},
+	reason.OffsetOutOfRange: {codes.OutOfRange, 0},
+	reason.TopicExists:      {codes.AlreadyExists, 0},
+	reason.NotEnoughNodes:   {codes.FailedPrecondition, 0},
+	reason.InvalidArgument:  {codes.InvalidArgument, 0},
+	reason.StoreChanged:     {codes.FailedPrecondition, 0},
+	reason.StaleStart:       {codes.FailedPrecondition, 0},
+	reason.StoreCopied:      {codes.FailedPrecondition, 0},
+	reason.UnknownNode:      {codes.NotFound, 0},
+	reason.NodeRemoved:      {codes.FailedPrecondition, 0},
+	reason.NodeDraining:     {codes.FailedPrecondition, 0},
+	reason.NodeInUse:        {codes.FailedPrecondition, 0},
+	reason.MoveUnderWay:     {codes.FailedPrecondition, 0},
+	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
+	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
+	reason.WrongCluster:     {codes.FailedPrecondition, 0},
 	// Not final: builds of version 2 would tell their owner to remove the node.
-	refusal.OldBuild:          {codes.Unavailable, time.Second},
-	refusal.UpgradeIncomplete: {codes.FailedPrecondition, 0},
+	reason.OldBuild:          {codes.Unavailable, time.Second},
+	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 
-	refusal.UnknownConsumerGroup: {codes.NotFound, 0},
-	refusal.ConsumerGroupInUse:   {codes.FailedPrecondition, 0},
-	refusal.ConsumerReplaced:     {codes.FailedPrecondition, 0},
+	reason.UnknownConsumerGroup: {codes.NotFound, 0},
+	reason.ConsumerGroupInUse:   {codes.FailedPrecondition, 0},
+	reason.ConsumerReplaced:     {codes.FailedPrecondition, 0},
 
-	refusal.LoginFailed:  {codes.Unauthenticated, 0},
-	refusal.NotAllowed:   {codes.PermissionDenied, 0},
-	refusal.UserExists:   {codes.AlreadyExists, 0},
-	refusal.UnknownUser:  {codes.NotFound, 0},
-	refusal.NodeUnproven: {codes.FailedPrecondition, 0},
+	reason.LoginFailed:  {codes.Unauthenticated, 0},
+	reason.NotAllowed:   {codes.PermissionDenied, 0},
+	reason.UserExists:   {codes.AlreadyExists, 0},
+	reason.UnknownUser:  {codes.NotFound, 0},
+	reason.NodeUnproven: {codes.FailedPrecondition, 0},
 
-	refusal.QuotaExceeded: {codes.ResourceExhausted, time.Second},
+	reason.QuotaExceeded: {codes.ResourceExhausted, time.Second},
 }
 
 // failure is an error as a client sees it.
 type failure struct {
-	reason   refusal.Reason
+	reason   reason.Reason
 	code     codes.Code // of a plain one
 	message  string
 	field    string // of an INVALID_ARGUMENT
@@ -97,12 +97,12 @@ type failure struct {
 	retry    time.Duration // that RetryInfo asks for; 0 = the reason's
 }
 
-func fail(r refusal.Reason, format string, args ...any) *failure {
+func fail(r reason.Reason, format string, args ...any) *failure {
 	return &failure{reason: r, code: reasons[r].code, message: fmt.Sprintf(format, args...)}
 }
 
 func badField(field, format string, args ...any) *failure {
-	f := fail(refusal.InvalidArgument, field+": "+format, args...)
+	f := fail(reason.InvalidArgument, field+": "+format, args...)
 	f.field = field
 	return f
 }
@@ -114,7 +114,7 @@ func (f *failure) pause() time.Duration { return cmp.Or(f.retry, reasons[f.reaso
 // GRPCStatus makes a failure the status of the call that returns it.
 func (f *failure) GRPCStatus() *status.Status {
 	st := status.New(f.code, f.message)
-	if f.reason == refusal.Plain {
+	if f.reason == reason.Plain {
 		return st
 	}
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: errorDomain, Metadata: f.metadata}}
@@ -139,7 +139,7 @@ func (f *failure) item() *multiraftv1.AppendError {
 
 // fromItem is the way back, for AppendErrors of another node.
 func fromItem(e *multiraftv1.AppendError) *failure {
-	return &failure{reason: refusal.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
+	return &failure{reason: reason.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
 }
 
 // fromStatus is what another node answered. A plain failure did not come from its services, but from the
@@ -158,7 +158,7 @@ func fromStatus(err error) *failure {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			if d.GetDomain() == errorDomain {
-				f.reason, f.metadata = refusal.Named(d.GetReason()), maps.Clone(d.GetMetadata())
+				f.reason, f.metadata = reason.Named(d.GetReason()), maps.Clone(d.GetMetadata())
 			}
 		case *errdetails.BadRequest:
 			if v := d.GetFieldViolations(); len(v) > 0 {
@@ -192,27 +192,27 @@ func explain(err error, m *metadata.State) *failure {
 	case errors.As(err, &led):
 		return leaderElsewhere(led.Leader, led.Term, m)
 	case is(actors.ErrOutcomeUnknown):
-		return fail(refusal.OutcomeUnknown, "%v", err)
+		return fail(reason.OutcomeUnknown, "%v", err)
 	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
-		return fail(refusal.Overloaded, "%v", err)
+		return fail(reason.Overloaded, "%v", err)
 	case is(actors.ErrTooLarge, recordbatch.ErrBatchTooLarge):
-		return fail(refusal.BatchTooLarge, "%v", err)
+		return fail(reason.BatchTooLarge, "%v", err)
 	case is(recordbatch.ErrRecordTooLarge):
-		return fail(refusal.RecordTooLarge, "%v", err)
+		return fail(reason.RecordTooLarge, "%v", err)
 	case is(recordbatch.ErrCorrupt):
-		return fail(refusal.CorruptBatch, "%v", err)
+		return fail(reason.CorruptBatch, "%v", err)
 	case is(recordbatch.ErrMalformed, recordbatch.ErrCompressed):
-		return fail(refusal.InvalidBatch, "%v", err)
+		return fail(reason.InvalidBatch, "%v", err)
 	case errors.As(err, &full):
-		return fail(refusal.DiskFull, "%v", err)
+		return fail(reason.DiskFull, "%v", err)
 	case is(dispatch.ErrNotHosted):
-		return fail(refusal.NotLeader, "%v", err)
+		return fail(reason.NotLeader, "%v", err)
 	case is(actors.ErrReadTimeout, actors.ErrNoTime, store.ErrNoGroup, store.ErrTombstone):
-		return fail(refusal.NoLeader, "%v", err)
+		return fail(reason.NoLeader, "%v", err)
 	case is(actors.ErrStopped, actors.ErrQuarantined, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
-		return fail(refusal.ReplicaFailed, "%v", err)
+		return fail(reason.ReplicaFailed, "%v", err)
 	case is(store.ErrClosed, store.ErrFailed):
-		return fail(refusal.Stopping, "%v", err)
+		return fail(reason.Stopping, "%v", err)
 	case errors.As(err, &offset):
 		return outOfRange(offset)
 	case errors.As(err, &badMeta):
@@ -220,19 +220,19 @@ func explain(err error, m *metadata.State) *failure {
 	case errors.As(err, &limit):
 		return badField(limit.What, "the request would exceed the cluster-wide limit on %s, which is %d", limit.What, limit.Max)
 	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
-		return fail(refusal.UnknownTopic, "%v", err)
+		return fail(reason.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):
-		return fail(refusal.TopicExists, "%v", err)
+		return fail(reason.TopicExists, "%v", err)
 	case is(metadata.ErrNotEnoughNodes):
-		return fail(refusal.NotEnoughNodes, "%v", err)
+		return fail(reason.NotEnoughNodes, "%v", err)
 	case is(metadata.ErrStoreChanged):
-		return fail(refusal.StoreChanged, "%v", err)
+		return fail(reason.StoreChanged, "%v", err)
 	case is(metadata.ErrStaleStart):
-		return fail(refusal.StaleStart, "%v", err)
+		return fail(reason.StaleStart, "%v", err)
 	case is(metadata.ErrStoreCopied):
-		return fail(refusal.StoreCopied, "%v", err)
+		return fail(reason.StoreCopied, "%v", err)
 	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferUnderWay):
-		return fail(refusal.NoSuccessor, "%v", err)
+		return fail(reason.NoSuccessor, "%v", err)
 	default:
 		return membershipFailure(err)
 	}
@@ -241,12 +241,12 @@ func explain(err error, m *metadata.State) *failure {
 // membershipReasons says what the metadata machine's refusals to change nodes and groups are called outside.
 var membershipReasons = []struct {
 	err    error
-	reason refusal.Reason
+	reason reason.Reason
 }{
-	{metadata.ErrUnknownNode, refusal.UnknownNode}, {metadata.ErrNodeRemoved, refusal.NodeRemoved}, {metadata.ErrNodeDraining, refusal.NodeDraining},
-	{metadata.ErrNodeInUse, refusal.NodeInUse}, {metadata.ErrTargetOpen, refusal.MoveUnderWay}, {metadata.ErrRemovalPending, refusal.RemovalPending},
-	{metadata.ErrUnknownGroup, refusal.UnknownGroup}, {metadata.ErrVotersUnknown, refusal.NoLeader},
-	{metadata.ErrOldBuild, refusal.OldBuild}, {metadata.ErrUnknownUser, refusal.UnknownUser},
+	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
+	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrTargetOpen, reason.MoveUnderWay}, {metadata.ErrRemovalPending, reason.RemovalPending},
+	{metadata.ErrUnknownGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
+	{metadata.ErrOldBuild, reason.OldBuild}, {metadata.ErrUnknownUser, reason.UnknownUser},
 }
 
 func membershipFailure(err error) *failure {
@@ -262,11 +262,11 @@ func membershipFailure(err error) *failure {
 func notAllowed(d *access.Denied) *failure {
 	switch {
 	case d.Ended:
-		return fail(refusal.LoginFailed, "%v", d)
+		return fail(reason.LoginFailed, "%v", d)
 	case d.Unsure:
-		return fail(refusal.NoLeader, "%v", d)
+		return fail(reason.NoLeader, "%v", d)
 	}
-	f := fail(refusal.NotAllowed, "%v", d)
+	f := fail(reason.NotAllowed, "%v", d)
 	f.metadata = map[string]string{"principal": d.Who, "operation": d.Operation.String(), "resource": d.On.String()}
 	return f
 }
@@ -274,9 +274,9 @@ func notAllowed(d *access.Denied) *failure {
 // leaderElsewhere is NOT_LEADER with the way to the leader, or NO_LEADER.
 func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *failure {
 	if leader == 0 {
-		return fail(refusal.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
+		return fail(reason.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
 	}
-	f := fail(refusal.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
+	f := fail(reason.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
 	f.metadata = map[string]string{"leader_id": strconv.FormatUint(uint64(leader), 10), "term": strconv.FormatUint(term, 10)}
 	if n, ok := m.Node(leader); ok {
 		f.metadata["leader_addr"] = n.GetClientAddr()
@@ -285,7 +285,7 @@ func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *fa
 }
 
 func outOfRange(e *partition.OutOfRangeError) *failure {
-	f := fail(refusal.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
+	f := fail(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
 	f.metadata = map[string]string{
 		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
 		"high_watermark": strconv.FormatInt(int64(e.HighWatermark), 10),
@@ -294,12 +294,12 @@ func outOfRange(e *partition.OutOfRangeError) *failure {
 }
 
 // verdictReasons says what a machine's refusal is called outside.
-var verdictReasons = map[raftcore.Verdict]refusal.Reason{
-	raftcore.SequenceGap:     refusal.SequenceGap,
-	raftcore.UnknownProducer: refusal.UnknownProducer,
-	raftcore.Fenced:          refusal.ProducerFenced,
-	raftcore.TooLarge:        refusal.BatchTooLarge,
-	raftcore.Invalid:         refusal.InvalidBatch,
+var verdictReasons = map[raftcore.Verdict]reason.Reason{
+	raftcore.SequenceGap:     reason.SequenceGap,
+	raftcore.UnknownProducer: reason.UnknownProducer,
+	raftcore.Fenced:          reason.ProducerFenced,
+	raftcore.TooLarge:        reason.BatchTooLarge,
+	raftcore.Invalid:         reason.InvalidBatch,
 }
 
 // judged turns an outcome that is neither Accepted nor Duplicate into an error.
@@ -310,7 +310,7 @@ func judged(o raftcore.Outcome) error {
 	if r, ok := verdictReasons[o.Verdict]; ok {
 		return fail(r, "the partition rejected the batch: %v", o.Verdict)
 	}
-	return fail(refusal.InvalidArgument, "request rejected: %v", o.Verdict)
+	return fail(reason.InvalidArgument, "request rejected: %v", o.Verdict)
 }
 
 // IsRetriable says whether the same request may succeed later, here or at another node. It is meant for
@@ -320,7 +320,7 @@ func IsRetriable(err error) bool {
 	case codes.Unavailable, codes.Aborted, codes.DeadlineExceeded, codes.Canceled:
 		return true
 	case codes.ResourceExhausted:
-		return f.reason == refusal.Overloaded || f.reason == refusal.DiskFull || f.reason == refusal.QuotaExceeded
+		return f.reason == reason.Overloaded || f.reason == reason.DiskFull || f.reason == reason.QuotaExceeded
 	default:
 		return false
 	}

@@ -5,7 +5,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -36,7 +36,7 @@ func (r *errorRig) accessCalls() map[string]func() error {
 // addAccessTooEarly comes before anything raises the cluster's version.
 func (r *errorRig) addAccessTooEarly() {
 	for rpc, call := range r.accessCalls() {
-		r.add(rpc, refusal.UpgradeIncomplete, call)
+		r.add(rpc, reason.UpgradeIncomplete, call)
 	}
 }
 
@@ -56,7 +56,7 @@ func (r *errorRig) addAccess() {
 	change := func(rules ...*multiraftv1.AccessRule) func() error {
 		return func() error { return end(asked.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: rules})) }
 	}
-	r.add("AccessService.CreateUser", refusal.UserExists, func() error {
+	r.add("AccessService.CreateUser", reason.UserExists, func() error {
 		r.core.Raise(raftcore.Version5)
 		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version5 })
 		must(r.t, create("ada")())
@@ -65,27 +65,27 @@ func (r *errorRig) addAccess() {
 	for rpc, call := range r.accessCalls() {
 		r.addReplicaErrors(rpc, call)
 	}
-	r.add("AccessService.CreateUser", refusal.InvalidArgument, create("a:b"))
-	r.add("AccessService.CreateUser", refusal.InvalidArgument, create("eve", keysOf("PLAIN")...))
-	r.add("AccessService.AlterUser", refusal.InvalidArgument, alter("ada"))
-	r.add("AccessService.AlterUser", refusal.UnknownUser, alter("nobody", keysOf("SCRAM-SHA-256")...))
-	r.add("AccessService.DeleteUser", refusal.UnknownUser, func() error {
+	r.add("AccessService.CreateUser", reason.InvalidArgument, create("a:b"))
+	r.add("AccessService.CreateUser", reason.InvalidArgument, create("eve", keysOf("PLAIN")...))
+	r.add("AccessService.AlterUser", reason.InvalidArgument, alter("ada"))
+	r.add("AccessService.AlterUser", reason.UnknownUser, alter("nobody", keysOf("SCRAM-SHA-256")...))
+	r.add("AccessService.DeleteUser", reason.UnknownUser, func() error {
 		return end(asked.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "nobody"}))
 	})
-	r.add("AccessService.ChangeRules", refusal.InvalidArgument, change())
-	r.add("AccessService.ChangeRules", refusal.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "ada", Operation: "read", Kind: "topic", Name: "t"}))
-	r.add("AccessService.ChangeRules", refusal.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "User:ada", Operation: "write", Kind: "group", Name: "g"}))
-	r.add("AccessService.ExplainAccess", refusal.InvalidArgument, func() error {
+	r.add("AccessService.ChangeRules", reason.InvalidArgument, change())
+	r.add("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "ada", Operation: "read", Kind: "topic", Name: "t"}))
+	r.add("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "User:ada", Operation: "write", Kind: "group", Name: "g"}))
+	r.add("AccessService.ExplainAccess", reason.InvalidArgument, func() error {
 		return end(asked.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:*", Operation: "read", Kind: "topic", Name: "t"}))
 	})
-	r.add("AccessService.ListUsers", refusal.NotAllowed, func() error { // for admins, where rules are asked
+	r.add("AccessService.ListUsers", reason.NotAllowed, func() error { // for admins, where rules are asked
 		return end(asked.ListUsers(r.ctx, &multiraftv1.ListUsersRequest{WithKeys: true}))
 	})
 	authorize := func() error {
 		return end(asked.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{On: true}))
 	}
-	r.add("AccessService.SetAuthorization", refusal.NotAllowed, authorize)
-	r.add("AccessService.SetAuthorization", refusal.NodeUnproven, func() error {
+	r.add("AccessService.SetAuthorization", reason.NotAllowed, authorize)
+	r.add("AccessService.SetAuthorization", reason.NodeUnproven, func() error {
 		_, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })

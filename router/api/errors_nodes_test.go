@@ -5,7 +5,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -17,7 +17,7 @@ func (r *errorRig) addNodes() {
 		}
 	}
 	r.addReplicaErrors("AdminService.JoinNode", join("s"))
-	r.add("AdminService.JoinNode", refusal.InvalidArgument, join(""))
+	r.add("AdminService.JoinNode", reason.InvalidArgument, join(""))
 	r.refusing("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrVotersUnknown, metadata.ErrOldBuild)
 	drain := func(id uint64) func() error {
 		return func() error {
@@ -26,8 +26,8 @@ func (r *errorRig) addNodes() {
 		}
 	}
 	r.addReplicaErrors("AdminService.DrainNode", drain(5))
-	r.add("AdminService.DrainNode", refusal.InvalidArgument, drain(0))
-	r.add("AdminService.DrainNode", refusal.UnknownNode, drain(77))
+	r.add("AdminService.DrainNode", reason.InvalidArgument, drain(0))
+	r.add("AdminService.DrainNode", reason.UnknownNode, drain(77))
 	r.refusing("AdminService.DrainNode", drain(5), metadata.ErrNodeRemoved)
 	remove := func(id uint64) func() error {
 		return func() error {
@@ -36,19 +36,19 @@ func (r *errorRig) addNodes() {
 		}
 	}
 	r.addReplicaErrors("AdminService.RemoveNode", remove(5))
-	r.add("AdminService.RemoveNode", refusal.InvalidArgument, remove(0))
-	r.add("AdminService.RemoveNode", refusal.UnknownNode, remove(77))
-	r.add("AdminService.RemoveNode", refusal.NodeInUse, remove(1))
-	r.add("AdminService.GetTrace", refusal.InvalidArgument, func() error {
+	r.add("AdminService.RemoveNode", reason.InvalidArgument, remove(0))
+	r.add("AdminService.RemoveNode", reason.UnknownNode, remove(77))
+	r.add("AdminService.RemoveNode", reason.NodeInUse, remove(1))
+	r.add("AdminService.GetTrace", reason.InvalidArgument, func() error {
 		_, err := r.admin.GetTrace(r.ctx, &multiraftv1.GetTraceRequest{TraceId: "4BF9"})
 		return err
 	})
-	r.add("AdminService.CanStop", refusal.UnknownNode, func() error {
+	r.add("AdminService.CanStop", reason.UnknownNode, func() error {
 		_, err := r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: 77})
 		return err
 	})
 	// A node that was removed: node 2 joins and goes.
-	r.add("AdminService.CanStop", refusal.NodeRemoved, func() error {
+	r.add("AdminService.CanStop", reason.NodeRemoved, func() error {
 		resp, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
 		must(r.t, err)
 		must(r.t, remove(resp.GetNodeId())())
@@ -69,11 +69,11 @@ func (r *errorRig) addMoves() {
 		}
 	}
 	r.addReplicaErrors("AdminService.MovePartition", move("t", 0, 1))
-	r.add("AdminService.MovePartition", refusal.InvalidArgument, move("t", 0))
-	r.add("AdminService.MovePartition", refusal.InvalidArgument, move("t", 0, 1, 1))
-	r.add("AdminService.MovePartition", refusal.UnknownTopic, move("nobody", 0, 1))
-	r.add("AdminService.MovePartition", refusal.UnknownPartition, move("t", 9, 1))
-	r.add("AdminService.MovePartition", refusal.UnknownNode, move("t", 0, 1, 77))
+	r.add("AdminService.MovePartition", reason.InvalidArgument, move("t", 0))
+	r.add("AdminService.MovePartition", reason.InvalidArgument, move("t", 0, 1, 1))
+	r.add("AdminService.MovePartition", reason.UnknownTopic, move("nobody", 0, 1))
+	r.add("AdminService.MovePartition", reason.UnknownPartition, move("t", 9, 1))
+	r.add("AdminService.MovePartition", reason.UnknownNode, move("t", 0, 1, 77))
 	r.refusing("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrTargetOpen, metadata.ErrRemovalPending, metadata.ErrUnknownGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
@@ -81,11 +81,11 @@ func (r *errorRig) addMoves() {
 			return err
 		}
 	}
-	r.addReplicaErrors("AdminService.TransferLeader", transfer("t", 0), refusal.Overloaded)
-	r.add("AdminService.TransferLeader", refusal.UnknownTopic, transfer("nobody", 0))
-	r.add("AdminService.TransferLeader", refusal.UnknownPartition, transfer("t", 9))
-	r.add("AdminService.TransferLeader", refusal.NoSuccessor, transfer("t", 0))
-	r.add("AdminService.TransferLeader", refusal.NoSuccessor, r.answering(actors.ErrTransferTimeout, transfer("t", 0)))
+	r.addReplicaErrors("AdminService.TransferLeader", transfer("t", 0), reason.Overloaded)
+	r.add("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
+	r.add("AdminService.TransferLeader", reason.UnknownPartition, transfer("t", 9))
+	r.add("AdminService.TransferLeader", reason.NoSuccessor, transfer("t", 0))
+	r.add("AdminService.TransferLeader", reason.NoSuccessor, r.answering(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
 // addUpgrade comes last: from the version on no node may join that does not know it.
@@ -94,7 +94,7 @@ func (r *errorRig) addUpgrade() {
 		_, err := r.admin.FinalizeUpgrade(r.ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	}
-	r.add("AdminService.FinalizeUpgrade", refusal.UpgradeIncomplete, func() error {
+	r.add("AdminService.FinalizeUpgrade", reason.UpgradeIncomplete, func() error {
 		old, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the old node is known", func() bool {
@@ -113,13 +113,13 @@ func (r *errorRig) addUpgrade() {
 			return err
 		}
 	}
-	r.add("AdminService.AlterTopic", refusal.UpgradeIncomplete, alter(1))
-	r.add("AdminService.CreateTopic", refusal.UpgradeIncomplete, func() error {
+	r.add("AdminService.AlterTopic", reason.UpgradeIncomplete, alter(1))
+	r.add("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
 		_, err := r.admin.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "set", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
 			Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
 		return err
 	})
-	r.add("AdminService.CreateTopic", refusal.UpgradeIncomplete, func() error {
+	r.add("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
 		_, err := r.admin.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "later", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16), FirstOffsets: []int64{5}})
 		return err
 	})
@@ -127,9 +127,9 @@ func (r *errorRig) addUpgrade() {
 		_, err := r.admin.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: 2})
 		return err
 	}
-	r.add("AdminService.AddPartitions", refusal.UpgradeIncomplete, extend)
+	r.add("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
 	r.addReplicaErrors("AdminService.FinalizeUpgrade", finalize)
 	r.addReplicaErrors("AdminService.AddPartitions", extend)
 	r.refusing("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})
-	r.add("AdminService.AlterTopic", refusal.NotEnoughNodes, alter(2))
+	r.add("AdminService.AlterTopic", reason.NotEnoughNodes, alter(2))
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func wantReason(t *testing.T, err error, want refusal.Reason) {
+func wantReason(t *testing.T, err error, want reason.Reason) {
 	t.Helper()
 	if err == nil {
 		t.Fatalf("no error, want %s", want.Name())
@@ -56,7 +56,7 @@ func codeNamed(c codes.Code, name string) bool {
 
 func TestTheCommittedTableHasEveryReasonWithItsCodeAndRetry(t *testing.T) {
 	rows := errorRows(t)
-	for r := refusal.Plain + 1; r < refusal.Count; r++ {
+	for r := reason.Plain + 1; r < reason.Count; r++ {
 		row, ok := rows[r.Name()]
 		if !ok {
 			t.Errorf("docs/errors.md has no row for %s", r.Name())
@@ -67,7 +67,7 @@ func TestTheCommittedTableHasEveryReasonWithItsCodeAndRetry(t *testing.T) {
 		}
 	}
 	for name := range rows {
-		if !strings.Contains(name, ".") && refusal.Named(name) == refusal.Plain {
+		if !strings.Contains(name, ".") && reason.Named(name) == reason.Plain {
 			t.Errorf("docs/errors.md has %s, which nothing here gives", name)
 		}
 	}
@@ -76,7 +76,7 @@ func TestTheCommittedTableHasEveryReasonWithItsCodeAndRetry(t *testing.T) {
 // errorCase makes one RPC fail for one reason.
 type errorCase struct {
 	rpc  string
-	want refusal.Reason
+	want reason.Reason
 	call func() error
 }
 
@@ -99,7 +99,7 @@ func newErrorRig(t *testing.T) *errorRig {
 	return r
 }
 
-func (r *errorRig) add(rpc string, want refusal.Reason, call func() error) {
+func (r *errorRig) add(rpc string, want reason.Reason, call func() error) {
 	r.cases = append(r.cases, errorCase{rpc, want, call})
 }
 
@@ -127,10 +127,10 @@ func (r *errorRig) answering(err error, call func() error) func() error {
 }
 
 // addReplicaErrors adds what any RPC answers when the replica that it needs can't serve.
-func (r *errorRig) addReplicaErrors(rpc string, call func() error, except ...refusal.Reason) {
-	for want, err := range map[refusal.Reason]error{
-		refusal.NotLeader: &actors.NotLeaderError{Leader: 9}, refusal.NoLeader: &actors.NotLeaderError{}, refusal.ReplicaFailed: actors.ErrStopped,
-		refusal.OutcomeUnknown: actors.ErrOutcomeUnknown, refusal.Overloaded: actors.ErrOverloaded,
+func (r *errorRig) addReplicaErrors(rpc string, call func() error, except ...reason.Reason) {
+	for want, err := range map[reason.Reason]error{
+		reason.NotLeader: &actors.NotLeaderError{Leader: 9}, reason.NoLeader: &actors.NotLeaderError{}, reason.ReplicaFailed: actors.ErrStopped,
+		reason.OutcomeUnknown: actors.ErrOutcomeUnknown, reason.Overloaded: actors.ErrOverloaded,
 	} {
 		if !slices.Contains(except, want) {
 			r.add(rpc, want, r.answering(err, call))
@@ -144,7 +144,7 @@ func (r *errorRig) addAppends() {
 	}
 	good := batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v"))
 	r.addReplicaErrors("LogService.AppendOnce", call(good))
-	r.add("LogService.AppendOnce", refusal.DiskFull, r.full(call(good)))
+	r.add("LogService.AppendOnce", reason.DiskFull, r.full(call(good)))
 	from := func(epoch int16, seq int32) *multiraftv1.AppendItem {
 		return batchItem(0, r.topic, 0, batch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
 	}
@@ -152,7 +152,7 @@ func (r *errorRig) addAppends() {
 	corrupt[len(corrupt)-1] ^= 1
 	big := batch(r.t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1))
 	long := batch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
-	r.add("LogService.Append", refusal.InvalidArgument, func() error {
+	r.add("LogService.Append", reason.InvalidArgument, func() error {
 		rpc, err := r.log.Append(r.ctx)
 		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: make([]*multiraftv1.AppendItem, streamItemsMax+1)})); err != nil {
 			return err
@@ -160,7 +160,7 @@ func (r *errorRig) addAppends() {
 		_, err = rpc.Recv()
 		return err
 	})
-	r.add("LogService.Append", refusal.Overloaded, func() error {
+	r.add("LogService.Append", reason.Overloaded, func() error {
 		o := r.services.outflow
 		full := shareOf(r.ctx, o, "127.0.0.1")
 		must(r.t, full.take(r.ctx, outflowHostBytesMax))
@@ -173,21 +173,21 @@ func (r *errorRig) addAppends() {
 		}
 		return err
 	})
-	r.add("LogService.AppendOnce", refusal.UnknownProducer, call(from(1, 3)))
-	r.add("LogService.AppendOnce", refusal.SequenceGap, func() error {
+	r.add("LogService.AppendOnce", reason.UnknownProducer, call(from(1, 3)))
+	r.add("LogService.AppendOnce", reason.SequenceGap, func() error {
 		return errors.Join(r.once(from(1, 0)), r.both(from(1, 5)))
 	})
-	r.add("LogService.AppendOnce", refusal.ProducerFenced, call(from(0, 0)))
-	r.add("LogService.AppendOnce", refusal.RecordTooLarge, call(batchItem(0, r.topic, 0, big)))
-	r.add("LogService.AppendOnce", refusal.BatchTooLarge, call(batchItem(0, r.topic, 0, long)))
-	r.add("LogService.AppendOnce", refusal.BatchTooLarge, r.answering(actors.ErrTooLarge, call(good)))
-	r.add("LogService.AppendOnce", refusal.InvalidBatch, call(batchItem(0, r.topic, 0, good.GetBatch()[:50])))
-	r.add("LogService.AppendOnce", refusal.UpgradeIncomplete, call(batchItem(0, r.topic, 0, compressed(r.t, recordbatch.Zstd))))
-	r.add("LogService.AppendOnce", refusal.CorruptBatch, call(batchItem(0, r.topic, 0, corrupt)))
-	r.add("LogService.AppendOnce", refusal.UnknownTopic, call(batchItem(0, 99, 0, good.GetBatch())))
-	r.add("LogService.AppendOnce", refusal.UnknownPartition, call(batchItem(0, r.topic, 1, good.GetBatch())))
-	r.add("LogService.AppendOnce", refusal.InvalidArgument, call(&multiraftv1.AppendItem{TopicId: r.topic}))
-	r.add("LogService.AppendOnce", refusal.InvalidArgument, call(&multiraftv1.AppendItem{TopicId: r.topic,
+	r.add("LogService.AppendOnce", reason.ProducerFenced, call(from(0, 0)))
+	r.add("LogService.AppendOnce", reason.RecordTooLarge, call(batchItem(0, r.topic, 0, big)))
+	r.add("LogService.AppendOnce", reason.BatchTooLarge, call(batchItem(0, r.topic, 0, long)))
+	r.add("LogService.AppendOnce", reason.BatchTooLarge, r.answering(actors.ErrTooLarge, call(good)))
+	r.add("LogService.AppendOnce", reason.InvalidBatch, call(batchItem(0, r.topic, 0, good.GetBatch()[:50])))
+	r.add("LogService.AppendOnce", reason.UpgradeIncomplete, call(batchItem(0, r.topic, 0, compressed(r.t, recordbatch.Zstd))))
+	r.add("LogService.AppendOnce", reason.CorruptBatch, call(batchItem(0, r.topic, 0, corrupt)))
+	r.add("LogService.AppendOnce", reason.UnknownTopic, call(batchItem(0, 99, 0, good.GetBatch())))
+	r.add("LogService.AppendOnce", reason.UnknownPartition, call(batchItem(0, r.topic, 1, good.GetBatch())))
+	r.add("LogService.AppendOnce", reason.InvalidArgument, call(&multiraftv1.AppendItem{TopicId: r.topic}))
+	r.add("LogService.AppendOnce", reason.InvalidArgument, call(&multiraftv1.AppendItem{TopicId: r.topic,
 		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}}}))
 }
 
@@ -222,19 +222,19 @@ func (r *errorRig) addReads() {
 		}
 	}
 	whole := fromStart(r.topic, 0)
-	r.addReplicaErrors("LogService.Read", read(whole), refusal.OutcomeUnknown, refusal.Overloaded)
-	r.add("LogService.Read", refusal.NoLeader, r.answering(actors.ErrReadTimeout, read(whole)))
-	r.add("LogService.Read", refusal.Overloaded, r.crowded(read(whole)))
-	r.add("LogService.Read", refusal.UnknownTopic, read(fromStart(99, 0)))
-	r.add("LogService.Read", refusal.UnknownPartition, read(fromStart(r.topic, 1)))
-	r.add("LogService.Read", refusal.OffsetOutOfRange, read(fromOffset(r.topic, 1000)))
+	r.addReplicaErrors("LogService.Read", read(whole), reason.OutcomeUnknown, reason.Overloaded)
+	r.add("LogService.Read", reason.NoLeader, r.answering(actors.ErrReadTimeout, read(whole)))
+	r.add("LogService.Read", reason.Overloaded, r.crowded(read(whole)))
+	r.add("LogService.Read", reason.UnknownTopic, read(fromStart(99, 0)))
+	r.add("LogService.Read", reason.UnknownPartition, read(fromStart(r.topic, 1)))
+	r.add("LogService.Read", reason.OffsetOutOfRange, read(fromOffset(r.topic, 1000)))
 	three, follow := int64(3), fromOffset(r.topic, 0)
 	follow.Follow, follow.ToOffset = true, &three
 	for _, bad := range []*multiraftv1.ReadRequest{
 		{TopicId: r.topic}, fromOffset(r.topic, -1), follow,
 		{TopicId: r.topic, From: &multiraftv1.ReadRequest_Position{}},
 	} {
-		r.add("LogService.Read", refusal.InvalidArgument, read(bad))
+		r.add("LogService.Read", reason.InvalidArgument, read(bad))
 	}
 	describe := func(req *multiraftv1.DescribeRequest) func() error {
 		return func() error { _, err := r.log.Describe(r.ctx, req); return err }
@@ -243,13 +243,13 @@ func (r *errorRig) addReads() {
 		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true, Partitions: ps}
 	}
 	for _, err := range []error{actors.ErrReadTimeout, actors.ErrStopped, &actors.NotLeaderError{Leader: 9}} {
-		r.add("LogService.Describe", refusal.NoLeader, r.answering(err, describe(byName("t"))))
+		r.add("LogService.Describe", reason.NoLeader, r.answering(err, describe(byName("t"))))
 	}
-	r.add("LogService.Describe", refusal.Overloaded, r.crowded(describe(byName("t"))))
-	r.add("LogService.Describe", refusal.UnknownTopic, describe(byName("u")))
-	r.add("LogService.Describe", refusal.UnknownTopic, describe(&multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: 99}}))
-	r.add("LogService.Describe", refusal.UnknownPartition, describe(byName("t", 0, 4)))
-	r.add("LogService.Describe", refusal.InvalidArgument, describe(&multiraftv1.DescribeRequest{}))
+	r.add("LogService.Describe", reason.Overloaded, r.crowded(describe(byName("t"))))
+	r.add("LogService.Describe", reason.UnknownTopic, describe(byName("u")))
+	r.add("LogService.Describe", reason.UnknownTopic, describe(&multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: 99}}))
+	r.add("LogService.Describe", reason.UnknownPartition, describe(byName("t", 0, 4)))
+	r.add("LogService.Describe", reason.InvalidArgument, describe(&multiraftv1.DescribeRequest{}))
 }
 
 // full makes an RPC meet a disk that is nearly full.
@@ -282,12 +282,12 @@ func (r *errorRig) addAdmin() {
 	}
 	const id = "sixteen bytes id"
 	r.addReplicaErrors("AdminService.CreateTopic", create("u", 1, 1, id))
-	r.add("AdminService.CreateTopic", refusal.TopicExists, create("t", 1, 1, id))
-	r.add("AdminService.CreateTopic", refusal.NotEnoughNodes, create("u", 1, 2, id))
-	r.add("AdminService.CreateTopic", refusal.InvalidArgument, create("../u", 1, 1, id))
-	r.add("AdminService.CreateTopic", refusal.InvalidArgument, create("u", 0, 1, id))
-	r.add("AdminService.CreateTopic", refusal.InvalidArgument, create("u", 1, 1, "short"))
-	r.add("AdminService.CreateTopic", refusal.InvalidArgument, r.answering(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
+	r.add("AdminService.CreateTopic", reason.TopicExists, create("t", 1, 1, id))
+	r.add("AdminService.CreateTopic", reason.NotEnoughNodes, create("u", 1, 2, id))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("../u", 1, 1, id))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.answering(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChanges()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
@@ -297,9 +297,9 @@ func (r *errorRig) addAdmin() {
 	}
 	r.addReplicaErrors("AdminService.RegisterNode", register("s", 2))
 	r.refusing("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStart, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrOldBuild)
-	r.add("AdminService.RegisterNode", refusal.InvalidArgument, register("", 3))
-	r.add("AdminService.RegisterNode", refusal.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
-	r.add("AdminService.NodeStatus", refusal.InvalidArgument, func() error {
+	r.add("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
+	r.add("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
+	r.add("AdminService.NodeStatus", reason.InvalidArgument, func() error {
 		_, err := r.admin.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.GroupsMax+1)})
 		return err
 	})
@@ -311,8 +311,8 @@ func (r *errorRig) addAdmin() {
 	}
 	r.addNodes()
 	r.addMoves()
-	r.add("AdminService.DescribeGroup", refusal.UnknownGroup, group(99))
-	r.add("AdminService.DescribeGroup", refusal.InvalidArgument, group(0))
+	r.add("AdminService.DescribeGroup", reason.UnknownGroup, group(99))
+	r.add("AdminService.DescribeGroup", reason.InvalidArgument, group(0))
 }
 
 // refusing adds an RPC that meets refusals of the metadata machine.
@@ -374,7 +374,7 @@ func (r *errorRig) addStopping() {
 		"AccessService.ExplainAccess":    func() error { return end(s.ExplainAccess(ctx, nil)) },
 		"AccessService.SetAuthorization": func() error { return end(s.SetAuthorization(ctx, nil)) },
 	} {
-		r.add(rpc, refusal.Stopping, call)
+		r.add(rpc, reason.Stopping, call)
 	}
 }
 
@@ -397,7 +397,7 @@ func TestEveryRPCFailsAsItsRowInTheCommittedTableSays(t *testing.T) {
 		t.Run(c.rpc+" "+c.want.Name(), func(t *testing.T) {
 			err := c.call()
 			wantReason(t, err, c.want)
-			if f := fromStatus(err); c.want == refusal.InvalidArgument && f.field == "" && c.rpc != "LogService.AppendOnce" {
+			if f := fromStatus(err); c.want == reason.InvalidArgument && f.field == "" && c.rpc != "LogService.AppendOnce" {
 				t.Errorf("%q names no field", f.message)
 			}
 		})
@@ -447,10 +447,10 @@ func compareRow(t *testing.T, rpc string, row, seen []string) {
 
 func TestErrorsNobodyThoughtOfKeepTheirWords(t *testing.T) {
 	f := explain(errors.New("odd"), metadata.Empty())
-	if f.reason != refusal.Plain || f.code != codes.Unknown || f.message != "odd" {
+	if f.reason != reason.Plain || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("%+v", f)
 	}
-	if f := fromStatus(judged(raftcore.Outcome{Verdict: raftcore.Refused})); f.reason != refusal.InvalidArgument {
+	if f := fromStatus(judged(raftcore.Outcome{Verdict: raftcore.Refused})); f.reason != reason.InvalidArgument {
 		t.Errorf("%+v", f)
 	}
 }

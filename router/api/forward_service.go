@@ -12,7 +12,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // forwardStream carries the items of one Append stream whose partitions are led on one other node, over an
@@ -187,7 +187,7 @@ func (f *forwardStream) answered(r *multiraftv1.AppendResult) {
 	case *multiraftv1.AppendResult_Error:
 		sl.finish(nil, secondHand(f.node, fromItem(o.Error)))
 	default:
-		sl.finish(nil, fail(refusal.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
+		sl.finish(nil, fail(reason.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
 	}
 }
 
@@ -202,17 +202,17 @@ func (f *forwardStream) end(err error) {
 	f.mu.Unlock()
 	slices.Sort(ids)
 	taken := f.sent
-	if fromStatus(err).reason == refusal.WrongCluster { // whoever has that node's address now refused the stream as a whole
+	if fromStatus(err).reason == reason.WrongCluster { // whoever has that node's address now refused the stream as a whole
 		taken = 0
 	}
 	for _, id := range ids { // nobody else touches slots of a broken stream
 		sl := f.slots[id]
 		sl.release()
 		if id <= taken {
-			sl.finish(nil, fail(refusal.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
+			sl.finish(nil, fail(reason.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
 			continue
 		}
-		sl.finish(nil, fail(refusal.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
+		sl.finish(nil, fail(reason.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
 	}
 	clear(f.slots)
 }

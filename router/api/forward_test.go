@@ -10,7 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -67,9 +67,9 @@ func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
 			}
 			continue
 		}
-		wantReason(t, err, refusal.NotLeader)
+		wantReason(t, err, reason.NotLeader)
 		for _, f := range []*failure{fromStatus(err), fromItem(rs[0].GetError())} {
-			if f.reason != refusal.NotLeader || f.metadata["leader_addr"] != leader.addr || f.metadata["leader_id"] == "" {
+			if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr || f.metadata["leader_id"] == "" {
 				t.Errorf("%s: %v with %v", name, f, f.metadata)
 			}
 		}
@@ -109,7 +109,7 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 			break
 		}
 	}
-	wantReason(t, <-once, refusal.OutcomeUnknown)
+	wantReason(t, <-once, reason.OutcomeUnknown)
 	k.answer(actors.ProposeResult{Err: actors.ErrStopped})
 	// The node cannot be reached now: nothing is sent, so that the end is definite.
 	testkit.Eventually(t, "an item that was not sent says so", func() bool {

@@ -8,7 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Partitions may have fewer replicas than their topic is meant to have: somebody has moved them so. Somebody who means it says
@@ -30,9 +30,9 @@ func (s *seam) notYet(what string, f raftcore.Feature) error {
 	v := f.Version()
 	meta := s.core.Table().Meta
 	if known, behind := meta.KnownByAll(); known < v {
-		return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
+		return fail(reason.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
 	}
-	return fail(refusal.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the upgrade (the nodes then cannot be rolled back to an earlier build)", what, v, meta.Version())
+	return fail(reason.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the upgrade (the nodes then cannot be rolled back to an earlier build)", what, v, meta.Version())
 }
 
 // mayResize keeps a wish for replicas away from a leader that might be of a build that passes over it. One that is not judges
@@ -60,7 +60,9 @@ func (s *topicService) mayBegin(req *multiraftv1.CreateTopicRequest) error {
 	return s.refused(metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
 
-func (c *census) mayResize() bool { return max(c.meta.Version(), c.raised).Has(raftcore.FeatureAlterReplicationFactor) }
+func (c *census) mayResize() bool {
+	return max(c.meta.Version(), c.raised).Has(raftcore.FeatureAlterReplicationFactor)
+}
 
 // fewCopies lists the partitions with fewer replicas than their topic is meant to have.
 func (c *census) fewCopies() []*multiraftv1.HealthReason {

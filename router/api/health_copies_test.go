@@ -12,7 +12,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -48,7 +48,7 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 	}
 	says(true, func() []*multiraftv1.HealthReason { return health.GetNotes() }, "mrctl partition move t 0 --to 1,2,3")
 	err := n.alterReplicas(ctx, "t", 3)
-	wantReason(t, err, refusal.UpgradeIncomplete)
+	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
 		t.Errorf("the refusal does not say what to type: %v", err)
 	}
@@ -75,7 +75,7 @@ func TestAnEarlierBuildThatMayLeadIsNotAskedForWhatItWouldPassOver(t *testing.T)
 	must(t, err)
 	testkit.Eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
 	_, err = n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
-	wantReason(t, err, refusal.UpgradeIncomplete)
+	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
 		t.Errorf("%v", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // inflating bounds how many batches are unpacked at once, in the whole process: each may take some megabytes, and a processor.
@@ -26,7 +26,7 @@ func (s *seam) takesCompressed() bool { return s.core.Version().Has(raftcore.Fea
 // which offsets they get: were that wrong, no reader would get past it. It returns what was unpacked.
 func (s *recordService) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if !s.takesCompressed() {
-		return nil, fail(refusal.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
+		return nil, fail(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
 	}
 	if len(b) > lim.BatchBytesMax {
 		return nil, s.sized(recordbatch.ErrBatchTooLarge, lim)

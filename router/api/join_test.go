@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -29,7 +29,7 @@ func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nobody works off what would be proposed
 	h, _ := core.Table().Hosted(raftcore.MetadataGroup)
-	if _, err := s.joinHere(ctx, h, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); fromStatus(err).reason != refusal.NoLeader {
+	if _, err := s.joinHere(ctx, h, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); fromStatus(err).reason != reason.NoLeader {
 		t.Errorf("%v, want a refusal that may be tried again", err)
 	}
 }

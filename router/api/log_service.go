@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -62,7 +62,7 @@ func (s *recordService) nextProducer(ctx context.Context, h *dispatch.Hosted) (i
 		}
 		r, ok := o.Value.(*metadata.ProducerRange)
 		if !ok {
-			return 0, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
+			return 0, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
 		}
 		p.next, p.end = r.First, r.First+r.Count
 	}
@@ -151,7 +151,7 @@ func groupIn(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, part
 }
 
 func errUnknownPartition(t *metav1.Topic, partition uint32) *failure {
-	return fail(refusal.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist", t.GetName(), len(t.GetPartitions())-1, partition)
+	return fail(reason.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist", t.GetName(), len(t.GetPartitions())-1, partition)
 }
 
 // batchOf checks an item's batch, or encodes its records. A batch that passes can be stored and read by anybody.
@@ -217,9 +217,9 @@ func (s *recordService) sized(err error, lim recordbatch.Limits) error {
 	}
 	f := s.explain(err)
 	switch f.reason {
-	case refusal.RecordTooLarge:
+	case reason.RecordTooLarge:
 		f.message += "; this node accepts records of at most " + bytesOf(lim.RecordBytesMax)
-	case refusal.BatchTooLarge:
+	case reason.BatchTooLarge:
 		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
 			f.message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + bytesOf(lim.BatchBytesMax)
 		} else {

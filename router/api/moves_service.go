@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // placementService moves replicas and leadership between nodes.
@@ -100,7 +100,7 @@ func (s *placementService) setTarget(ctx context.Context, h *dispatch.Hosted, re
 	o, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 	var open *metadata.TargetOpenError
 	if errors.As(err, &open) {
-		return 0, fail(refusal.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
+		return 0, fail(reason.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
 			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *placementService) setTarget(ctx context.Context, h *dispatch.Hosted, re
 	}
 	target, ok := o.Value.(*metadata.Target)
 	if !ok {
-		return 0, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
+		return 0, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
 	}
 	return target.ID, nil
 }

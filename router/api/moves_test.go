@@ -8,7 +8,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -71,7 +71,7 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 		return slices.Contains(n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
 	})
 	_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
-	wantReason(t, err, refusal.MoveUnderWay)
+	wantReason(t, err, reason.MoveUnderWay)
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
 		t.Errorf("it does not say how to take it back: %v", err)
 	}
@@ -126,6 +126,6 @@ func TestACancelThatNamesNodesIsRefused(t *testing.T) {
 	for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
 		req.Topic, req.Cancel = "t", true
 		_, err := n.admin.MovePartition(ctx, req)
-		wantReason(t, err, refusal.InvalidArgument)
+		wantReason(t, err, reason.InvalidArgument)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // nodeService lets nodes join, drain and leave, and the cluster use what all of them know.
@@ -52,7 +52,7 @@ func joining(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 
 func (s *nodeService) joinHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
-		return nil, fail(refusal.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
+		return nil, fail(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
 	}
 	if err := s.recordVoters(ctx, h); err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (s *nodeService) joinHere(ctx context.Context, h *dispatch.Hosted, req *mul
 	}
 	node, ok := o.Value.(*metav1.Node)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
+		return nil, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
 	}
 	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.Cluster, Recovery: s.cfg.Recovery, NodeId: node.GetNodeId()}
 	for _, n := range s.core.Table().Meta.Nodes() {
@@ -79,7 +79,7 @@ func (s *nodeService) recordVoters(ctx context.Context, h *dispatch.Hosted) erro
 	}
 	st := h.Board.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
-		return fail(refusal.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
+		return fail(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
 	_, err := s.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
 		GroupId: uint64(raftcore.MetadataGroup), Voters: numbers(st.Voters)}}})

@@ -12,7 +12,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/outgoing"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -109,7 +109,7 @@ func (s *share) mustTake(n int64) error {
 	if s.tryTake(n) {
 		return nil
 	}
-	return fail(refusal.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
+	return fail(reason.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
 }
 
 // take waits for room. A call that waits must hold nothing that only its own client can release, or all might wait for each
@@ -129,7 +129,7 @@ func (s *share) await(ctx context.Context, n int64) error {
 	}
 	defer s.of.count(-1)
 	if s.of.count(1) > outflowWaitingMax {
-		return fail(refusal.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", outflowWaitingMax)
+		return fail(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", outflowWaitingMax)
 	}
 	return s.wait(ctx, n, false)
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -201,12 +201,12 @@ func TestAMessageThatIsHereDoesNotWaitAndFewWaitForOneThatIsNot(t *testing.T) {
 	if must(t, s.mustTake(10)); s.bytes != 10 {
 		t.Errorf("it holds %d bytes", s.bytes)
 	}
-	wantReason(t, s.mustTake(1), refusal.Overloaded)
+	wantReason(t, s.mustTake(1), reason.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.await(ctx, 1) }()
 	testkit.Eventually(t, "one waits", func() bool { return o.count(0) == 1 })
 	o.count(outflowWaitingMax - 1)
-	wantReason(t, shareOf(ctx, o, "host").await(ctx, 1), refusal.Overloaded)
+	wantReason(t, shareOf(ctx, o, "host").await(ctx, 1), reason.Overloaded)
 	must(t, shareOf(ctx, o, "another").await(ctx, 1))
 	full.close()
 	must(t, <-waited)

@@ -9,7 +9,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // AddPartitions gives a topic more partitions, and waits until they have leaders.
@@ -47,7 +47,7 @@ func (s *topicService) addHere(ctx context.Context, h *dispatch.Hosted, req *mul
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for AddPartitions", o.Value)
+		return nil, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AddPartitions", o.Value)
 	}
 	return &multiraftv1.AddPartitionsResponse{TopicId: id, Partitions: uint32(len(topic.GetPartitions())), Ready: s.awaitLeaders(ctx, topic)}, nil
 }

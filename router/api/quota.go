@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // overQuota tells a client when to come back.
 func overQuota(e *access.OverQuota) *failure {
-	f := fail(refusal.QuotaExceeded, "%v", e)
+	f := fail(reason.QuotaExceeded, "%v", e)
 	f.retry = e.Retry
 	return f
 }

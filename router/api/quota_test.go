@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -84,10 +84,10 @@ func (r *errorRig) addQuotas() {
 			return call()
 		}
 	}
-	r.add("LogService.AppendOnce", refusal.QuotaExceeded, over(access.Appends, func() error {
+	r.add("LogService.AppendOnce", reason.QuotaExceeded, over(access.Appends, func() error {
 		return r.both(batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v")))
 	}))
-	r.add("LogService.Read", refusal.QuotaExceeded, over(access.Reads, func() error {
+	r.add("LogService.Read", reason.QuotaExceeded, over(access.Reads, func() error {
 		rpc, err := r.log.Read(r.ctx, fromStart(r.topic, 0))
 		if err == nil {
 			_, _, err = values(r.t, rpc)

@@ -6,7 +6,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // resumed returns req, moved back to where a recovery has truncated the log since the client read
@@ -18,7 +18,7 @@ func (r *reading) resumed(req *multiraftv1.ReadRequest, logStart raftcore.Offset
 	}
 	// The recovery is recorded in the metadata log, which this node may not have applied yet.
 	if core, ok := r.s.core.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
-		return nil, fail(refusal.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.s.core.Node())
+		return nil, fail(reason.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.s.core.Node())
 	}
 	offset := offsetAfterCuts(from.Offset, int64(logStart), req.GetRecovery(), r.s.core.Table().Meta.Cuts(r.h.Group))
 	req = proto.CloneOf(req)

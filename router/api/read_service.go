@@ -14,13 +14,13 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/outgoing"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 type readServer = grpc.ServerStreamingServer[multiraftv1.ReadResponse]
@@ -65,7 +65,7 @@ func (s *recordService) Read(req *multiraftv1.ReadRequest, rpc readServer) error
 }
 
 func (s *recordService) read(ctx context.Context, req *multiraftv1.ReadRequest, rpc readServer) error {
-	if err := cmp.Or(checkRead(req), mayTopic(ctx, s.seam, rights.Read, req.GetTopicId())); err != nil {
+	if err := cmp.Or(checkRead(req), mayTopic(ctx, s.seam, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 	t := s.core.Table()
@@ -124,9 +124,9 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 // readElsewhere passes on what another node reads.
 func (s *recordService) readElsewhere(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, rpc readServer) error {
 	o := originOf(ctx)
-	otherwise := fail(refusal.NotLeader, "Raft group %d has no replica on node %d", g, s.core.Node())
+	otherwise := fail(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.core.Node())
 	if st != nil {
-		otherwise = fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
+		otherwise = fail(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
 	}
 	r, err := s.aside(t, g, o, otherwise)
 	if err != nil {
@@ -228,7 +228,7 @@ func (r *reading) run() error {
 		if err := r.awaitQuota(); err != nil {
 			return err
 		}
-		if err := mayTopic(r.ctx, r.s.seam, rights.Read, r.topic.GetTopicId()); err != nil { // it may have been taken back since
+		if err := mayTopic(r.ctx, r.s.seam, acl.Read, r.topic.GetTopicId()); err != nil { // it may have been taken back since
 			return err
 		}
 		r.noteMember()
@@ -396,11 +396,11 @@ func (r *reading) awaitReadable(o raftcore.Offset) error {
 func (r *reading) giveUp(o raftcore.Offset, st *actors.Status, waited, leaderless time.Duration) error {
 	switch {
 	case st.Failure != "":
-		return fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.h.Group, r.s.core.Node(), st.Failure)
+		return fail(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.h.Group, r.s.core.Node(), st.Failure)
 	case o < r.known && waited > catchUpTimeout:
-		return fail(refusal.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.s.core.Node(), st.HighWatermark, o)
+		return fail(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.s.core.Node(), st.HighWatermark, o)
 	case leaderless > readPatience*r.s.cfg.ElectionTimeout:
-		return fail(refusal.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.s.core.Node())
+		return fail(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.s.core.Node())
 	}
 	return nil
 }

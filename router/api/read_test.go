@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -215,17 +215,17 @@ func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
 		offset             raftcore.Offset
 		st                 actors.Status
 		waited, leaderless time.Duration
-		want               refusal.Reason
+		want               reason.Reason
 	}{
-		"it has failed":           {9, actors.Status{Failure: "broken"}, 0, 0, refusal.ReplicaFailed},
-		"it is behind":            {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, refusal.NoLeader},
-		"it was cut off":          {9, actors.Status{}, time.Hour, readPatience*testElectionTimeout + 1, refusal.NoLeader},
-		"nothing has come":        {9, actors.Status{Leader: 1}, time.Hour, 0, refusal.Plain},
-		"an election is going on": {9, actors.Status{}, time.Hour, testElectionTimeout, refusal.Plain},
-		"it is catching up":       {4, actors.Status{Leader: 1}, catchUpTimeout, 0, refusal.Plain},
+		"it has failed":           {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
+		"it is behind":            {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, reason.NoLeader},
+		"it was cut off":          {9, actors.Status{}, time.Hour, readPatience*testElectionTimeout + 1, reason.NoLeader},
+		"nothing has come":        {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Plain},
+		"an election is going on": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
+		"it is catching up":       {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
 	} {
 		err := r.giveUp(tc.offset, &tc.st, tc.waited, tc.leaderless)
-		if tc.want == refusal.Plain {
+		if tc.want == reason.Plain {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -251,7 +251,7 @@ func TestReadsAreBoundedInNumber(t *testing.T) {
 	again, err := n.log.Read(ctx, proto.CloneOf(req))
 	must(t, err)
 	_, err = again.Recv()
-	wantReason(t, err, refusal.Overloaded)
+	wantReason(t, err, reason.Overloaded)
 	cancel()
 	testkit.Eventually(t, "the first has ended", func() bool { return n.services.reads.Load() == 0 })
 	_, err = n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // What each call needs stands in one table. A call without a row is nobody's, and fails a test.
@@ -39,16 +39,16 @@ func see[T any](f func(*asking, T)) func(*asking, any) {
 // needs is the table, by the calls' full names. Kafka's requests have theirs in router/kafka; where both can do the same, they need the same.
 var needs = map[string]need{
 	multiraftv1.LogService_InitProducer_FullMethodName: {may: may(func(q *asking, _ *multiraftv1.InitProducerRequest) error {
-		return q.s.cfg.Gate.MaySome(q.ctx, rights.Write, rights.Topic)
+		return q.s.cfg.Gate.MaySome(q.ctx, acl.Write, acl.Topic)
 	})},
 	// Of streams the services ask for each item, and each time that they read.
 	multiraftv1.LogService_Append_FullMethodName: {may: open},
 	multiraftv1.LogService_Read_FullMethodName:   {may: open},
 	multiraftv1.LogService_AppendOnce_FullMethodName: {may: may(func(q *asking, r *multiraftv1.AppendOnceRequest) error {
-		return q.topic(rights.Write, r.GetItem().GetTopicId())
+		return q.topic(acl.Write, r.GetItem().GetTopicId())
 	})},
 	multiraftv1.LogService_Describe_FullMethodName: {may: may(func(q *asking, r *multiraftv1.DescribeRequest) error {
-		return q.namedTopic(rights.Describe, r)
+		return q.namedTopic(acl.Describe, r)
 	})},
 
 	multiraftv1.AdminService_CreateTopic_FullMethodName: {may: may(func(q *asking, r *multiraftv1.CreateTopicRequest) error {
@@ -56,20 +56,20 @@ var needs = map[string]need{
 	})},
 	multiraftv1.AdminService_AlterTopic_FullMethodName: {may: may(func(q *asking, r *multiraftv1.AlterTopicRequest) error {
 		if r.Replicas != nil {
-			if err := q.cluster(rights.Alter); err != nil {
+			if err := q.cluster(acl.Alter); err != nil {
 				return err
 			}
 		}
-		return q.namedTopic(rights.AlterConfigs, r)
+		return q.namedTopic(acl.AlterConfigs, r)
 	})},
 	multiraftv1.AdminService_AddPartitions_FullMethodName: {may: may(func(q *asking, r *multiraftv1.AddPartitionsRequest) error {
-		return q.namedTopic(rights.Alter, r)
+		return q.namedTopic(acl.Alter, r)
 	})},
 	multiraftv1.AdminService_DeleteTopic_FullMethodName: {may: may(func(q *asking, r *multiraftv1.DeleteTopicRequest) error {
-		return q.namedTopic(rights.Delete, r)
+		return q.namedTopic(acl.Delete, r)
 	})},
 	multiraftv1.AdminService_UndeleteTopic_FullMethodName: {may: may(func(q *asking, r *multiraftv1.UndeleteTopicRequest) error {
-		if err := q.namedTopic(rights.Delete, r); err != nil || r.GetNewName() == "" {
+		if err := q.namedTopic(acl.Delete, r); err != nil || r.GetNewName() == "" {
 			return err
 		}
 		return q.create(r.GetNewName())
@@ -77,7 +77,7 @@ var needs = map[string]need{
 	multiraftv1.AdminService_ListDeletedTopics_FullMethodName: {may: open, see: see(func(q *asking, r *multiraftv1.ListDeletedTopicsResponse) {
 		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.DeletedTopicSummary) bool { return !q.seesTopic(t.GetName()) })
 	})},
-	multiraftv1.AdminService_KeepDeletedTopics_FullMethodName: {may: onCluster(rights.AlterConfigs)},
+	multiraftv1.AdminService_KeepDeletedTopics_FullMethodName: {may: onCluster(acl.AlterConfigs)},
 	multiraftv1.AdminService_ListTopics_FullMethodName: {may: open, see: see(func(q *asking, r *multiraftv1.ListTopicsResponse) {
 		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.TopicSummary) bool { return !q.seesTopic(t.GetName()) })
 	})},
@@ -90,54 +90,54 @@ var needs = map[string]need{
 	multiraftv1.AdminService_CanStop_FullMethodName:       {may: overview},
 	multiraftv1.AdminService_GetTrace_FullMethodName:      {may: overview},
 
-	multiraftv1.AdminService_RegisterNode_FullMethodName:    {may: onCluster(rights.ClusterAction)},
-	multiraftv1.AdminService_JoinNode_FullMethodName:        {may: onCluster(rights.ClusterAction)},
-	multiraftv1.AdminService_DrainNode_FullMethodName:       {may: onCluster(rights.Alter)},
-	multiraftv1.AdminService_RemoveNode_FullMethodName:      {may: onCluster(rights.Alter)},
-	multiraftv1.AdminService_FinalizeUpgrade_FullMethodName: {may: onCluster(rights.Alter)},
-	multiraftv1.AdminService_MovePartition_FullMethodName:   {may: onCluster(rights.Alter)},
-	multiraftv1.AdminService_TransferLeader_FullMethodName:  {may: onCluster(rights.Alter)},
+	multiraftv1.AdminService_RegisterNode_FullMethodName:    {may: onCluster(acl.ClusterAction)},
+	multiraftv1.AdminService_JoinNode_FullMethodName:        {may: onCluster(acl.ClusterAction)},
+	multiraftv1.AdminService_DrainNode_FullMethodName:       {may: onCluster(acl.Alter)},
+	multiraftv1.AdminService_RemoveNode_FullMethodName:      {may: onCluster(acl.Alter)},
+	multiraftv1.AdminService_FinalizeUpgrade_FullMethodName: {may: onCluster(acl.Alter)},
+	multiraftv1.AdminService_MovePartition_FullMethodName:   {may: onCluster(acl.Alter)},
+	multiraftv1.AdminService_TransferLeader_FullMethodName:  {may: onCluster(acl.Alter)},
 
 	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName: {may: open, see: see(func(q *asking, r *multiraftv1.ListConsumerGroupsResponse) {
-		r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool { return !q.sees(rights.Group, g.GetGroup()) })
+		r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool { return !q.sees(acl.Group, g.GetGroup()) })
 		for _, g := range r.GetGroups() {
 			g.Behind = slices.DeleteFunc(g.GetBehind(), func(t *multiraftv1.TopicLag) bool { return !q.seesTopic(t.GetTopic()) })
 		}
 	})},
 	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {may: may(func(q *asking, r *multiraftv1.DescribeConsumerGroupRequest) error {
-		return q.group(rights.Describe, r.GetGroup())
+		return q.group(acl.Describe, r.GetGroup())
 	}), see: see(seeGroup)},
 	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {may: may(func(q *asking, r *multiraftv1.CommitOffsetsRequest) error {
-		err := q.group(rights.Read, r.GetGroup())
+		err := q.group(acl.Read, r.GetGroup())
 		for _, o := range r.GetOffsets() {
 			if err == nil {
-				err = q.topic(rights.Read, o.GetTopicId())
+				err = q.topic(acl.Read, o.GetTopicId())
 			}
 		}
 		return err
 	})},
 	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {may: may(func(q *asking, r *multiraftv1.ConsumerHeartbeatRequest) error {
-		err := q.group(rights.Read, r.GetGroup())
+		err := q.group(acl.Read, r.GetGroup())
 		for _, name := range r.GetTopics() {
 			if err == nil {
-				err = q.s.cfg.Gate.May(q.ctx, rights.Read, rights.Resource{Kind: rights.Topic, Name: name})
+				err = q.s.cfg.Gate.May(q.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
 			}
 		}
 		return err
 	})},
 	multiraftv1.ConsumerService_DeleteConsumerGroup_FullMethodName: {may: may(func(q *asking, r *multiraftv1.DeleteConsumerGroupRequest) error {
-		return q.group(rights.Delete, r.GetGroup())
+		return q.group(acl.Delete, r.GetGroup())
 	})},
-	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {may: onCluster(rights.ClusterAction)},
+	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {may: onCluster(acl.ClusterAction)},
 
-	multiraftv1.AccessService_CreateUser_FullMethodName:       {may: onCluster(rights.Alter)},
+	multiraftv1.AccessService_CreateUser_FullMethodName:       {may: onCluster(acl.Alter)},
 	multiraftv1.AccessService_AlterUser_FullMethodName:        {may: may(alterSomebody)},
-	multiraftv1.AccessService_DeleteUser_FullMethodName:       {may: onCluster(rights.Alter)},
-	multiraftv1.AccessService_ListUsers_FullMethodName:        {may: onCluster(rights.Describe)},
-	multiraftv1.AccessService_ChangeRules_FullMethodName:      {may: onCluster(rights.Alter)},
-	multiraftv1.AccessService_ListRules_FullMethodName:        {may: onCluster(rights.Describe)},
-	multiraftv1.AccessService_ExplainAccess_FullMethodName:    {may: onCluster(rights.Describe)},
-	multiraftv1.AccessService_SetAuthorization_FullMethodName: {may: onCluster(rights.Alter)},
+	multiraftv1.AccessService_DeleteUser_FullMethodName:       {may: onCluster(acl.Alter)},
+	multiraftv1.AccessService_ListUsers_FullMethodName:        {may: onCluster(acl.Describe)},
+	multiraftv1.AccessService_ChangeRules_FullMethodName:      {may: onCluster(acl.Alter)},
+	multiraftv1.AccessService_ListRules_FullMethodName:        {may: onCluster(acl.Describe)},
+	multiraftv1.AccessService_ExplainAccess_FullMethodName:    {may: onCluster(acl.Describe)},
+	multiraftv1.AccessService_SetAuthorization_FullMethodName: {may: onCluster(acl.Alter)},
 }
 
 // alterSomebody lets everybody have another password who knows the one before. For quotas the right to alter settings does, as in Kafka.
@@ -146,10 +146,10 @@ func alterSomebody(q *asking, r *multiraftv1.AlterUserRequest) error {
 	switch {
 	case r.Quota == nil && !r.GetPartly() && who.User != "" && who.User == r.GetName():
 		return nil
-	case r.Quota != nil && len(r.GetKeys()) == 0 && q.s.cfg.Gate.Allows(q.ctx, rights.AlterConfigs, rights.TheCluster):
+	case r.Quota != nil && len(r.GetKeys()) == 0 && q.s.cfg.Gate.Allows(q.ctx, acl.AlterConfigs, acl.TheCluster):
 		return nil
 	}
-	return q.cluster(rights.Alter)
+	return q.cluster(acl.Alter)
 }
 
 // ours are the services whose calls are asked for; the others, health and reflection, say nothing about a cluster.
@@ -168,7 +168,7 @@ func (q *asking) ask(method string, req any) error {
 	}
 	n, ok := needs[method]
 	if !ok {
-		return fail(refusal.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)
+		return fail(reason.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)
 	}
 	return n.may(q, req)
 }
@@ -179,7 +179,7 @@ func (q *asking) trim(method string, resp any) {
 	}
 }
 
-func onCluster(op rights.Operation) func(*asking, any) error {
+func onCluster(op acl.Operation) func(*asking, any) error {
 	return func(q *asking, _ any) error { return q.cluster(op) }
 }
 
@@ -188,43 +188,43 @@ func overview(q *asking, _ any) error {
 	if len(q.s.core.Table().Meta.Nodes()) == 0 {
 		return nil
 	}
-	if err := q.cluster(rights.Describe); err != nil {
+	if err := q.cluster(acl.Describe); err != nil {
 		return err
 	}
-	if err := q.s.cfg.Gate.MayAll(q.ctx, rights.Describe, rights.Topic); err != nil {
+	if err := q.s.cfg.Gate.MayAll(q.ctx, acl.Describe, acl.Topic); err != nil {
 		return err
 	}
-	return q.s.cfg.Gate.MayAll(q.ctx, rights.Describe, rights.Group)
+	return q.s.cfg.Gate.MayAll(q.ctx, acl.Describe, acl.Group)
 }
 
 // MayOverview says whether the caller in ctx may see what names all topics and groups.
 func (s *seam) MayOverview(ctx context.Context) error { return overview(&asking{ctx: ctx, s: s}, nil) }
 
-func (q *asking) cluster(op rights.Operation) error {
-	return q.s.cfg.Gate.May(q.ctx, op, rights.TheCluster)
+func (q *asking) cluster(op acl.Operation) error {
+	return q.s.cfg.Gate.May(q.ctx, op, acl.TheCluster)
 }
 
-func (q *asking) group(op rights.Operation, name string) error {
-	return q.s.cfg.Gate.May(q.ctx, op, rights.Resource{Kind: rights.Group, Name: name})
+func (q *asking) group(op acl.Operation, name string) error {
+	return q.s.cfg.Gate.May(q.ctx, op, acl.Resource{Kind: acl.Group, Name: name})
 }
 
-func (q *asking) sees(kind rights.Kind, name string) bool {
-	return q.s.cfg.Gate.Sees(q.ctx, rights.Resource{Kind: kind, Name: name})
+func (q *asking) sees(kind acl.Kind, name string) bool {
+	return q.s.cfg.Gate.Sees(q.ctx, acl.Resource{Kind: kind, Name: name})
 }
 
-func (q *asking) seesTopic(name string) bool { return q.sees(rights.Topic, name) }
+func (q *asking) seesTopic(name string) bool { return q.sees(acl.Topic, name) }
 
 // create is for a new topic: who may create any may create this one.
 func (q *asking) create(name string) error {
-	return q.s.cfg.Gate.May(q.ctx, rights.Create, rights.Resource{Kind: rights.Topic, Name: name}, rights.TheCluster)
+	return q.s.cfg.Gate.May(q.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
 }
 
 // topic is for requests that name a topic by its id.
-func (q *asking) topic(op rights.Operation, id uint64) error { return mayTopic(q.ctx, q.s, op, id) }
+func (q *asking) topic(op acl.Operation, id uint64) error { return mayTopic(q.ctx, q.s, op, id) }
 
 // mayTopic says whether somebody may do something with a topic. Of one that he may not even know he hears what he hears of one that there
 // is not.
-func mayTopic(ctx context.Context, s *seam, op rights.Operation, id uint64) error {
+func mayTopic(ctx context.Context, s *seam, op acl.Operation, id uint64) error {
 	if !s.cfg.Gate.On() {
 		return nil
 	}
@@ -233,7 +233,7 @@ func mayTopic(ctx context.Context, s *seam, op rights.Operation, id uint64) erro
 	if !ok {
 		return nil // the service says so
 	}
-	on := rights.Resource{Kind: rights.Topic, Name: t.GetName()}
+	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
 	err := s.cfg.Gate.May(ctx, op, on)
 	if err != nil && access.Final(err) && !s.cfg.Gate.Sees(ctx, on) {
 		return unknownID(table, id)
@@ -242,11 +242,11 @@ func mayTopic(ctx context.Context, s *seam, op rights.Operation, id uint64) erro
 }
 
 // namedTopic is for requests that name a topic by name or id.
-func (q *asking) namedTopic(op rights.Operation, r topicNamer) error {
+func (q *asking) namedTopic(op acl.Operation, r topicNamer) error {
 	if id := r.GetTopicId(); id != 0 {
 		return q.topic(op, id)
 	}
-	return q.s.cfg.Gate.May(q.ctx, op, rights.Resource{Kind: rights.Topic, Name: r.GetName()})
+	return q.s.cfg.Gate.May(q.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
 }
 
 func unknownID(table *dispatch.Table, id uint64) *failure {

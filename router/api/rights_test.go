@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -167,7 +167,7 @@ func (g *guarded) calls() []asked {
 
 // allowed: a topic that is there and is said not to be there by its id is one that the caller may not know.
 func allowed(err error) bool {
-	return err == nil || fromStatus(err).reason != refusal.NotAllowed && !strings.Contains(fromStatus(err).message, "no topic with id")
+	return err == nil || fromStatus(err).reason != reason.NotAllowed && !strings.Contains(fromStatus(err).message, "no topic with id")
 }
 
 // check makes a call as nobody, without rules, with exactly those that it needs, without each of them, and with a deny beside each.
@@ -319,11 +319,11 @@ func TestAPasswordThatHasChangedEndsWhatRuns(t *testing.T) {
 	must(t, err)
 	testkit.Eventually(t, "the new password counts", func() bool {
 		_, err := g.log.Describe(g.as("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})
-		return err != nil && fromStatus(err).reason == refusal.LoginFailed
+		return err != nil && fromStatus(err).reason == reason.LoginFailed
 	})
 	g.append(g.as("root"), g.topic, 0, "two")
 	for err == nil {
 		_, err = rpc.Recv()
 	}
-	wantReason(t, err, refusal.LoginFailed)
+	wantReason(t, err, reason.LoginFailed)
 }

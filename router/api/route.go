@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // Forwarding: a request goes from the node that took it to the leader's node, or, from a node without a
@@ -78,14 +78,14 @@ func (s *seam) leaderOf(t *dispatch.Table, g raftcore.GroupID, o origin) (route,
 	self := s.core.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
-		return s.aside(t, g, o, fail(refusal.NotLeader, "Raft group %d has no replica on node %d", g, self))
+		return s.aside(t, g, o, fail(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 	st := h.Board.Load()
 	switch {
 	case st == nil:
-		return route{}, fail(refusal.NoLeader, "the replica of Raft group %d is still starting", g)
+		return route{}, fail(reason.NoLeader, "the replica of Raft group %d is still starting", g)
 	case st.Failure != "":
-		return s.aside(t, g, o, fail(refusal.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
+		return s.aside(t, g, o, fail(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
 		return route{here: h}, nil
 	case st.Leader == 0:
@@ -138,11 +138,11 @@ func (s *seam) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID 
 }
 
 // lost says what a call to another node that was cut short means.
-type lost refusal.Reason
+type lost reason.Reason
 
 const (
-	lostUnknown  = lost(refusal.OutcomeUnknown) // it may have had its effect
-	lostHarmless = lost(refusal.NoLeader)       // it only asked
+	lostUnknown  = lost(reason.OutcomeUnknown) // it may have had its effect
+	lostHarmless = lost(reason.NoLeader)       // it only asked
 )
 
 // atLeader runs here when this node leads g, else there at the node that does. A leader that moves is
@@ -186,12 +186,12 @@ func at[T any](ctx context.Context, s *seam, o origin, n raftcore.NodeID, cut lo
 // connection that was lost.
 func broken(ctx context.Context, n raftcore.NodeID, err error, cut lost) *failure {
 	f := fromStatus(err)
-	if f.reason != refusal.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
+	if f.reason != reason.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
 		return secondHand(n, f)
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
-		return fail(refusal.Reason(cut), "the request was forwarded to node %d, but the call failed: %s", n, f.message)
+		return fail(reason.Reason(cut), "the request was forwarded to node %d, but the call failed: %s", n, f.message)
 	default:
 		return f
 	}
@@ -201,10 +201,10 @@ func broken(ctx context.Context, n raftcore.NodeID, err error, cut lost) *failur
 // address to another cluster, is no reason to leave this one.
 func secondHand(n raftcore.NodeID, f *failure) *failure {
 	switch f.reason {
-	case refusal.Stopping:
-		return fail(refusal.NoLeader, "the leader, node %d, is shutting down", n)
-	case refusal.WrongCluster:
-		return fail(refusal.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
+	case reason.Stopping:
+		return fail(reason.NoLeader, "the leader, node %d, is shutting down", n)
+	case reason.WrongCluster:
+		return fail(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
 	}
 	return f
 }
@@ -215,8 +215,8 @@ func secondHand(n raftcore.NodeID, f *failure) *failure {
 func noTopic(t *dispatch.Table, format string, args ...any) *failure {
 	if h, ok := t.Hosted(raftcore.MetadataGroup); ok {
 		if st := h.Board.Load(); st != nil && st.Leader != 0 && st.AppliedTerm == st.Term {
-			return fail(refusal.UnknownTopic, format, args...)
+			return fail(reason.UnknownTopic, format, args...)
 		}
 	}
-	return fail(refusal.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
+	return fail(reason.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
 }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // seam is what stands between a protocol and the replicas: every service enters a call here, and finds the way to a leader, on this
@@ -76,7 +76,7 @@ func (s *seam) enterRead() error {
 	}
 	if s.reads.Add(1) > s.readsMax {
 		s.exitRead()
-		return fail(refusal.Overloaded, "the node is overloaded: %d reads are in progress; retry later", s.readsMax)
+		return fail(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later", s.readsMax)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (s *seam) close() {
 	s.conns.close()
 }
 
-func errStopping() error { return fail(refusal.Stopping, "the node is stopping") }
+func errStopping() error { return fail(reason.Stopping, "the node is stopping") }
 
 // bounded gives a call that names no deadline one.
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // clusterKey has the id of a cluster: in a call, of the one that it is for; in the answer, of the one that gives it.
@@ -24,7 +24,7 @@ func ForCluster(ctx context.Context, id string) context.Context {
 
 // IsWrongCluster says whether another cluster has refused such a call.
 func IsWrongCluster(err error) bool {
-	return err != nil && fromStatus(err).reason == refusal.WrongCluster
+	return err != nil && fromStatus(err).reason == reason.WrongCluster
 }
 
 // recoveryKey has the number of the cluster's latest recovery from a minority of its disks: in a call, the highest that its client has met;
@@ -69,7 +69,7 @@ func (c cluster) meet(ctx context.Context) error {
 func (c cluster) mayServe(md metadata.MD) error {
 	for _, met := range md.Get(recoveryKey) {
 		if later, err := strconv.ParseUint(met, 10, 64); err == nil && later > c.recovery {
-			f := fail(refusal.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
+			f := fail(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}
@@ -77,7 +77,7 @@ func (c cluster) mayServe(md metadata.MD) error {
 	for _, wanted := range md.Get(clusterKey) {
 		if wanted != "" && wanted != c.id {
 			// Clients, including released ones, match "and the call is for cluster" to add advice.
-			f := fail(refusal.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
+			f := fail(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}

@@ -13,7 +13,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -23,12 +23,12 @@ func (r *errorRig) addStrangers() {
 	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
-			r.add(service+"."+m.MethodName, refusal.WrongCluster, func() error {
+			r.add(service+"."+m.MethodName, reason.WrongCluster, func() error {
 				return r.client.Invoke(ctx, "/"+d.ServiceName+"/"+m.MethodName, &emptypb.Empty{}, &emptypb.Empty{})
 			})
 		}
 		for _, m := range d.Streams {
-			r.add(service+"."+m.StreamName, refusal.WrongCluster, func() error {
+			r.add(service+"."+m.StreamName, reason.WrongCluster, func() error {
 				rpc, err := r.client.NewStream(ctx, &m, "/"+d.ServiceName+"/"+m.StreamName)
 				if err != nil {
 					return err
@@ -42,7 +42,7 @@ func (r *errorRig) addStrangers() {
 func TestARefusalOfACallForAnotherClusterNamesBoth(t *testing.T) {
 	t.Parallel()
 	_, err := single(t).admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
-	wantReason(t, err, refusal.WrongCluster)
+	wantReason(t, err, reason.WrongCluster)
 	if f := fromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
 		t.Errorf("%q with %v", f.message, f.metadata)
 	}
@@ -85,7 +85,7 @@ func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
 	testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
 		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
 		f := fromStatus(err)
-		return f.reason == refusal.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
+		return f.reason == reason.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
 	})
 	rpc, err := other.log.Append(ctx)
 	must(t, err)
@@ -103,7 +103,7 @@ func TestACallFromAfterARecoveryIsRefusedOnAnOldDisk(t *testing.T) {
 	t.Parallel()
 	n := single(t)
 	_, err := n.admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
-	wantReason(t, err, refusal.WrongCluster)
+	wantReason(t, err, reason.WrongCluster)
 
 	recovered := cluster{id: "test", recovery: 7}
 	for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/tap"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -60,7 +60,7 @@ func (c ServerConfig) guard(counters *guard.Counters) guard.Config {
 			Connections: operatorsMax, NodeConnections: nodesMax, IsNode: c.IsNode, Allows: allowedAbove,
 			Refusal: tooManyConnections(most),
 		},
-		Refusal: fail(refusal.Overloaded, "too many calls are in progress on this node"), NoRoom: fail(refusal.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
+		Refusal: fail(reason.Overloaded, "too many calls are in progress on this node"), NoRoom: fail(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
 		Counters: counters, Logger: c.Logger,
 	}
 }
@@ -68,7 +68,7 @@ func (c ServerConfig) guard(counters *guard.Counters) guard.Config {
 // tooManyConnections is what other calls get on a connection above the limit. A client that came back at once would only take
 // the place of somebody who comes to look.
 func tooManyConnections(most int) error {
-	f := fail(refusal.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", most)
+	f := fail(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", most)
 	f.retry = connectionRetry
 	return f
 }

@@ -22,7 +22,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -130,7 +130,7 @@ func TestARegistrationThatCanNeverBeTakenStaysOutOfTheLog(t *testing.T) {
 	before := h.Board.Load().Last
 	_, err := n.admin.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
 		Rack: strings.Repeat("r", 5<<20)})
-	wantReason(t, err, refusal.InvalidArgument)
+	wantReason(t, err, reason.InvalidArgument)
 	if after := h.Board.Load().Last; after != before {
 		t.Errorf("the log went from %d to %d", before, after)
 	}
@@ -140,7 +140,7 @@ func TestATopicsNameIsNotSaidBackWhateverItsLength(t *testing.T) {
 	t.Parallel()
 	n := single(t)
 	_, err := n.log.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
-	wantReason(t, err, refusal.UnknownTopic)
+	wantReason(t, err, reason.UnknownTopic)
 	if got := len(fromStatus(err).message); got > 200 {
 		t.Errorf("an error of %d bytes", got)
 	}

@@ -11,7 +11,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // renewSettings has the leaders of all partitions of a topic ask for its settings anew before they drop another record, and
@@ -31,7 +31,7 @@ func (s *topicService) renewSettings(ctx context.Context, topic *metav1.Topic) e
 	}) {
 		return nil
 	}
-	return fail(refusal.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+	return fail(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
 		topic.GetName(), partitionList(left))
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -61,7 +61,7 @@ func TestLeadershipMovesAwayFromADiskThatHasStalledAndHealthSaysSo(t *testing.T)
 	})
 	other.append(ctx, topic, 0, "after")
 	disk.disk.Unlock()
-	if err := <-stuck; err != nil && fromStatus(err).reason != refusal.OutcomeUnknown {
+	if err := <-stuck; err != nil && fromStatus(err).reason != reason.OutcomeUnknown {
 		t.Errorf("the append to the stalled leader: %v", err)
 	}
 	testkit.Eventually(t, "all replicas are alike again", func() bool {

@@ -8,7 +8,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // CanStop says whether every group goes on without a node.
@@ -27,9 +27,9 @@ func (s *statusService) CanStop(ctx context.Context, req *multiraftv1.CanStopReq
 	n, meta := raftcore.NodeID(req.GetNodeId()), s.core.Table().Meta
 	if _, known := meta.Node(n); !known {
 		if _, removed := meta.Removed(n); removed {
-			return nil, fail(refusal.NodeRemoved, "node %d was removed", n)
+			return nil, fail(reason.NodeRemoved, "node %d was removed", n)
 		}
-		return nil, fail(refusal.UnknownNode, "no node with ID %d", n)
+		return nil, fail(reason.UnknownNode, "no node with ID %d", n)
 	}
 	reasons := s.census(ctx).needs(n)
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil

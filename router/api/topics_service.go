@@ -10,7 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -114,7 +114,7 @@ func (s *topicService) alterHere(ctx context.Context, h *dispatch.Hosted, req *m
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, fail(refusal.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
+		return nil, fail(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
 	if change.RetentionMs != nil || change.RetentionBytes != nil {
 		err = s.renewSettings(ctx, topic)

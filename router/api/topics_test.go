@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -59,7 +59,7 @@ func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
 	rpc, err = n.log.Read(ctx, fromOffset(topic, 14))
 	must(t, err)
 	_, err = rpc.Recv()
-	wantReason(t, err, refusal.OffsetOutOfRange)
+	wantReason(t, err, reason.OffsetOutOfRange)
 	if f := fromStatus(err); f.metadata["start_offset"] != "15" || f.metadata["high_watermark"] != "20" {
 		t.Fatalf("%v", f.metadata)
 	}
@@ -119,7 +119,7 @@ func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
 	c.kill(3)
 	testkit.Eventually(t, "the others name the partition that nobody leads", func() bool {
 		err := alter(n)
-		return err != nil && fromStatus(err).reason == refusal.NoLeader && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
+		return err != nil && fromStatus(err).reason == reason.NoLeader && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 	})
 	testkit.Eventually(t, "the change is made all the same", func() bool {
 		now, _ := n.core.Table().Meta.Topic(topic)
@@ -141,7 +141,7 @@ func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
 		}
 	}
 	_, err := n.admin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
-	wantReason(t, err, refusal.UnknownTopic)
+	wantReason(t, err, reason.UnknownTopic)
 	testkit.Eventually(t, "this node knows", func() bool { _, ok := n.core.Table().Meta.Topic(old); return !ok })
 	id := make([]byte, 16)
 	resp, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
@@ -150,7 +150,7 @@ func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
 		t.Fatal("a topic created again under a name has the id of the one before")
 	}
 	_, err = n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, batch(t, recordbatch.None, "v"))})
-	wantReason(t, err, refusal.UnknownTopic)
+	wantReason(t, err, reason.UnknownTopic)
 	n.append(ctx, resp.GetTopicId(), 0, "w")
 	rpc, err := n.log.Read(ctx, fromStart(resp.GetTopicId(), 0))
 	must(t, err)
@@ -168,7 +168,7 @@ func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
 	for _, level := range []actors.SpaceLevel{actors.SpaceLow, actors.SpaceShort} {
 		n.space.Set(level)
 		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
-		wantReason(t, err, refusal.DiskFull)
+		wantReason(t, err, reason.DiskFull)
 		rpc, err := n.log.Read(ctx, fromStart(topic, 0))
 		must(t, err)
 		if got, _, _ := values(t, rpc); !slices.Equal(got, []string{"0:v"}) {
@@ -207,7 +207,7 @@ func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
 	full(2)
 	testkit.Eventually(t, "the leader hears of two", func() bool { return len(leader.core.Table().Full) == 2 })
 	_, err = leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
-	wantReason(t, err, refusal.DiskFull)
+	wantReason(t, err, reason.DiskFull)
 	full(0)
 	testkit.Eventually(t, "the leader forgets", func() bool { return len(leader.core.Table().Full) == 0 })
 	leader.append(ctx, topic, 0, "v")
@@ -253,12 +253,12 @@ func (r *errorRig) addTopicChanges() {
 	}
 	named := &multiraftv1.AlterTopicRequest_Name{Name: "t"}
 	r.addReplicaErrors("AdminService.AlterTopic", alter(&multiraftv1.AlterTopicRequest{Topic: named, RetentionMs: proto.Int64(5)}))
-	r.add("AdminService.AlterTopic", refusal.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named}))
-	r.add("AdminService.AlterTopic", refusal.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{RetentionMs: proto.Int64(5)}))
-	r.add("AdminService.AlterTopic", refusal.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named, RetentionBytes: proto.Int64(-1)}))
-	r.add("AdminService.AlterTopic", refusal.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
+	r.add("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named}))
+	r.add("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{RetentionMs: proto.Int64(5)}))
+	r.add("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named, RetentionBytes: proto.Int64(-1)}))
+	r.add("AdminService.AlterTopic", reason.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
 		Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: 99}, RetentionMs: proto.Int64(5)}))
-	r.add("AdminService.AlterTopic", refusal.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
+	r.add("AdminService.AlterTopic", reason.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
 		Topic: &multiraftv1.AlterTopicRequest_Name{Name: "nobody"}, RetentionMs: proto.Int64(5)}))
 	remove := func(req *multiraftv1.DeleteTopicRequest) func() error {
 		return func() error {
@@ -267,8 +267,8 @@ func (r *errorRig) addTopicChanges() {
 		}
 	}
 	r.addReplicaErrors("AdminService.DeleteTopic", remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}}))
-	r.add("AdminService.DeleteTopic", refusal.InvalidArgument, remove(&multiraftv1.DeleteTopicRequest{}))
-	r.add("AdminService.DeleteTopic", refusal.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"}}))
-	r.add("AdminService.DeleteTopic", refusal.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
+	r.add("AdminService.DeleteTopic", reason.InvalidArgument, remove(&multiraftv1.DeleteTopicRequest{}))
+	r.add("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"}}))
+	r.add("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
 	r.addUndeletionsTooEarly()
 }

@@ -6,7 +6,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -30,7 +30,7 @@ func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T)
 			if len(got) != 1 || got[0].GetError() == nil {
 				t.Fatalf("%v", got)
 			}
-			if r := refusal.Named(got[0].GetError().GetReason()); r != refusal.Plain {
+			if r := reason.Named(got[0].GetError().GetReason()); r != reason.Plain {
 				return fail(r, "%s", got[0].GetError().GetMessage())
 			}
 			t.Fatalf("%v", got)
@@ -52,7 +52,7 @@ func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T)
 		},
 	}
 	for what, f := range ask {
-		t.Run("without a leader "+what, func(t *testing.T) { wantReason(t, f(), refusal.NoLeader) })
+		t.Run("without a leader "+what, func(t *testing.T) { wantReason(t, f(), reason.NoLeader) })
 	}
 	c.start(2, c.members(3), nil)
 	testkit.Eventually(t, "node 1 has applied something of a leader", func() bool {
@@ -64,6 +64,6 @@ func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T)
 		return st != nil && st.Leader != 0 && st.AppliedTerm == st.Term
 	})
 	for what, f := range ask {
-		t.Run("with one "+what, func(t *testing.T) { wantReason(t, f(), refusal.UnknownTopic) })
+		t.Run("with one "+what, func(t *testing.T) { wantReason(t, f(), reason.UnknownTopic) })
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // FinalizeUpgrade lets the cluster use what all its nodes know.
@@ -34,14 +34,14 @@ func (s *nodeService) finalizeHere(ctx context.Context, h *dispatch.Hosted) (raf
 	meta := s.core.Table().Meta
 	known, behind := meta.KnownByAll()
 	if known <= meta.Version() && len(behind) > 0 {
-		return 0, fail(refusal.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
+		return 0, fail(reason.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
 	}
 	raised := s.poll(ctx, func() bool {
 		s.core.Raise(known)
 		return s.core.Version() >= known
 	})
 	if !raised {
-		return 0, fail(refusal.UpgradeIncomplete, "cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
+		return 0, fail(reason.UpgradeIncomplete, "cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
 	}
 	// Also when nothing is to be raised: a majority says so, and not this node's table.
 	_, err := s.command(ctx, h, metadata.Raising(known, s.cfg.Cluster))

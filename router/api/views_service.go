@@ -10,7 +10,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // One node's view is not the cluster's state: a link between two nodes may be cut while both are well. So questions about all
@@ -89,7 +89,7 @@ func asLeaderSees[T any](ctx context.Context, s *seam, ask func(context.Context,
 		}
 	}
 	if o.hops > 0 {
-		return resp, false, fail(refusal.NoLeader, "node %d cannot reach the leader of the metadata Raft group", s.core.Node())
+		return resp, false, fail(reason.NoLeader, "node %d cannot reach the leader of the metadata Raft group", s.core.Node())
 	}
 	return resp, false, nil
 }

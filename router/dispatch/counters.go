@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore/measure"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -20,7 +20,7 @@ type Counters struct {
 	ReplicasDamaged   atomic.Uint64
 	ReplicasDeleted   atomic.Uint64
 	AppendsAdmitted   atomic.Uint64
-	AppendsRefused    [refusal.Count]atomic.Uint64
+	AppendsRefused    [reason.Count]atomic.Uint64
 	Forwarded         atomic.Uint64
 	ReadBatches       atomic.Uint64
 	ReadBytes         atomic.Uint64
@@ -56,7 +56,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("router_replicas_damaged_total", "", "", "Replicas on this node that were permanently stopped because their stored data is corrupt.", c.ReplicasDamaged.Load())
 	f("router_replicas_deleted_total", "", "", "Replicas that this node deleted because the cluster metadata no longer assigns them to it.", c.ReplicasDeleted.Load())
 	f("router_appends_admitted_total", "", "", "Appends that this node accepted and passed to one of its replicas.", c.AppendsAdmitted.Load())
-	for r := range refusal.Count {
+	for r := range reason.Count {
 		f("router_appends_failed_total", "reason", r.Label(), "Appends for which this node returned an error.", c.AppendsRefused[r].Load())
 	}
 	f("router_forwarded_total", "", "", "gRPC calls and streamed appends that this node forwarded to another node.", c.Forwarded.Load())

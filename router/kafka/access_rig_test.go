@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	keys "github.com/multiraftd/multiraftd/proto/scram"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -81,7 +81,7 @@ func (g *guarded) newTopic(name string) {
 	must(g.t, err)
 }
 
-func rule(user string, op rights.Operation, kind rights.Kind, name string) *multiraftv1.AccessRule {
+func rule(user string, op acl.Operation, kind acl.Kind, name string) *multiraftv1.AccessRule {
 	return &multiraftv1.AccessRule{Principal: "User:" + user, Operation: op.String(), Kind: kind.String(), Name: name}
 }
 

@@ -13,7 +13,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -164,9 +164,9 @@ func ofNode(req kmsg.Request) kmsg.Request {
 }
 
 // sufficient are the sets of rules of which each should do: that on the cluster stands for the others.
-func sufficient(need map[rights.Kind]rights.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
+func sufficient(need map[acl.Kind]acl.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
 	var own []*multiraftv1.AccessRule
-	for _, kind := range []rights.Kind{rights.Group, rights.Topic} {
+	for _, kind := range []acl.Kind{acl.Group, acl.Topic} {
 		if op := need[kind]; op != 0 {
 			own = append(own, rule("ada", op, kind, name))
 		}
@@ -174,8 +174,8 @@ func sufficient(need map[rights.Kind]rights.Operation, name string) (sets [][]*m
 	if len(own) > 0 {
 		sets = append(sets, own)
 	}
-	if op := need[rights.Cluster]; op != 0 {
-		sets = append(sets, []*multiraftv1.AccessRule{rule("ada", op, rights.Cluster, "")})
+	if op := need[acl.Cluster]; op != 0 {
+		sets = append(sets, []*multiraftv1.AccessRule{rule("ada", op, acl.Cluster, "")})
 	}
 	return sets
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // aclFilter says which rules a client means. What it leaves open may be anything.
@@ -39,7 +39,7 @@ func (f aclFilter) check() error {
 	return nil
 }
 
-func (f aclFilter) matches(r rights.Rule) bool {
+func (f aclFilter) matches(r acl.Rule) bool {
 	same := func(want *string, is string) bool { return want == nil || *want == is }
 	return (f.kind == kmsg.ACLResourceTypeAny || f.kind == kmsg.ACLResourceType(r.Kind)) && f.matchesPattern(r) &&
 		same(f.principal, r.Principal) && same(f.host, r.Host) &&
@@ -48,24 +48,24 @@ func (f aclFilter) matches(r rights.Rule) bool {
 }
 
 // matchesPattern goes by the pattern itself, or, where the client wants that, by whether it takes in a resource of the name.
-func (f aclFilter) matchesPattern(r rights.Rule) bool {
+func (f aclFilter) matchesPattern(r acl.Rule) bool {
 	switch {
 	case f.pattern == kmsg.ACLResourcePatternTypeMatch:
-		return f.name == nil || r.Prefixed && strings.HasPrefix(*f.name, r.Name) || !r.Prefixed && (r.Name == *f.name || r.Name == rights.Everything)
+		return f.name == nil || r.Prefixed && strings.HasPrefix(*f.name, r.Name) || !r.Prefixed && (r.Name == *f.name || r.Name == acl.Everything)
 	case f.pattern != kmsg.ACLResourcePatternTypeAny && f.pattern != patternType(r):
 		return false
 	}
 	return f.name == nil || *f.name == r.Name
 }
 
-func patternType(r rights.Rule) kmsg.ACLResourcePatternType {
+func patternType(r acl.Rule) kmsg.ACLResourcePatternType {
 	if r.Prefixed {
 		return kmsg.ACLResourcePatternTypePrefixed
 	}
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-func permission(r rights.Rule) kmsg.ACLPermissionType {
+func permission(r acl.Rule) kmsg.ACLPermissionType {
 	if r.Deny {
 		return kmsg.ACLPermissionTypeDeny
 	}
@@ -89,9 +89,9 @@ var absent = map[kmsg.ACLResourceType]string{
 }
 
 // ruleWanted is the rule that a client describes.
-func ruleWanted(w kmsg.CreateACLsRequestCreation) (rights.Rule, error) {
-	r := rights.Rule{Principal: w.Principal, Host: w.Host, Operation: rights.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
-		Pattern: rights.Pattern{Resource: rights.Resource{Kind: rights.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
+func ruleWanted(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
+	r := acl.Rule{Principal: w.Principal, Host: w.Host, Operation: acl.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
 	switch what := absent[w.ResourceType]; {
 	case what != "":
 		return r, invalidACL("ACLs on %s are not supported", what)

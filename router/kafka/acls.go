@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 func (c *conn) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
@@ -19,7 +19,7 @@ func (c *conn) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) 
 	if err == nil {
 		err = f.check()
 	}
-	var all []rights.Rule
+	var all []acl.Rule
 	if err == nil {
 		all, err = c.Seam.Rules(ctx)
 	}
@@ -29,8 +29,8 @@ func (c *conn) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) 
 }
 
 // byPattern lists rules as clients are told them: those of each pattern together.
-func byPattern(rules []rights.Rule) (all []kmsg.DescribeACLsResponseResource) {
-	at := map[rights.Pattern]int{}
+func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
+	at := map[acl.Pattern]int{}
 	for _, r := range rules {
 		i, ok := at[r.Pattern]
 		if !ok {
@@ -50,7 +50,7 @@ func byPattern(rules []rights.Rule) (all []kmsg.DescribeACLsResponseResource) {
 func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
 	denied := c.mayCluster(ctx, req)
-	var rules []rights.Rule
+	var rules []acl.Rule
 	for i, wanted := range req.Creations {
 		rule, err := ruleWanted(wanted)
 		if errs[i] = err; err == nil {
@@ -76,11 +76,11 @@ func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg
 func (c *conn) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	err := c.mayCluster(ctx, req)
-	var all, gone []rights.Rule
+	var all, gone []acl.Rule
 	if err == nil {
 		all, err = c.Seam.Rules(ctx)
 	}
-	matched, errs := make([][]rights.Rule, len(req.Filters)), make([]error, len(req.Filters))
+	matched, errs := make([][]acl.Rule, len(req.Filters)), make([]error, len(req.Filters))
 	for i, r := range req.Filters {
 		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
 		if errs[i] = f.check(); errs[i] == nil {
@@ -103,7 +103,7 @@ func (c *conn) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg
 	return resp
 }
 
-func deletedACLs(rules []rights.Rule) (all []kmsg.DeleteACLsResponseResultMatchingACL) {
+func deletedACLs(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingACL) {
 	for _, r := range rules {
 		acl := kmsg.NewDeleteACLsResponseResultMatchingACL()
 		acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = kmsg.ACLResourceType(r.Kind), r.Name, patternType(r)
@@ -118,7 +118,7 @@ func accessProblem(err error) error {
 	if _, isDenial := denialOf(err); err == nil || isDenial || isProblem(err) {
 		return err
 	}
-	codes := map[refusal.Reason]*kerr.Error{refusal.InvalidArgument: kerr.InvalidRequest, refusal.UnknownUser: kerr.ResourceNotFound, refusal.UpgradeIncomplete: kerr.UnsupportedVersion}
+	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
 	if e, ok := codes[api.ReasonOf(err)]; ok {
 		return &problem{e.Code, err.Error()}
 	}
@@ -126,6 +126,6 @@ func accessProblem(err error) error {
 }
 
 // matching are the rules that a filter lets through.
-func (f aclFilter) matching(rules []rights.Rule) []rights.Rule {
-	return slices.DeleteFunc(slices.Clone(rules), func(r rights.Rule) bool { return !f.matches(r) })
+func (f aclFilter) matching(rules []acl.Rule) []acl.Rule {
+	return slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !f.matches(r) })
 }

@@ -18,7 +18,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 // aclFor lets a user read a topic.
@@ -175,7 +175,7 @@ func TestAUserWithoutPasswordsKeepsItsRules(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
 	root := g.kafka(byPassword("root", rootPassword))
-	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{rule("ada", rights.Read, rights.Topic, "t")}})
+	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{rule("ada", acl.Read, acl.Topic, "t")}})
 	must(t, err)
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int16 {
 		return ask[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
@@ -247,7 +247,7 @@ func TestAQuotaThatKafkasToolsHaveSetHolds(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
 	g.newTopic("t")
-	g.user("ada", rule("ada", rights.All, rights.Topic, "t"))
+	g.user("ada", rule("ada", acl.All, acl.Topic, "t"))
 	root := g.kafka(byPassword("root", rootPassword))
 	set := ask[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
 		quotaFor(nil, "producer_byte_rate", 1), quotaFor(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})

@@ -22,7 +22,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 // issuer signs tokens, and has its keys in a file.
@@ -67,7 +67,7 @@ func TestClientsLogInByTokens(t *testing.T) {
 	g := startGuarded(t, i.trusted)
 	g.newTopic("t")
 	g.newTopic("else")
-	ada := rule("ada", rights.Write, rights.Topic, "t")
+	ada := rule("ada", acl.Write, acl.Topic, "t")
 	g.change([]*multiraftv1.AccessRule{ada}, nil)
 	cl := g.kafka(i.as("ada", time.Now().Add(time.Hour)))
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 const brokersType = 1 // of an endpoint; the other one is that of controllers, which have no address of their own here
@@ -20,7 +20,7 @@ func (c *conn) describeCluster(ctx context.Context, req *kmsg.DescribeClusterReq
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = c.operations(ctx, rights.TheCluster)
+		resp.ClusterAuthorizedOperations = c.operations(ctx, acl.TheCluster)
 	}
 	leader := c.metadataLeader()
 	for _, n := range c.Seam.Table().Meta.Nodes() {

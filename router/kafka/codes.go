@@ -4,35 +4,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // codes says what refusals are called in Kafka. What counts is what clients do then: after those of the first two groups they ask
 // for new metadata and try again. NOT_ENOUGH_REPLICAS_AFTER_APPEND is the one after which librdkafka, too, says that a record may
 // have been stored.
-var codes = map[refusal.Reason]*kerr.Error{
-	refusal.NotLeader: kerr.NotLeaderForPartition,
-	refusal.NoLeader:  kerr.NotLeaderForPartition,
-	refusal.Stopping:  kerr.NotLeaderForPartition,
+var codes = map[reason.Reason]*kerr.Error{
+	reason.NotLeader: kerr.NotLeaderForPartition,
+	reason.NoLeader:  kerr.NotLeaderForPartition,
+	reason.Stopping:  kerr.NotLeaderForPartition,
 
-	refusal.OutcomeUnknown: kerr.NotEnoughReplicasAfterAppend,
-	refusal.ReplicaFailed:  kerr.KafkaStorageError,
-	refusal.DiskFull:       kerr.KafkaStorageError,
-	refusal.Overloaded:     kerr.NotEnoughReplicas,
+	reason.OutcomeUnknown: kerr.NotEnoughReplicasAfterAppend,
+	reason.ReplicaFailed:  kerr.KafkaStorageError,
+	reason.DiskFull:       kerr.KafkaStorageError,
+	reason.Overloaded:     kerr.NotEnoughReplicas,
 
-	refusal.SequenceGap:     kerr.OutOfOrderSequenceNumber,
-	refusal.UnknownProducer: kerr.UnknownProducerID,
-	refusal.ProducerFenced:  kerr.InvalidProducerEpoch,
+	reason.SequenceGap:     kerr.OutOfOrderSequenceNumber,
+	reason.UnknownProducer: kerr.UnknownProducerID,
+	reason.ProducerFenced:  kerr.InvalidProducerEpoch,
 
-	refusal.RecordTooLarge:   kerr.MessageTooLarge,
-	refusal.BatchTooLarge:    kerr.MessageTooLarge,
-	refusal.InvalidBatch:     kerr.InvalidRecord,
-	refusal.CorruptBatch:     kerr.CorruptMessage,
-	refusal.UnknownTopic:     kerr.UnknownTopicOrPartition,
-	refusal.UnknownPartition: kerr.UnknownTopicOrPartition,
-	refusal.OffsetOutOfRange: kerr.OffsetOutOfRange,
+	reason.RecordTooLarge:   kerr.MessageTooLarge,
+	reason.BatchTooLarge:    kerr.MessageTooLarge,
+	reason.InvalidBatch:     kerr.InvalidRecord,
+	reason.CorruptBatch:     kerr.CorruptMessage,
+	reason.UnknownTopic:     kerr.UnknownTopicOrPartition,
+	reason.UnknownPartition: kerr.UnknownTopicOrPartition,
+	reason.OffsetOutOfRange: kerr.OffsetOutOfRange,
 
-	refusal.NotAllowed: kerr.ClusterAuthorizationFailed, // another node says so
+	reason.NotAllowed: kerr.ClusterAuthorizationFailed, // another node says so
 }
 
 // codeOf is the code of an error of the seam; 0 for none.

@@ -11,7 +11,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -105,7 +105,7 @@ func (c *conn) alterTopic(ctx context.Context, a alteration) error {
 	if err != nil || a.validateOnly || len(changes) == 0 {
 		return err
 	}
-	if err = c.Seam.AlterTopic(ctx, t, changes); api.ReasonOf(err) == refusal.InvalidArgument {
+	if err = c.Seam.AlterTopic(ctx, t, changes); api.ReasonOf(err) == reason.InvalidArgument {
 		return badSetting("%v", err)
 	}
 	return adminProblem(err)

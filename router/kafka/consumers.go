@@ -10,8 +10,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -151,7 +151,7 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 			got.Members = append(got.Members, c.describeConsumer(m, req.Version))
 		}
 		if req.IncludeAuthorizedOperations {
-			got.AuthorizedOperations = c.operations(ctx, rights.Resource{Kind: rights.Group, Name: group})
+			got.AuthorizedOperations = c.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}

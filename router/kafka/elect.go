@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -84,7 +84,7 @@ func (c *conn) handOver(ctx context.Context, topic string, n int32, to raftcore.
 	defer look.Stop()
 	for {
 		err := c.Seam.TransferLeader(ctx, topic, n, to)
-		if api.ReasonOf(err) != refusal.NoSuccessor {
+		if api.ReasonOf(err) != reason.NoSuccessor {
 			return err
 		}
 		select {
@@ -113,7 +113,7 @@ func (c *conn) elect(ctx context.Context, topic string, n int32, kind int8) erro
 		return &problem{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
 	}
 	err = c.handOver(ctx, topic, n, to)
-	if r := api.ReasonOf(err); r == refusal.NoSuccessor || r == refusal.NoLeader {
+	if r := api.ReasonOf(err); r == reason.NoSuccessor || r == reason.NoLeader {
 		return &problem{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
 	}
 	return adminProblem(err)

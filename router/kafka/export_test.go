@@ -3,15 +3,15 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 // Needs is what each request takes, by the kind of resource, for tests from outside.
-func Needs() map[kmsg.Key]map[rights.Kind]rights.Operation {
-	all := map[kmsg.Key]map[rights.Kind]rights.Operation{}
+func Needs() map[kmsg.Key]map[acl.Kind]acl.Operation {
+	all := map[kmsg.Key]map[acl.Kind]acl.Operation{}
 	for _, o := range offers() {
-		all[o.key] = map[rights.Kind]rights.Operation{}
-		for _, kind := range []rights.Kind{rights.Topic, rights.Group, rights.Cluster} {
+		all[o.key] = map[acl.Kind]acl.Operation{}
+		for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster} {
 			if op := o.need.on(kind); op != 0 {
 				all[o.key][kind] = op
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // groupKind is what Kafka calls groups that go by the classic protocol; consumers is the type of those that read topics.
@@ -54,7 +54,7 @@ func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReque
 			got.Members = append(got.Members, member)
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			got.AuthorizedOperations = c.operations(ctx, rights.Resource{Kind: rights.Group, Name: group})
+			got.AuthorizedOperations = c.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}

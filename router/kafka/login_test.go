@@ -18,14 +18,14 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestClientsLogInByEachMechanism(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
-	g.user("ada", rule("ada", rights.All, rights.Topic, "t"))
+	g.user("ada", rule("ada", acl.All, acl.Topic, "t"))
 	g.newTopic("t")
 	for name, opt := range map[string]func(password string) kgo.Opt{
 		"SCRAM-SHA-256": func(p string) kgo.Opt { return byPassword("ada", p) },
@@ -106,7 +106,7 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 			return err
 		},
 	} { // in any order
-		g.user(name, rule(name, rights.Read, rights.Topic, "t"))
+		g.user(name, rule(name, acl.Read, acl.Topic, "t"))
 		cl := g.kafka(as(name))
 		must(t, cl.Ping(g.ctx))
 		fetch := asked(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)

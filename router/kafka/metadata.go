@@ -15,9 +15,9 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // epochOf is a leader's epoch: the term of its leadership.
@@ -65,12 +65,12 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	for _, t := range topics {
 		got := c.describe(t, known)
 		if req.IncludeTopicAuthorizedOperations {
-			got.AuthorizedOperations = c.operations(ctx, rights.Resource{Kind: rights.Topic, Name: t.GetName()})
+			got.AuthorizedOperations = c.operations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = c.operations(ctx, rights.TheCluster)
+		resp.AuthorizedOperations = c.operations(ctx, acl.TheCluster)
 	}
 	return resp
 }
@@ -111,7 +111,7 @@ func (c *conn) find(ctx context.Context, req *kmsg.MetadataRequest) (topics []*m
 			continue
 		}
 		seen[key] = true
-		if want.Topic != nil && create && api.ReasonOf(err) == refusal.UnknownTopic {
+		if want.Topic != nil && create && api.ReasonOf(err) == reason.UnknownTopic {
 			t, err = c.autoCreate(ctx, *want.Topic)
 		}
 		if err == nil {

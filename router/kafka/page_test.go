@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -55,7 +55,7 @@ func TestThePageOnKafkaListsWhatIsServed(t *testing.T) {
 // asRules is a need as rules are typed.
 func asRules(n need) string {
 	var own []string
-	for _, on := range []rights.Resource{{Kind: rights.Group, Name: "g"}, {Kind: rights.Topic, Name: "orders"}} {
+	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}} {
 		if op := n.on(on.Kind); op != 0 {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}
@@ -63,7 +63,7 @@ func asRules(n need) string {
 	if n.cluster == 0 {
 		return strings.Join(own, " ")
 	}
-	cluster := fmt.Sprintf("`%v %v`", n.cluster, rights.TheCluster)
+	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.TheCluster)
 	if len(own) == 0 {
 		return cluster
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // createPartitions gives topics more partitions.
@@ -50,9 +50,9 @@ func (c *conn) extend(ctx context.Context, req *kmsg.CreatePartitionsRequest, wa
 	}
 	err = c.Seam.AddPartitions(ctx, t, uint32(want.Count))
 	switch api.ReasonOf(err) {
-	case refusal.InvalidArgument: // somebody else has added some, or the cluster has too many
+	case reason.InvalidArgument: // somebody else has added some, or the cluster has too many
 		return &problem{kerr.InvalidPartitions.Code, err.Error()}
-	case refusal.NotEnoughNodes:
+	case reason.NotEnoughNodes:
 		return &problem{kerr.InvalidReplicationFactor.Code, err.Error()}
 	}
 	return adminProblem(err)

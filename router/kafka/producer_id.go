@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const initProducerTimeout = 5 * time.Second
@@ -20,7 +20,7 @@ func (c *conn) mayWrite(ctx context.Context, req *kmsg.InitProducerIDRequest) er
 	if c.mayAll(ctx, req) {
 		return nil
 	}
-	return c.Gate.MaySome(ctx, c.needOf(req).topic, rights.Topic)
+	return c.Gate.MaySome(ctx, c.needOf(req).topic, acl.Topic)
 }
 
 // initProducerID gives out an id for an idempotent producer: always a new one, as Kafka does without a transaction's id.
@@ -43,7 +43,7 @@ func (c *conn) initProducerID(ctx context.Context, req *kmsg.InitProducerIDReque
 	switch {
 	case err == nil:
 		resp.ProducerID, resp.ProducerEpoch = id, 0
-	case api.ReasonOf(err) == refusal.Plain: // its time was up
+	case api.ReasonOf(err) == reason.Plain: // its time was up
 		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
 	default:
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // as Kafka's own, which clients try again after

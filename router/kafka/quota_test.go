@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
 func TestWhoIsOverItsQuotaIsToldToWaitAndGetsNoRecords(t *testing.T) {
@@ -15,7 +15,7 @@ func TestWhoIsOverItsQuotaIsToldToWaitAndGetsNoRecords(t *testing.T) {
 	g := startGuarded(t)
 	g.newTopic("t")
 	for _, name := range []string{"ada", "bob"} {
-		g.user(name, rule(name, rights.All, rights.Topic, "t"))
+		g.user(name, rule(name, acl.All, acl.Topic, "t"))
 	}
 	_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Quota: &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1}})
 	must(t, err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // alterReassignments moves partitions to other nodes, or takes that back. Each answer says that a move has begun.
@@ -50,9 +50,9 @@ func (c *conn) reassign(ctx context.Context, topic string, to kmsg.AlterPartitio
 	}
 	err = c.Seam.Move(ctx, topic, to.Partition, nodes)
 	switch api.ReasonOf(err) {
-	case refusal.InvalidArgument, refusal.UnknownNode, refusal.NodeRemoved, refusal.NodeDraining:
+	case reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved, reason.NodeDraining:
 		return &problem{kerr.InvalidReplicaAssignment.Code, err.Error()}
-	case refusal.RemovalPending:
+	case reason.RemovalPending:
 		return &problem{kerr.ReassignmentInProgress.Code, err.Error()}
 	}
 	return adminProblem(err)

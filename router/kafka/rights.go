@@ -8,20 +8,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
 // need says which operation a request takes on each topic and group that it names, as in Kafka. Where it has one on the cluster beside
 // them, either will do.
-type need struct{ topic, group, cluster rights.Operation }
+type need struct{ topic, group, cluster acl.Operation }
 
 // open is for requests that everybody may make: what nodes there are, and who one is.
 var open need
 
-func (n need) on(kind rights.Kind) rights.Operation {
-	return map[rights.Kind]rights.Operation{rights.Topic: n.topic, rights.Group: n.group, rights.Cluster: n.cluster}[kind]
+func (n need) on(kind acl.Kind) acl.Operation {
+	return map[acl.Kind]acl.Operation{acl.Topic: n.topic, acl.Group: n.group, acl.Cluster: n.cluster}[kind]
 }
 
 func (c *conn) needOf(req kmsg.Request) need {
@@ -30,23 +30,23 @@ func (c *conn) needOf(req kmsg.Request) need {
 }
 
 // may says whether who asks may do what a request takes with something that this names. The answer does not depend on whether that is there.
-func (c *conn) may(ctx context.Context, req kmsg.Request, kind rights.Kind, name string) error {
+func (c *conn) may(ctx context.Context, req kmsg.Request, kind acl.Kind, name string) error {
 	if !c.Gate.On() {
 		return nil
 	}
-	return c.Gate.May(ctx, c.needOf(req).on(kind), rights.Resource{Kind: kind, Name: name})
+	return c.Gate.May(ctx, c.needOf(req).on(kind), acl.Resource{Kind: kind, Name: name})
 }
 
 func (c *conn) mayTopic(ctx context.Context, req kmsg.Request, name string) error {
-	return c.may(ctx, req, rights.Topic, name)
+	return c.may(ctx, req, acl.Topic, name)
 }
 
 func (c *conn) mayGroup(ctx context.Context, req kmsg.Request, name string) error {
-	return c.may(ctx, req, rights.Group, name)
+	return c.may(ctx, req, acl.Group, name)
 }
 
 func (c *conn) mayCluster(ctx context.Context, req kmsg.Request) error {
-	return c.may(ctx, req, rights.Cluster, rights.ClusterName)
+	return c.may(ctx, req, acl.Cluster, acl.ClusterName)
 }
 
 // led finds a partition that is led here, for who may do with its topic what a request takes.
@@ -59,7 +59,7 @@ func (c *conn) led(ctx context.Context, req kmsg.Request, topic string, partitio
 
 // mayAll says whether the right to the cluster, which includes that to all else, is there. Nobody is told that it is not.
 func (c *conn) mayAll(ctx context.Context, req kmsg.Request) bool {
-	return c.Gate.Allows(ctx, c.needOf(req).cluster, rights.TheCluster)
+	return c.Gate.Allows(ctx, c.needOf(req).cluster, acl.TheCluster)
 }
 
 // topicsSeen are all topics of which who asks may know.
@@ -78,19 +78,19 @@ func (c *conn) topicsSeen(ctx context.Context) (seen []*metav1.Topic) {
 
 // seesTopic and seesGroup say whether who asks may know of something: else it is left out.
 func (c *conn) seesTopic(ctx context.Context, name string) bool {
-	return c.Gate.Sees(ctx, rights.Resource{Kind: rights.Topic, Name: name})
+	return c.Gate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
 func (c *conn) seesGroup(ctx context.Context, name string) bool {
-	return c.Gate.Sees(ctx, rights.Resource{Kind: rights.Group, Name: name})
+	return c.Gate.Sees(ctx, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 // denials are the codes of what no rule allows, by what it is about. The second ones are for as long as the node does not know, or until the
 // client has logged in again: after them all clients try again.
-var denials = map[rights.Kind][2]*kerr.Error{
-	rights.Topic:   {kerr.TopicAuthorizationFailed, kerr.LeaderNotAvailable},
-	rights.Group:   {kerr.GroupAuthorizationFailed, kerr.CoordinatorNotAvailable},
-	rights.Cluster: {kerr.ClusterAuthorizationFailed, kerr.NotController},
+var denials = map[acl.Kind][2]*kerr.Error{
+	acl.Topic:   {kerr.TopicAuthorizationFailed, kerr.LeaderNotAvailable},
+	acl.Group:   {kerr.GroupAuthorizationFailed, kerr.CoordinatorNotAvailable},
+	acl.Cluster: {kerr.ClusterAuthorizationFailed, kerr.NotController},
 }
 
 // denialOf is the code of a refusal by the rules; false for another error.
@@ -106,9 +106,9 @@ func denialOf(err error) (int16, bool) {
 }
 
 // operations are what who asks may do with something, as clients are told that want to know: a bit for each, by its number.
-func (c *conn) operations(ctx context.Context, on rights.Resource) (bits int32) {
+func (c *conn) operations(ctx context.Context, on acl.Resource) (bits int32) {
 	for _, op := range on.Kind.Operations() {
-		if op != rights.All && c.Gate.Allows(ctx, op, on) {
+		if op != acl.All && c.Gate.Allows(ctx, op, on) {
 			bits |= 1 << op
 		}
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/refusal"
+	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -133,7 +133,7 @@ var fieldCodes = map[string]*kerr.Error{
 
 // mayCreate says whether who asks may make a topic of a name, whatever request it comes with.
 func (c *conn) mayCreate(ctx context.Context, name string) error {
-	return c.Gate.May(ctx, rights.Create, rights.Resource{Kind: rights.Topic, Name: name}, rights.TheCluster)
+	return c.Gate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
 }
 
 func (c *conn) canCreate(n creation) error {
@@ -150,11 +150,11 @@ func (c *conn) canCreate(n creation) error {
 func (c *conn) create(ctx context.Context, n creation) error {
 	err := c.Seam.CreateTopic(ctx, n.name, n.partitions, n.replicas, keptByDefault, n.settings)
 	switch api.ReasonOf(err) {
-	case refusal.TopicExists:
+	case reason.TopicExists:
 		return &problem{kerr.TopicAlreadyExists.Code, err.Error()}
-	case refusal.NotEnoughNodes:
+	case reason.NotEnoughNodes:
 		return &problem{kerr.InvalidReplicationFactor.Code, err.Error()}
-	case refusal.InvalidArgument:
+	case reason.InvalidArgument:
 		return &problem{kerr.PolicyViolation.Code, err.Error()}
 	}
 	return adminProblem(err)
@@ -165,9 +165,9 @@ func adminProblem(err error) error {
 	if err == nil {
 		return nil
 	}
-	if r := api.ReasonOf(err); r == refusal.Plain || r == refusal.OutcomeUnknown {
+	if r := api.ReasonOf(err); r == reason.Plain || r == reason.OutcomeUnknown {
 		return &problem{kerr.RequestTimedOut.Code, err.Error()}
-	} else if r == refusal.NoLeader || r == refusal.NotLeader || r == refusal.Stopping {
+	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
 		return &problem{kerr.NotController.Code, err.Error()} // clients look for another one, and try again
 	}
 	return err

@@ -39,8 +39,8 @@ var rooms = []room{
 	{at: "raftcore/store", ours: "raftcore raftcore/measure raftcore/store/journal proto/..."},
 	{at: "raftcore/store/journal", ours: ""}, // of keys and groups it knows nothing
 	{at: "raftcore/partition", ours: "raftcore raftcore/store proto/..."},
-	{at: "raftcore/rights", ours: ""},
-	{at: "raftcore/metadata", ours: "raftcore raftcore/rights raftcore/store proto/..."},
+	{at: "raftcore/acl", ours: ""},
+	{at: "raftcore/metadata", ours: "raftcore raftcore/acl raftcore/store proto/..."},
 	{at: "raftcore/coordinator", ours: "raftcore raftcore/store proto/..."},
 	{at: "raftcore/recovery", ours: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{at: "actors", ours: "raftcore/... proto/...", tests: "test/rot"},
@@ -54,15 +54,15 @@ var rooms = []room{
 	{at: "transport/tlsfiles", ours: "", tests: "transport/tlsfiles/issue"},
 	{at: "transport/tlsfiles/issue", ours: "transport/tlsfiles"},
 	{at: "router", ours: "actors router/api router/dispatch", tests: "raftcore/... proto/..."}, // names for programs that import them
-	{at: "router/refusal", ours: ""},
-	{at: "router/access", ours: "raftcore raftcore/measure raftcore/rights raftcore/metadata proto/...", tests: "raftcore/store"},
+	{at: "router/reason", ours: ""},
+	{at: "router/access", ours: "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...", tests: "raftcore/store"},
 	{at: "router/tokens", ours: "", tests: "proto/decodetest"}, // others' log-ins: it knows none of ours
 	{at: "router/outgoing", ours: "raftcore/store transport/packing"},
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
-	{at: "router/dispatch", ours: "router/refusal actors raftcore/... proto/... transport/guard"}, // guard: its counters
-	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/refusal router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/refusal router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
-	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/rights router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
+	{at: "router/dispatch", ours: "router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
+	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
+	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
+	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "node/tracing", ours: "proto/..."},
 	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore test/testkit/nodes"},
@@ -71,12 +71,12 @@ var rooms = []room{
 	{at: "client/backup/bucket", ours: "client/backup"},
 	{at: "client/clienttest", ours: "proto/..."}, // a fake server, for tests only
 	// What the programs share about command lines: it knows nothing of a cluster.
-	{at: "cmd/typed", ours: ""},
-	{at: "cmd/built", ours: ""},
-	{at: "cmd/manual", ours: ""}, // pages from commands, whoever's
-	{at: "cmd/multiraftd", ours: "cmd/typed cmd/built cmd/manual proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
-	{at: "cmd/mrctl", ours: "internal/topicdefaults cmd/typed cmd/built cmd/manual proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
-	{at: "cmd/mrbench", ours: "cmd/typed cmd/built cmd/manual proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
+	{at: "cmd/internal/cliutil", ours: ""},
+	{at: "cmd/internal/buildinfo", ours: ""},
+	{at: "cmd/internal/mangen", ours: ""}, // pages from commands, whoever's
+	{at: "cmd/multiraftd", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
+	{at: "cmd/mrctl", ours: "internal/topicdefaults cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
+	{at: "cmd/mrbench", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
 	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
 	{at: "test/ports", ours: ""},
@@ -150,7 +150,7 @@ type pure struct {
 const clocks = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
 
 var purities = []pure{
-	{at: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/rights raftcore/coordinator raftcore/recovery",
+	{at: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery",
 		imports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		because: "the core and the machines take messages and ticks and return effects, nothing else"},
 	{at: "raftcore/store raftcore/store/journal", except: "raftcore/store/pebble*.go", // Pebble is the disk
@@ -161,7 +161,7 @@ var purities = []pure{
 		imports: "os net/... math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "actors run in the simulator; the node injects clock, randomness and disk"},
-	{at: "router/dispatch router/refusal",
+	{at: "router/dispatch router/reason",
 		imports: "os net/... math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "the Router actor runs in the simulator"},

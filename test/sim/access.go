@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // access are users and rules of a world, which change while there are faults. Guests (guests.go) call as these users. Each change that the
@@ -107,13 +107,13 @@ func (a *access) draw() *metav1.ChangeAccess {
 
 // rule draws one.
 func (a *access) rule() *metav1.Rule {
-	on := rights.Pattern{Resource: rights.Resource{Kind: rights.Topic, Name: a.topics[a.rnd.IntN(len(a.topics))]}}
+	on := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: a.topics[a.rnd.IntN(len(a.topics))]}}
 	if on.Prefixed = a.rnd.IntN(3) == 0; on.Prefixed {
 		on.Name = on.Name[:1]
 	}
-	return metadata.RuleProto(rights.Rule{
-		Principal: metadata.PrincipalOf(append(names, "*")[a.rnd.IntN(len(names)+1)]), Host: rights.AnyHost, Pattern: on,
-		Operation: []rights.Operation{rights.Read, rights.Write}[a.rnd.IntN(2)], Deny: a.rnd.IntN(8) == 0,
+	return metadata.RuleProto(acl.Rule{
+		Principal: metadata.PrincipalOf(append(names, "*")[a.rnd.IntN(len(names)+1)]), Host: acl.AnyHost, Pattern: on,
+		Operation: []acl.Operation{acl.Read, acl.Write}[a.rnd.IntN(2)], Deny: a.rnd.IntN(8) == 0,
 	})
 }
 

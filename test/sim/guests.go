@@ -9,8 +9,8 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	gates "github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -62,7 +62,7 @@ func (g *guest) work() {
 }
 
 func (g *guest) read(n *node, l *ledger) {
-	if g.may(n, rights.Read, rights.Resource{Kind: rights.Topic, Name: g.a.topics[0]}) {
+	if g.may(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: g.a.topics[0]}) {
 		g.reads.readAt(n, l, l.first, false)
 	}
 }
@@ -74,7 +74,7 @@ func (g *guest) commit() {
 		return
 	}
 	n := g.a.w.leaderOf(c.group)
-	if n == nil || !g.may(n, rights.Read, rights.Resource{Kind: rights.Topic, Name: g.a.topics[0]}) {
+	if n == nil || !g.may(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: g.a.topics[0]}) {
 		return
 	}
 	g.commits++
@@ -85,7 +85,7 @@ func (g *guest) commit() {
 
 // may asks a node, as its services do when a call has come in, and holds what it decides against the account. A process that stands still
 // decides nothing.
-func (g *guest) may(n *node, op rights.Operation, on rights.Resource) bool {
+func (g *guest) may(n *node, op acl.Operation, on acl.Resource) bool {
 	if !n.up || n.paused || !g.connect(n) {
 		return false
 	}
@@ -131,7 +131,7 @@ func (g *guest) ended(n *node) {
 }
 
 // judge holds a decision against the rules that the node has applied, and these against those that others have had since.
-func (g *guest) judge(n *node, op rights.Operation, on rights.Resource, err error) {
+func (g *guest) judge(n *node, op acl.Operation, on acl.Resource, err error) {
 	w, l, came := g.a.w, g.a.applied(n), g.logins[n.id]
 	if l == nil { // it has not read its store yet
 		w.violate("a node decides without rules", "node %d: %s, %s %v: %v", n.id, g.name, op, on, err)

@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
@@ -160,7 +160,7 @@ func (p *producer) send(b *batch, followed bool) {
 			call.end(nil)
 			return
 		}
-		if p.guest != nil && !p.guest.may(to, rights.Write, rights.Resource{Kind: rights.Topic, Name: w.access.topics[0]}) {
+		if p.guest != nil && !p.guest.may(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: w.access.topics[0]}) {
 			w.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errDenied}) })
 			return
 		}

@@ -11,8 +11,8 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/rights"
 )
 
 // law is who may do what at one revision, as the log says it: an account of its own, beside the product's. It never changes but for until.
@@ -20,7 +20,7 @@ type law struct {
 	revision uint64
 	on       bool
 	accounts map[string]account // by name
-	rules    map[rights.Rule]bool
+	rules    map[acl.Rule]bool
 	until    time.Duration // when another one took its place; 0 = it is in force
 }
 
@@ -35,7 +35,7 @@ func (l *law) after(c *metav1.ChangeAccess) *law {
 	if c.Revision != nil && c.GetRevision() != l.revision || !l.fits(c) {
 		return l
 	}
-	next := &law{revision: l.revision + 1, on: l.on, accounts: map[string]account{}, rules: map[rights.Rule]bool{}}
+	next := &law{revision: l.revision + 1, on: l.on, accounts: map[string]account{}, rules: map[acl.Rule]bool{}}
 	for name, a := range l.accounts { // each by itself: the order does not matter
 		if !slices.Contains(c.GetGone(), name) {
 			next.accounts[name] = a
@@ -77,9 +77,9 @@ func (l *law) fits(c *metav1.ChangeAccess) bool {
 const wrongName = "a:b"
 
 // allows says what the rules say, one by one: a deny beats each allow.
-func (l *law) allows(user string, op rights.Operation, on rights.Resource) (allowed bool) {
+func (l *law) allows(user string, op acl.Operation, on acl.Resource) (allowed bool) {
 	for r := range l.rules { // the order does not matter
-		about := (r.Principal == metadata.PrincipalOf(user) || r.Principal == rights.Everybody) && r.Operation == op && r.Kind == on.Kind &&
+		about := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.Everybody) && r.Operation == op && r.Kind == on.Kind &&
 			(r.Name == on.Name || r.Prefixed && strings.HasPrefix(on.Name, r.Name))
 		if about && r.Deny {
 			return false

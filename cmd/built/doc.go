@@ -1,3 +1,0 @@
-// Package built reports the version of the running program. The version comes from a linker flag or
-// from the build information that Go embeds; the package never runs git.
-package built

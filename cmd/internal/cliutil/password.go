@@ -1,0 +1,52 @@
+package cliutil
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// passwordBytesMax is far above any password, and keeps a wrong file out of memory.
+const passwordBytesMax = 4096
+
+// Password reads the password in a file: its one line, in whichever encoding an editor has saved it, without what ends it.
+func Password(file string) (string, error) {
+	path, err := Path(file)
+	if err != nil {
+		return "", err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	b, err := io.ReadAll(io.LimitReader(f, passwordBytesMax+1))
+	if err := errors.Join(err, f.Close()); err != nil {
+		return "", err
+	}
+	if len(b) > passwordBytesMax {
+		return "", fmt.Errorf("password file %s has more than %d bytes: the file must contain only the password", file, passwordBytesMax)
+	}
+	return passwordIn(file, b)
+}
+
+func passwordIn(file string, b []byte) (string, error) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
+	if err != nil || !utf8.Valid(text) {
+		return "", fmt.Errorf("password file %s is not UTF-8 text", file)
+	}
+	password := strings.TrimRight(string(text), "\r\n")
+	switch {
+	case password == "":
+		return "", fmt.Errorf("password file %s is empty", file)
+	case strings.ContainsAny(password, "\r\n\x00"):
+		return "", fmt.Errorf("password file %s has more than one line: the file must contain only the password", file)
+	}
+	return password, nil
+}

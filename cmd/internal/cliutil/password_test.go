@@ -1,0 +1,40 @@
+package cliutil
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestAPasswordIsTheSameHoweverItsFileWasSaved(t *testing.T) {
+	for name, saved := range map[string]string{
+		"as typed":                "s3cret ü",
+		"with a line end":         "s3cret ü\n",
+		"by an editor of Windows": "\ufeffs3cret ü\r\n",
+		"as UTF-16":               "\xff\xfes\x003\x00c\x00r\x00e\x00t\x00 \x00\xfc\x00\r\x00\n\x00",
+	} {
+		file := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := Password(file); err != nil || got != "s3cret ü" {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestAFileThatHasNoPasswordSaysWhatIsWrong(t *testing.T) {
+	for saved, why := range map[string]string{"": "is empty", "\r\n": "is empty", "a\nb\n": "more than one line", "\xe4": "not UTF-8", strings.Repeat("x", passwordBytesMax+1): "more than 4096 bytes"} {
+		file := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := Password(file); err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%.20q: got %q, %v", saved, got, err)
+		}
+	}
+	if _, err := Password(filepath.Join(t.TempDir(), "none")); err == nil {
+		t.Error("a file that is not there has a password")
+	}
+}

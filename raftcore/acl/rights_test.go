@@ -1,0 +1,172 @@
+package acl
+
+import (
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// matches is what a pattern means, said as plainly as can be.
+func matches(p Pattern, on Resource) bool {
+	switch {
+	case p.Kind != on.Kind:
+		return false
+	case p.Prefixed:
+		return strings.HasPrefix(on.Name, p.Name)
+	}
+	return p.Name == Everything || p.Name == on.Name
+}
+
+var (
+	principals = []string{"User:ada", "User:bob", Everybody}
+	hosts      = []string{AnyHost, "10.0.0.1", "10.0.0.2"}
+	names      = []string{"o", "orders", "orders.eu", "payments", Everything}
+	kinds      = []Kind{Topic, Group, Cluster}
+)
+
+func anyRule(t *rapid.T) Rule {
+	name := rapid.SampledFrom(names).Draw(t, "name")
+	return Rule{Principal: rapid.SampledFrom(principals).Draw(t, "principal"), Host: rapid.SampledFrom(hosts).Draw(t, "host"),
+		Operation: rapid.SampledFrom(operationsOn[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
+		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != Everything && rapid.Bool().Draw(t, "prefixed")}}
+}
+
+// judged is Decide without any order or index.
+func judged(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed bool) {
+	for r := range rules {
+		if r.Principal != who.Principal && r.Principal != Everybody || r.Host != AnyHost && r.Host != who.Host || !matches(r.Pattern, on) {
+			continue
+		}
+		if r.Deny && (r.Operation == op || r.Operation == All) {
+			return false
+		}
+		includes := r.Operation == op || r.Operation == All
+		for _, more := range implying[op] {
+			includes = includes || r.Operation == more
+		}
+		allowed = allowed || !r.Deny && includes
+	}
+	return allowed
+}
+
+func TestADecisionIsWhatTheRulesSayOneByOne(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rules, model := new(Rules), map[Rule]bool{}
+		for range rapid.IntRange(0, 25).Draw(t, "changes") {
+			r := anyRule(t)
+			before, was := rules, rules.List()
+			if model[r] {
+				rules = rules.Without(r)
+				delete(model, r)
+			} else {
+				rules, model[r] = rules.With(r), true
+			}
+			if got := before.List(); !equal(got, was) {
+				t.Fatalf("rules that were there became %v, they were %v", got, was)
+			}
+		}
+		checkList(t, rules, model)
+		who := Caller{rapid.SampledFrom(principals[:2]).Draw(t, "who"), rapid.SampledFrom(hosts[1:]).Draw(t, "from")}
+		for _, kind := range kinds {
+			for _, op := range operationsOn[Topic] {
+				checkDecisions(t, rules, model, who, op, kind)
+			}
+		}
+	})
+}
+
+func checkList(t *rapid.T, rules *Rules, model map[Rule]bool) {
+	all := rules.List()
+	if again := New(all); !equal(again.List(), all) || again.Len() != len(all) {
+		t.Fatalf("made anew %v are %v", all, again.List())
+	}
+	if len(all) != len(model) || rules.Len() != len(model) {
+		t.Fatalf("%d rules, and %d are listed: want %d", rules.Len(), len(all), len(model))
+	}
+	for _, r := range all {
+		if !model[r] || !rules.Has(r) {
+			t.Fatalf("%v is listed", r)
+		}
+	}
+}
+
+func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, who Caller, op Operation, kind Kind) {
+	somewhere := false
+	for _, name := range []string{"o", "or", "orders", "orders.eu", "orders.eu.x", "payments", "payments2", "else"} {
+		on := Resource{kind, name}
+		d, want := rules.Decide(who, op, on), judged(model, who, op, on)
+		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !matches(d.By.Pattern, on)) {
+			t.Fatalf("%v %v %v: %+v by %v, want %v of %v", who, op, on, d.Allowed, d.By, want, rules.List())
+		}
+		somewhere = somewhere || want
+		if e := rules.Everywhere(who, op, kind); e.Allowed && !want {
+			t.Fatalf("%v may %v all, by %v, and not %v", who, op, e.By, on)
+		}
+	}
+	if s := rules.Somewhere(who, op, kind); somewhere && !s.Allowed {
+		t.Fatalf("%v may %v some, and is told that he may none, by %v", who, op, rules.List())
+	}
+}
+
+func equal(a, b []Rule) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := range a {
+		if a[i] != b[i] {
+			return false
+		}
+	}
+	return true
+}
+
+func TestARuleReadsAsTheCommandThatMakesIt(t *testing.T) {
+	for want, r := range map[string]Rule{
+		"allow User:billing read topic:orders.*":           {Principal: "User:billing", Host: AnyHost, Operation: Read, Pattern: Pattern{Resource{Topic, "orders."}, true}},
+		"deny User:* alter-configs cluster from 10.0.0.1":  {Principal: Everybody, Host: "10.0.0.1", Operation: AlterConfigs, Pattern: Pattern{Resource: TheCluster}, Deny: true},
+		"allow User:ada all group:*":                       {Principal: "User:ada", Host: AnyHost, Operation: All, Pattern: Pattern{Resource: Resource{Group, Everything}}},
+		"allow User:ada describe-configs topic:orders":     {Principal: "User:ada", Host: AnyHost, Operation: DescribeConfigs, Pattern: Pattern{Resource: Resource{Topic, "orders"}}},
+		"allow User:ada idempotent-write cluster from ::1": {Principal: "User:ada", Host: "::1", Operation: IdempotentWrite, Pattern: Pattern{Resource: TheCluster}},
+	} {
+		if got := r.String(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOperationsAreKnownByTheNamesOfKafkasToolsToo(t *testing.T) {
+	for _, name := range []string{"describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"} {
+		if op, ok := OperationNamed(name); !ok || op != DescribeConfigs {
+			t.Errorf("%s is %v", name, op)
+		}
+	}
+	if op, ok := OperationNamed("fly"); ok {
+		t.Errorf("there is %v", op)
+	}
+	if kind, ok := KindNamed("TOPIC"); !ok || kind != Topic {
+		t.Errorf("TOPIC is %v", kind)
+	}
+}
+
+// rulesOfMany is as in a large company: 1,000 users with 10 rules each.
+func rulesOfMany() *Rules {
+	r := new(Rules)
+	for user := range 1000 {
+		for i := range 10 {
+			name := strings.Repeat(string(rune('a'+i)), 1+user%20) + "."
+			r = r.With(Rule{Principal: "User:" + strings.Repeat("u", user%50) + string(rune('0'+user/50)), Host: AnyHost, Operation: Read,
+				Pattern: Pattern{Resource{Topic, name + strings.Repeat("x", user/50)}, true}})
+		}
+	}
+	return r
+}
+
+func BenchmarkDecide(b *testing.B) {
+	r := rulesOfMany()
+	who := Caller{"User:uuuu0", "10.0.0.1"}
+	b.ReportAllocs()
+	for b.Loop() {
+		r.Decide(who, Read, Resource{Topic, "ccccc.orders.of.the.north"})
+	}
+}

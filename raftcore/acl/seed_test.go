@@ -1,0 +1,5 @@
+package acl
+
+import "github.com/multiraftd/multiraftd/test/testkit"
+
+func init() { testkit.SeedRapid() }

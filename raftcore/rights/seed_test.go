@@ -1,5 +1,0 @@
-package rights
-
-import "github.com/multiraftd/multiraftd/test/testkit"
-
-func init() { testkit.SeedRapid() }
