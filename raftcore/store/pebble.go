@@ -378,3 +378,15 @@ func (v *pebbleView) scanShort(bytesMax int, f func(key, value []byte) bool) err
 }
 
 func (v *pebbleView) Close() error { return v.snapshot.Close() }
+
+// AppendValue is part of Appender.
+func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
+	value, closer, err := v.snapshot.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, ErrNotFound
+	}
+	if err != nil {
+		return nil, err
+	}
+	return append(dst, value...), closer.Close()
+}

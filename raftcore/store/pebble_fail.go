@@ -110,3 +110,14 @@ func openError(err error) error {
 	}
 	return err
 }
+
+// damagedTable returns which file of Pebble's an error says is damaged; "" = none.
+func damagedTable(err error) string {
+	if !pebble.IsCorruptionError(err) {
+		return ""
+	}
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		return info.Path
+	}
+	return "store"
+}
