@@ -14,10 +14,11 @@ const (
 // groups makes many groups on one machine, and measures how soon they go quiet and what they cost then, how long all
 // nodes take to start again, and how long groups are without a leader when one node is killed.
 func groups(ctx context.Context, st *stage) (figures string, err error) {
-	c, err := st.newCluster(3, 0)
+	nodes, err := st.newCluster(3, 0)
 	if err != nil {
 		return "", err
 	}
+	c := &groupsMeter{nodes}
 	defer c.close(&err)
 	if err := c.start(ctx); err != nil {
 		return "", err
@@ -62,8 +63,11 @@ func groups(ctx context.Context, st *stage) (figures string, err error) {
 		"kill -9 of a node that led %d: all led by others after %s", st.groups, seconds(created), seconds(quiet), float64(after-before)/float64(3*st.groups)/1024, seconds(st.idle), cores/3, seconds(restarted), most, seconds(led)), nil
 }
 
+// groupsMeter takes the measurements of the groups scenario on a three-node cluster.
+type groupsMeter struct{ *cluster }
+
 // quiet waits until all replicas of so many groups are.
-func (c *cluster) quiet(ctx context.Context, groups int) error {
+func (c *groupsMeter) quiet(ctx context.Context, groups int) error {
 	return until(ctx, "all groups are quiet", func() (bool, error) {
 		n, err := c.sum(ctx, "multiraft_replicas_quiet", 1, 2, 3)
 		return int(n) >= 3*groups, err
@@ -71,7 +75,7 @@ func (c *cluster) quiet(ctx context.Context, groups int) error {
 }
 
 // resident is the memory of nodes 1 to n together.
-func (c *cluster) resident(n int) (sum int64, err error) {
+func (c *groupsMeter) resident(n int) (sum int64, err error) {
 	for id := 1; id <= n; id++ {
 		bytes, err := residentBytes(c.PID(id))
 		if err != nil {
@@ -83,7 +87,7 @@ func (c *cluster) resident(n int) (sum int64, err error) {
 }
 
 // idle is how many cores the three nodes use together while nothing happens.
-func (c *cluster) idle(ctx context.Context, d time.Duration) (cores float64, err error) {
+func (c *groupsMeter) idle(ctx context.Context, d time.Duration) (cores float64, err error) {
 	if err := c.healthy(ctx); err != nil {
 		return 0, err
 	}
@@ -99,7 +103,7 @@ func (c *cluster) idle(ctx context.Context, d time.Duration) (cores float64, err
 	return float64(after-before) / float64(d), err
 }
 
-func (c *cluster) cpu(n int) (sum time.Duration, err error) {
+func (c *groupsMeter) cpu(n int) (sum time.Duration, err error) {
 	for id := 1; id <= n; id++ {
 		t, err := cpuTime(c.PID(id))
 		if err != nil {
@@ -111,7 +115,7 @@ func (c *cluster) cpu(n int) (sum time.Duration, err error) {
 }
 
 // restartAll stops all nodes, and returns how long they take from their start until the cluster is healthy.
-func (c *cluster) restartAll(ctx context.Context) (time.Duration, error) {
+func (c *groupsMeter) restartAll(ctx context.Context) (time.Duration, error) {
 	for id := 1; id <= 3; id++ {
 		if _, err := c.Kill(id); err != nil {
 			return 0, err
@@ -125,7 +129,7 @@ func (c *cluster) restartAll(ctx context.Context) (time.Duration, error) {
 
 // ledAfterKill kills the node that leads most groups, and returns how many that were, and how long it takes until the
 // other two lead all n and the metadata group.
-func (c *cluster) ledAfterKill(ctx context.Context, n int) (time.Duration, int, error) {
+func (c *groupsMeter) ledAfterKill(ctx context.Context, n int) (time.Duration, int, error) {
 	s, err := c.status(ctx)
 	if err != nil {
 		return 0, 0, err

@@ -35,7 +35,8 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 	if err != nil {
 		return "", err
 	}
-	steps, err := c.threeFiveThree(ctx, st.partitions)
+	resize := &resizer{c}
+	steps, err := resize.threeFiveThree(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
@@ -43,7 +44,7 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 	if err != nil {
 		return "", err
 	}
-	replaced, err := c.replaced(ctx, st.partitions)
+	replaced, err := resize.replaced(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
@@ -53,6 +54,9 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 		r.Verify.Acknowledged, r.Stops.All.Millis, worst.Millis, replaced), nil
 }
 
+// resizer grows and shrinks a cluster, and replaces a lost node, for the life scenario.
+type resizer struct{ *cluster }
+
 // step is one thing that was done while the load went on.
 type step struct {
 	what     string
@@ -60,7 +64,7 @@ type step struct {
 }
 
 // threeFiveThree lets two nodes join, moves every partition, and takes two of the first nodes out.
-func (c *cluster) threeFiveThree(ctx context.Context, partitions int) (steps []step, err error) {
+func (c *resizer) threeFiveThree(ctx context.Context, partitions int) (steps []step, err error) {
 	for _, s := range []struct {
 		what string
 		do   func() error
@@ -95,7 +99,7 @@ func told(steps []step, stops []stop) string {
 }
 
 // moveAll moves every partition so that nodes 4 and 5 have replicas, a few at a time.
-func (c *cluster) moveAll(ctx context.Context, topic string, partitions int) error {
+func (c *resizer) moveAll(ctx context.Context, topic string, partitions int) error {
 	moves := make(chan int, partitions)
 	for p := range partitions {
 		moves <- p
@@ -129,7 +133,7 @@ func (c *cluster) join(ctx context.Context, id, at int) error {
 }
 
 // moveOn moves a partition to other nodes than it was on: one or two of its three replicas go to nodes 4 and 5.
-func (c *cluster) moveOn(ctx context.Context, topic string, p int) error {
+func (c *resizer) moveOn(ctx context.Context, topic string, p int) error {
 	old, new := []int{1, 2, 3}, []int{4, 5}
 	to := []int{new[p%2], old[p%3], old[(p+1)%3]}
 	if p%3 == 0 {
@@ -140,7 +144,7 @@ func (c *cluster) moveOn(ctx context.Context, topic string, p int) error {
 }
 
 // shrink drains and removes the nodes 1 and 2.
-func (c *cluster) shrink(ctx context.Context) error {
+func (c *resizer) shrink(ctx context.Context) error {
 	for id := 1; id <= 2; id++ {
 		if err := c.leave(ctx, id); err != nil {
 			return err
@@ -153,7 +157,7 @@ func (c *cluster) shrink(ctx context.Context) error {
 }
 
 // leave takes a node out as the documentation says.
-func (c *cluster) leave(ctx context.Context, id int) error {
+func (c *resizer) leave(ctx context.Context, id int) error {
 	n := fmt.Sprint(id)
 	if _, err := c.ctl(ctx, "node", "drain", n, "--timeout", operationTime); err != nil {
 		return err
@@ -171,7 +175,7 @@ func (c *cluster) leave(ctx context.Context, id int) error {
 }
 
 // replaced kills node 3 for good, where node 6 has joined, and waits until the controller has given its replicas away.
-func (c *cluster) replaced(ctx context.Context, partitions int) (string, error) {
+func (c *resizer) replaced(ctx context.Context, partitions int) (string, error) {
 	if err := c.join(ctx, 6, 4); err != nil {
 		return "", err
 	}
