@@ -136,7 +136,7 @@ func (a *Access) successor() *Access {
 }
 
 func (m *accessCommands) putAccess(next *Access, b *store.Batch) {
-	m.state = m.state.withAccess(next)
+	m.state = withAccess(m.state, next)
 	set(b, m.key(accessSpace, nil), next.settings)
 }
 

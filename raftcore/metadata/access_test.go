@@ -57,7 +57,7 @@ func someRules(n byte) (rules []*metav1.Rule) {
 	return rules
 }
 
-func withAccess(t *testing.T) *world {
+func newAccessFixture(t *testing.T) *world {
 	w := newWorld(t)
 	w.by = raftcore.Version5
 	w.accepted(changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{user("bob"), user("ada")}, Rules: []*metav1.Rule{mayRead("ada", "orders."), mayRead("bob", "orders.")}}))
@@ -65,7 +65,7 @@ func withAccess(t *testing.T) *world {
 }
 
 func TestUsersAndTheirRulesComeAndGoTogether(t *testing.T) {
-	w := withAccess(t)
+	w := newAccessFixture(t)
 	for range 2 {
 		a := w.m.State().Access()
 		if len(a.Users()) != 2 || a.Users()[0].GetName() != "ada" || a.Rules().Len() != 2 || a.Revision() != 1 {
@@ -84,7 +84,7 @@ func TestUsersAndTheirRulesComeAndGoTogether(t *testing.T) {
 }
 
 func TestAUserThatIsChangedKeepsItsIDAndItsRules(t *testing.T) {
-	w := withAccess(t)
+	w := newAccessFixture(t)
 	before, _ := w.m.State().Access().User("ada")
 	changed := user("ada")
 	changed.Quota = &metav1.Quota{AppendBytes: 5}
@@ -97,7 +97,7 @@ func TestAUserThatIsChangedKeepsItsIDAndItsRules(t *testing.T) {
 }
 
 func TestAChangeOfAccessHappensWholeOrNotAtAll(t *testing.T) {
-	w := withAccess(t)
+	w := newAccessFixture(t)
 	before := dump(w.m.State())
 	for name, c := range map[string]struct {
 		change *metav1.ChangeAccess
@@ -118,7 +118,7 @@ func TestAChangeOfAccessHappensWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestQuotasAreAUsersOwnOrThoseOfAll(t *testing.T) {
-	w := withAccess(t)
+	w := newAccessFixture(t)
 	w.accepted(changeAccess(&metav1.ChangeAccess{Quota: &metav1.Quota{ReadBytes: 9}, Authorization: proto.Bool(true)}))
 	own, partly := user("ada"), user("eve")
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
@@ -150,7 +150,7 @@ func TestStoredAccessThatContradictsItselfDoesNotOpen(t *testing.T) {
 			return m.key(accessSpace, nil), encodeValue(&metav1.Access{Revision: 1})
 		},
 	} {
-		w := withAccess(t)
+		w := newAccessFixture(t)
 		key, value := spoil(w.m)
 		var b store.Batch
 		b.Set(key, value)

@@ -57,7 +57,8 @@ func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raft
 	}
 	t := &metav1.Topic{Name: CoordinatorsName, Replicas: uint32(min(m.state.coordinatorCopies(), m.hosts.open()))}
 	m.extend(t, c.GetGroups(), c.GetAway())
-	m.state = m.state.withCoordinators(t).withRun(runsOf(t)[0])
+	m.state = withCoordinators(m.state, t)
+	m.state = withRun(m.state, runsOf(t)[0])
 	set(b, m.key(coordinatorSpace, nil), t)
 	return raftcore.Outcome{Value: t}
 }
@@ -70,7 +71,7 @@ func (m *topicCommands) extend(t *metav1.Topic, partitions uint32, away []uint64
 		p.ReplicasWish = t.GetReplicasWish()
 	}
 	a.Group += raftcore.GroupID(partitions)
-	m.state = m.state.withAllocators(a)
+	m.state = withAllocators(m.state, a)
 	t.Partitions = append(t.GetPartitions()[:len(t.GetPartitions()):len(t.GetPartitions())], more...)
 	return more
 }

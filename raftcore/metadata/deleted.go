@@ -109,7 +109,7 @@ func (s *State) needs(node uint64) (topic string, ok bool) {
 // letWait keeps a topic that was deleted just now. Where too many wait, the oldest make room.
 func (m *topicCommands) letWait(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
 	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.access.settings.GetNextId()}
-	m.state = m.state.withDeleted(d)
+	m.state = withDeleted(m.state, d)
 	set(b, m.idKey(deletedSpace, t.GetTopicId()), d)
 	for m.state.deletedGroups() > DeletedGroupsMax || len(m.state.deleted) > DeletedTopicsMax {
 		m.drop(slices.MinFunc(m.state.deleted, EarlierDeleted), b)
@@ -128,7 +128,7 @@ func (m *topicCommands) drop(d *metav1.DeletedTopic, b *store.Batch) {
 	for _, p := range d.GetTopic().GetPartitions() {
 		m.placementCommands.orderDeleted(p, nil, b)
 	}
-	m.state = m.state.withoutDeleted(d)
+	m.state = withoutDeleted(m.state, d)
 	b.Delete(m.idKey(deletedSpace, d.GetTopic().GetTopicId()))
 }
 
@@ -147,7 +147,8 @@ func (m *topicCommands) dateDeletion(c *metav1.DateDeletion, b *store.Batch) raf
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	dated := &metav1.DeletedTopic{Topic: d.GetTopic(), TimeMs: c.GetTimeMs(), RecordBytes: d.GetRecordBytes(), NextRuleId: d.GetNextRuleId()}
-	m.state = m.state.withoutDeleted(d).withDeleted(dated)
+	m.state = withoutDeleted(m.state, d)
+	m.state = withDeleted(m.state, dated)
 	set(b, m.idKey(deletedSpace, c.GetTopicId()), dated)
 	return raftcore.Outcome{}
 }
@@ -169,7 +170,8 @@ func (m *topicCommands) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) r
 			return refused(err)
 		}
 	}
-	m.state = m.state.withoutDeleted(d).withTopicAgain(t)
+	m.state = withoutDeleted(m.state, d)
+	m.state = withTopicAgain(m.state, t)
 	m.requests[string(t.GetRequestId())] = t.GetTopicId()
 	b.Delete(m.idKey(deletedSpace, t.GetTopicId()))
 	set(b, m.idKey(topicSpace, t.GetTopicId()), t)
@@ -257,7 +259,7 @@ func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raf
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	next := &metav1.ClusterSettings{KeepDeletedMs: c.KeepDeletedMs}
-	m.state = m.state.withSettings(next)
+	m.state = withSettings(m.state, next)
 	set(b, m.key(settingsSpace, nil), next)
 	return raftcore.Outcome{}
 }

@@ -184,7 +184,7 @@ func TestProducerIdsAreGivenOutOnce(t *testing.T) {
 	if got := *w.accepted(allocate(ProducersMax)).(*ProducerRange); got != (ProducerRange{11, ProducersMax}) {
 		t.Fatalf("%+v", got)
 	}
-	w.m.state = w.m.state.withAllocators(Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
+	w.m.state = withAllocators(w.m.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
 	if err := isRefused(t, w.one(allocate(2))); !errors.Is(err, ErrLimit) {
 		t.Fatalf("%v", err)
 	}

@@ -72,7 +72,7 @@ func startOf(n *metav1.Node, earlier [][]byte) lineage.Start {
 // putNode stores a node. A new one is a learner of the metadata group, or one of its recorded voters.
 func (m *nodeCommands) putNode(n *metav1.Node, b *store.Batch) {
 	_, known := m.state.Node(raftcore.NodeID(n.GetNodeId()))
-	m.state = m.state.withNode(n)
+	m.state = withNode(m.state, n)
 	m.hosts.put(n)
 	m.giveOut(n.GetNodeId())
 	set(b, m.idKey(nodeSpace, n.GetNodeId()), n)
@@ -85,7 +85,7 @@ func (m *nodeCommands) putNode(n *metav1.Node, b *store.Batch) {
 func (m *nodeCommands) giveOut(id uint64) {
 	if a := m.state.allocators; uint64(a.Node) <= id {
 		a.Node = raftcore.NodeID(id + 1)
-		m.state = m.state.withAllocators(a)
+		m.state = withAllocators(m.state, a)
 	}
 }
 
@@ -96,7 +96,7 @@ func (m *nodeCommands) votes(node uint64) bool {
 // putVoters stores the voters of the metadata group, or that its learners have changed.
 func (m *nodeCommands) putVoters(nodes []uint64, b *store.Batch) {
 	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.voters.GetTargetId() + 1}
-	m.state = m.state.withVoters(v)
+	m.state = withVoters(m.state, v)
 	for _, n := range nodes {
 		m.giveOut(n)
 	}
@@ -184,7 +184,7 @@ func (m *nodeCommands) remove(id uint64, b *store.Batch) {
 		b.Delete(m.idKey(removalSpace, id, uint64(r.Group), uint64(r.Replica)))
 	}
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
-	m.state = m.state.withoutNode(gone)
+	m.state = withoutNode(m.state, gone)
 	m.hosts.drop(id)
 	b.Delete(m.idKey(nodeSpace, id))
 	set(b, m.idKey(removedSpace, id), gone)
@@ -200,7 +200,7 @@ func (m *nodeCommands) remove(id uint64, b *store.Batch) {
 func (m *nodeCommands) forgetStore(b *store.Batch) {
 	oldest, next := m.state.removed[0], proto.CloneOf(m.state.removed[1])
 	next.Lower = true
-	m.state = m.state.withoutRemoved(next)
+	m.state = withoutRemoved(m.state, next)
 	b.Delete(m.idKey(removedSpace, oldest.GetNodeId()))
 	set(b, m.idKey(removedSpace, next.GetNodeId()), next)
 }

@@ -40,6 +40,6 @@ func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Ver
 	}
 	granted := &ProducerRange{a.Producer, count}
 	a.Producer += count
-	m.state = m.state.withAllocators(a)
+	m.state = withAllocators(m.state, a)
 	return raftcore.Outcome{Value: granted}
 }

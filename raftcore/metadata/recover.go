@@ -68,7 +68,7 @@ const (
 func (t *table) skipIDs() {
 	a := t.state.allocators
 	a.Topic, a.Group, a.Producer, a.Target = a.Topic+idsSkipped, a.Group+idsSkipped, a.Producer+idsSkipped, a.Target+idsSkipped
-	t.state = t.state.withAllocators(a)
+	t.state = withAllocators(t.state, a)
 }
 
 // renewed returns p with ids for its next target and replicas that were not given out before a recovery.
@@ -95,7 +95,7 @@ func (m *placementCommands) refound(g *metav1.Recovered, b *store.Batch) {
 	}
 	order := ordered{raftcore.NodeID(only.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(only.GetReplicaId())}}
 	if m.state.Removes(order.node, order.Removal) { // it had been replaced by what is lost now
-		m.state = m.state.withoutRemoval(order)
+		m.state = withoutRemoval(m.state, order)
 		b.Delete(m.idKey(removalSpace, only.GetNodeId(), p.GetGroupId(), only.GetReplicaId()))
 	}
 	m.orderDeleted(p, next.GetMembers(), b)

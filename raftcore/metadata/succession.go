@@ -11,26 +11,26 @@ import (
 
 // These functions make the next State of one. There is one writer, so that no two states extend the same array differently.
 
-func (s *State) withAllocators(a Allocators) *State {
+func withAllocators(s *State, a Allocators) *State {
 	next := *s
 	next.allocators = a
 	return &next
 }
 
-func (s *State) withVersion(v raftcore.Version) *State {
+func withVersion(s *State, v raftcore.Version) *State {
 	next := *s
 	next.version = v
 	return &next
 }
 
-func (s *State) withAccess(a *Access) *State {
+func withAccess(s *State, a *Access) *State {
 	next := *s
 	next.access = a
 	return &next
 }
 
 // withNode returns a state with n, new or in place of the one with its id.
-func (s *State) withNode(n *metav1.Node) *State {
+func withNode(s *State, n *metav1.Node) *State {
 	next := *s
 	i, ok := slices.BinarySearchFunc(s.nodes, n.GetNodeId(), compareNode)
 	if next.nodes = slices.Clone(s.nodes); ok {
@@ -42,7 +42,7 @@ func (s *State) withNode(n *metav1.Node) *State {
 }
 
 // withoutNode returns a state in which a node is no member but a removed one, and has nothing to delete.
-func (s *State) withoutNode(n *metav1.RemovedNode) *State {
+func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	next := *s
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
 	i, _ := slices.BinarySearchFunc(s.removed, n.GetNodeId(), compareRemoved)
@@ -53,21 +53,21 @@ func (s *State) withoutNode(n *metav1.RemovedNode) *State {
 }
 
 // withoutRemoved returns a state without the first removed node; next, the one after it, stands for both.
-func (s *State) withoutRemoved(next *metav1.RemovedNode) *State {
+func withoutRemoved(s *State, next *metav1.RemovedNode) *State {
 	after := *s
 	after.removed = slices.Clone(s.removed[1:])
 	after.removed[0] = next
 	return &after
 }
 
-func (s *State) withVoters(v *metav1.MetadataVoters) *State {
+func withVoters(s *State, v *metav1.MetadataVoters) *State {
 	next := *s
 	next.voters = v
 	return &next
 }
 
 // withTopic returns a state with t, whose id is larger than all others.
-func (s *State) withTopic(t *metav1.Topic) *State {
+func withTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
 	next.groups += len(t.GetPartitions())
@@ -84,14 +84,14 @@ func successorOf(t *metav1.Topic) *metav1.Topic {
 		UndeletedMs: t.GetUndeletedMs()}
 }
 
-func (s *State) withCoordinators(t *metav1.Topic) *State {
+func withCoordinators(s *State, t *metav1.Topic) *State {
 	next := *s
 	next.coordinators = t
 	return &next
 }
 
 // withRun returns a state with r, whose groups have larger ids than all others. It goes on where the last one ends, or is another one.
-func (s *State) withRun(r run) *State {
+func withRun(s *State, r run) *State {
 	next := *s
 	if n := len(s.runs); n > 0 && s.runs[n-1].topic == r.topic && s.runs[n-1].end() == r.first {
 		next.runs = slices.Clone(s.runs)
@@ -103,9 +103,9 @@ func (s *State) withRun(r run) *State {
 }
 
 // withTopicReplaced returns a state with t in place of the one with its id, of the same name.
-func (s *State) withTopicReplaced(t *metav1.Topic) *State {
+func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	if t.GetTopicId() == 0 {
-		return s.withCoordinators(t)
+		return withCoordinators(s, t)
 	}
 	next := *s
 	next.topics, next.byName = slices.Clone(s.topics), slices.Clone(s.byName)
@@ -117,7 +117,7 @@ func (s *State) withTopicReplaced(t *metav1.Topic) *State {
 }
 
 // withoutTopic returns a state without t.
-func (s *State) withoutTopic(t *metav1.Topic) *State {
+func withoutTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	isIt := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), isIt)
@@ -132,7 +132,7 @@ func (s *State) withoutTopic(t *metav1.Topic) *State {
 }
 
 // withTopicAgain returns a state with t, which there was before: its id and its groups may be smaller than others'.
-func (s *State) withTopicAgain(t *metav1.Topic) *State {
+func withTopicAgain(s *State, t *metav1.Topic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics = slices.Insert(slices.Clone(s.topics), i, t)
@@ -150,32 +150,32 @@ func (s *State) withTopicAgain(t *metav1.Topic) *State {
 	return &next
 }
 
-func (s *State) withDeleted(d *metav1.DeletedTopic) *State {
+func withDeleted(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.deleted, d.GetTopic().GetTopicId(), compareDeleted)
 	next.deleted = slices.Insert(slices.Clone(s.deleted), i, d)
 	return &next
 }
 
-func (s *State) withoutDeleted(d *metav1.DeletedTopic) *State {
+func withoutDeleted(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
 	next.deleted = slices.DeleteFunc(slices.Clone(s.deleted), func(o *metav1.DeletedTopic) bool { return o == d })
 	return &next
 }
 
-func (s *State) withSettings(c *metav1.ClusterSettings) *State {
+func withSettings(s *State, c *metav1.ClusterSettings) *State {
 	next := *s
 	next.settings = c
 	return &next
 }
 
 // withPartition returns a state with p, which has had a target, in place of the one of its group.
-func (s *State) withPartition(p *metav1.Partition) *State {
+func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := successorOf(t)
 	changed.Partitions = slices.Clone(t.GetPartitions())
 	changed.Partitions[n] = p
-	next := s.withTopicReplaced(changed)
+	next := withTopicReplaced(s, changed)
 	if i, ok := slices.BinarySearch(s.moved, raftcore.GroupID(p.GetGroupId())); !ok {
 		next.moved = slices.Insert(slices.Clone(s.moved), i, raftcore.GroupID(p.GetGroupId()))
 	}
@@ -183,7 +183,7 @@ func (s *State) withPartition(p *metav1.Partition) *State {
 }
 
 // withRemovals returns a state in which these replicas are ordered deleted too.
-func (s *State) withRemovals(replicas []ordered) *State {
+func withRemovals(s *State, replicas []ordered) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	if next.removals == nil {
@@ -202,7 +202,7 @@ func (s *State) withRemovals(replicas []ordered) *State {
 }
 
 // withoutRemoval returns a state in which the node has confirmed the removal.
-func (s *State) withoutRemoval(o ordered) *State {
+func withoutRemoval(s *State, o ordered) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	left := s.removals[o.node]

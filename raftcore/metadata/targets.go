@@ -179,7 +179,7 @@ func nextReplica(p *metav1.Partition) uint64 {
 func (m *placementCommands) putPartition(before, after *metav1.Partition, b *store.Batch) {
 	m.hosts.count(before, -1)
 	m.hosts.count(after, 1)
-	m.state = m.state.withPartition(after)
+	m.state = withPartition(m.state, after)
 	set(b, m.idKey(partitionSpace, after.GetGroupId()), after)
 }
 
@@ -214,7 +214,7 @@ func (m *placementCommands) orderDeleted(p *metav1.Partition, stay []*metav1.Rep
 		set(b, m.idKey(removalSpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
 			&metav1.Removal{NodeId: r.GetNodeId(), GroupId: p.GetGroupId(), ReplicaId: r.GetReplicaId()})
 	}
-	m.state = m.state.withRemovals(gone)
+	m.state = withRemovals(m.state, gone)
 }
 
 // replicaGone takes a node's confirmation. One that nobody waits for changes nothing.
@@ -223,7 +223,7 @@ func (m *placementCommands) replicaGone(c *metav1.ReplicaGone, b *store.Batch) r
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	m.state = m.state.withoutRemoval(o)
+	m.state = withoutRemoval(m.state, o)
 	b.Delete(m.idKey(removalSpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
 	return raftcore.Outcome{}
 }

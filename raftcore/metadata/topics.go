@@ -25,7 +25,8 @@ func (m *topicCommands) createTopic(c *metav1.CreateTopic, by raftcore.Version, 
 	m.extend(t, c.GetPartitions(), c.GetAway())
 	a := m.state.allocators
 	a.Topic++
-	m.state = m.state.withTopic(t).withAllocators(a)
+	m.state = withTopic(m.state, t)
+	m.state = withAllocators(m.state, a)
 	m.requests[string(t.GetRequestId())] = t.GetTopicId()
 	set(b, m.idKey(topicSpace, t.GetTopicId()), t)
 	return raftcore.Outcome{Value: t}
@@ -77,7 +78,7 @@ func (m *topicCommands) alterTopic(c *metav1.AlterTopic, by raftcore.Version, b 
 		}
 		next.Replicas, next.ReplicasWish = c.GetReplicas(), t.GetReplicasWish()+1
 	}
-	m.state = m.state.withTopicReplaced(next)
+	m.state = withTopicReplaced(m.state, next)
 	set(b, m.idKey(topicSpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
@@ -96,7 +97,8 @@ func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Versi
 	}
 	next := successorOf(t)
 	more := m.extend(next, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
-	m.state = m.state.withTopicReplaced(next).withRun(run{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
+	m.state = withTopicReplaced(m.state, next)
+	m.state = withRun(m.state, run{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
 	m.state.groups += len(more) // nobody else has this state yet
 	set(b, m.idKey(topicSpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
@@ -142,7 +144,7 @@ func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, by raftcore.Version, 
 			b.Delete(m.idKey(partitionSpace, p.GetGroupId()))
 		}
 	}
-	m.state = m.state.withoutTopic(t)
+	m.state = withoutTopic(m.state, t)
 	delete(m.requests, string(t.GetRequestId()))
 	b.Delete(m.idKey(topicSpace, id))
 	if waits {

@@ -58,7 +58,8 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	}
 	a := m.state.allocators
 	a.Topic = max(a.Topic, c.GetFirstTopicId())
-	m.state = m.state.withAllocators(a).withVersion(v)
+	m.state = withAllocators(m.state, a)
+	m.state = withVersion(m.state, v)
 	set(b, m.key(versionSpace, nil), &metav1.ClusterVersion{Version: c.GetVersion()})
 	return raftcore.Outcome{}
 }
