@@ -70,7 +70,7 @@ func (c *Client) CreateUser(ctx context.Context, name, password string, rules ..
 // [Client.UsersWithKeys] returns such keys.
 func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRequest) error {
 	op := "create user " + req.GetName()
-	lost, err := c.changeUsers(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
+	lost, err := c.rpc.changeUsers(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
 		_, err := s.CreateUser(ctx, req, opts...)
 		return err
 	})
@@ -81,7 +81,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 }
 
 // changeUsers makes a call that has its effect once; lost = an attempt may have had it, and nobody has said so.
-func (c *Client) changeUsers(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (lost bool, err error) {
+func (c *rpcClient) changeUsers(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (lost bool, err error) {
 	err = c.onAccess(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		var p peer.Peer
 		err := call(ctx, s, grpc.Peer(&p))
@@ -100,7 +100,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	if err != nil {
 		return err
 	}
-	return c.onAccess(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.onAccess(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
 		return err
 	})
@@ -110,7 +110,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 // empty name sets the default quota, which applies to users without their own quota and to
 // unauthenticated clients.
 func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQuota) error {
-	return c.onAccess(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.onAccess(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
 		return err
 	})
@@ -118,7 +118,7 @@ func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQ
 
 // DeleteUser deletes a user and all ACLs for that user. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (rules uint32, err error) {
-	lost, err := c.changeUsers(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
+	lost, err := c.rpc.changeUsers(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
 		resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name}, opts...)
 		rules = resp.GetRules()
 		return err
@@ -131,7 +131,7 @@ func (c *Client) DeleteUser(ctx context.Context, name string) (rules uint32, err
 
 // ListUsers lists all users. The response also reports whether authorization is enabled.
 func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.onAccess(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.onAccess(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
 		return err
 	})
@@ -142,7 +142,7 @@ func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResp
 // backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
 // authorization is enabled and the caller is a super user (listed in the nodes' --admins).
 func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.onAccess(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.onAccess(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
 		return err
 	})
@@ -152,7 +152,7 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
 // added and removed. Build ACLs with [Allow] and [Deny].
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	err = c.onAccess(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.onAccess(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 		return err
 	})
@@ -163,7 +163,7 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 // empty.
 func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv1.AccessRule, error) {
 	var resp *multiraftv1.ListRulesResponse
-	err := c.onAccess(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err := c.rpc.onAccess(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
 		return err
 	})
@@ -173,7 +173,7 @@ func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv
 // ExplainAccess reports whether a principal is allowed to perform an operation, and which ACL
 // determines the result.
 func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAccessRequest) (resp *multiraftv1.ExplainAccessResponse, err error) {
-	err = c.onAccess(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.onAccess(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ExplainAccess(ctx, req)
 		return err
 	})
@@ -184,13 +184,13 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 // [NodeUnproven] if it would lock out a node, and with [NotAllowed] if it would lock out the
 // caller.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
-	return c.onAccess(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.onAccess(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
 		return err
 	})
 }
 
-func (c *Client) onAccess(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
+func (c *rpcClient) onAccess(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
 	return c.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewAccessServiceClient(conn))
 	}})

@@ -28,14 +28,18 @@ import (
 // A Client connects to a node when a call first needs that node. An unresponsive node is tried last
 // until its backoff expires, so one failed node costs a call at most one failed attempt.
 type Client struct {
-	cfg  Config
-	dir  *directory
-	home *home
+	cfg   Config
+	dir   *directory
+	mu    sync.Mutex // guards rpc.conns and unary.topics
+	rpc   rpcClient
+	unary unaryAppender
+}
 
-	mu     sync.Mutex
-	topics map[string]*multiraftv1.DescribeResponse // what AppendOnce has resolved
-	conns  map[string]*grpc.ClientConn
-	closed atomic.Bool // set under mu
+func newClient(cfg Config, dir *directory, cluster *home) *Client {
+	c := &Client{cfg: cfg, dir: dir}
+	c.rpc = rpcClient{cfg: &c.cfg, dir: dir, home: cluster, mu: &c.mu, conns: make(map[string]*grpc.ClientConn)}
+	c.unary = unaryAppender{client: c, topics: make(map[string]*multiraftv1.DescribeResponse)}
+	return c
 }
 
 // Open validates cfg and returns a Client. Open does not connect, so an unreachable cluster is
@@ -47,8 +51,7 @@ func Open(cfg Config) (*Client, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	return &Client{cfg: cfg, dir: newDirectory(cfg.Addrs), home: &home{}, conns: make(map[string]*grpc.ClientConn),
-		topics: make(map[string]*multiraftv1.DescribeResponse)}, nil
+	return newClient(cfg, newDirectory(cfg.Addrs), &home{}), nil
 }
 
 // Close closes all connections. Close Producers first: otherwise their unsent batches fail with
@@ -56,17 +59,28 @@ func Open(cfg Config) (*Client, error) {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.closed.Store(true)
+	c.rpc.closed.Store(true)
 	var errs []error
-	for addr, conn := range c.conns {
+	for addr, conn := range c.rpc.conns {
 		errs = append(errs, conn.Close())
-		delete(c.conns, addr)
+		delete(c.rpc.conns, addr)
 	}
 	return errors.Join(errs...)
 }
 
+// rpcClient holds a Client's connections and makes its unary RPCs, with retries across nodes.
+type rpcClient struct {
+	cfg  *Config
+	dir  *directory
+	home *home
+
+	mu     *sync.Mutex // points to Client.mu
+	conns  map[string]*grpc.ClientConn
+	closed atomic.Bool // written only with mu held
+}
+
 // conn returns the connection to addr, which may not be up.
-func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
+func (c *rpcClient) conn(addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed.Load() {
@@ -83,7 +97,7 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-func (c *Client) dialOptions() []grpc.DialOption {
+func (c *rpcClient) dialOptions() []grpc.DialOption {
 	creds := insecure.NewCredentials()
 	if c.cfg.TLS != nil {
 		creds = credentials.NewTLS(c.cfg.TLS)
@@ -114,7 +128,7 @@ type request struct {
 
 // do repeats r, node by node and round by round, until one answers with something that repeating will not
 // change, or ctx ends, or no node has been reachable for Config.UnreachableTimeout.
-func (c *Client) do(ctx context.Context, r request) error {
+func (c *rpcClient) do(ctx context.Context, r request) error {
 	begun := time.Now()
 	unreachableSince, told := begun, false
 	for tries := 0; ; tries++ {
@@ -148,7 +162,7 @@ type roundResult struct {
 // a topic, a user or a rule a little later than the one that made it. That another cluster has an address counts only when no node of
 // this one answers: an address that was given up may be anybody's, and the others go on. An address that is no client address is
 // passed over while there are others.
-func (c *Client) round(ctx context.Context, r request) roundResult {
+func (c *rpcClient) round(ctx context.Context, r request) roundResult {
 	var res roundResult
 	var lacking, elsewhere, noNode error
 	for _, addr := range c.dir.order(r.node, time.Now()) {
@@ -198,7 +212,7 @@ func (c *Client) round(ctx context.Context, r request) roundResult {
 	return res
 }
 
-func (c *Client) attempt(ctx context.Context, addr string, r request) error {
+func (c *rpcClient) attempt(ctx context.Context, addr string, r request) error {
 	conn, err := c.conn(addr)
 	if err != nil {
 		return err

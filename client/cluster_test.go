@@ -66,7 +66,7 @@ func TestAProducerEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
 func awaitLoss(t *testing.T, p *Producer) {
 	t.Helper()
 	p.client.mu.Lock()
-	conns := slices.Collect(maps.Values(p.client.conns))
+	conns := slices.Collect(maps.Values(p.client.rpc.conns))
 	p.client.mu.Unlock()
 	for _, conn := range conns {
 		if !conn.WaitForStateChange(testContext(t), connectivity.Ready) {

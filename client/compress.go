@@ -36,49 +36,56 @@ func (p *Producer) Compresses() bool {
 
 func (p *Producer) compresses() bool { return p.cfg.Compression != NoCompression && p.takesCompressed }
 
+// compressor compresses a Producer's batches in a pool of worker goroutines.
+type compressor struct {
+	p        *Producer
+	unpacked []*batch      // waiting for a worker, oldest first; guarded by Producer.mu
+	wake     chan struct{} // wakes one worker; capacity 1
+}
+
 // pack leaves the closed batches of l to the packers, each once. They are sent when they are compressed.
-func (p *Producer) pack(l *lane) {
+func (c *compressor) pack(l *lane) {
 	for _, b := range l.queue {
 		if b.whole || b.packing || b.encoded != nil || b.settled {
 			continue
 		}
 		b.packing = true
-		p.unpacked = append(p.unpacked, b)
-		notify(p.wakePackers)
+		c.unpacked = append(c.unpacked, b)
+		notify(c.wake)
 	}
 }
 
 // packer compresses batches without the Producer's lock: Append and answers would wait for it.
-func (p *Producer) packer() {
+func (c *compressor) packer() {
 	for {
-		if b, plain := p.nextUnpacked(); b != nil {
+		if b, plain := c.nextUnpacked(); b != nil {
 			raw, err := plain(recordbatch.None)
 			if err == nil {
-				raw, err = recordbatch.Compress(raw, p.cfg.Compression)
+				raw, err = recordbatch.Compress(raw, c.p.cfg.Compression)
 			}
-			p.replace(b, raw, err)
+			c.replace(b, raw, err)
 			continue
 		}
 		select {
-		case <-p.wakePackers:
-		case <-p.ctx.Done():
+		case <-c.wake:
+		case <-c.p.ctx.Done():
 			return
 		}
 	}
 }
 
 // nextUnpacked takes a batch that waits, with what makes it one without compression, and wakes another packer when there are more.
-func (p *Producer) nextUnpacked() (*batch, func(recordbatch.Producer) ([]byte, error)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for len(p.unpacked) > 0 {
-		b := p.unpacked[0]
-		p.unpacked[0] = nil
-		if p.unpacked = p.unpacked[1:]; b.settled { // given up meanwhile
+func (c *compressor) nextUnpacked() (*batch, func(recordbatch.Producer) ([]byte, error)) {
+	c.p.mu.Lock()
+	defer c.p.mu.Unlock()
+	for len(c.unpacked) > 0 {
+		b := c.unpacked[0]
+		c.unpacked[0] = nil
+		if c.unpacked = c.unpacked[1:]; b.settled { // given up meanwhile
 			continue
 		}
-		if len(p.unpacked) > 0 {
-			notify(p.wakePackers)
+		if len(c.unpacked) > 0 {
+			notify(c.wake)
 		}
 		if raw := b.raw; raw != nil { // it was frozen once
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
@@ -90,9 +97,9 @@ func (p *Producer) nextUnpacked() (*batch, func(recordbatch.Producer) ([]byte, e
 }
 
 // replace gives b its compressed form, as if it had come so: it only needs its producer and sequence.
-func (p *Producer) replace(b *batch, raw []byte, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (c *compressor) replace(b *batch, raw []byte, err error) {
+	c.p.mu.Lock()
+	defer c.p.mu.Unlock()
 	b.packing = false
 	switch {
 	case b.settled:
@@ -102,7 +109,7 @@ func (p *Producer) replace(b *batch, raw []byte, err error) {
 	default:
 		b.whole, b.raw, b.built, b.traceparent = true, raw, recordbatch.Builder{}, b.context
 	}
-	p.move(b.lane, time.Now())
+	c.p.move(b.lane, time.Now())
 }
 
 // inflating bounds how many batches are unpacked at once, in the whole process: each may take some megabytes, and a processor.

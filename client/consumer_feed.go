@@ -121,5 +121,5 @@ func (c *chunk) records() ([]Record, error) {
 func (c *Client) apart() *Client {
 	cfg := c.cfg
 	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(feedWindowBytes))
-	return &Client{cfg: cfg, dir: c.dir, home: c.home, conns: map[string]*grpc.ClientConn{}}
+	return newClient(cfg, c.dir, c.rpc.home)
 }

@@ -162,7 +162,7 @@ func (m *member) speak(ctx context.Context) (pause time.Duration, err error) {
 }
 
 func (m *member) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-	return m.client.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.group, MemberId: m.id, MemberEpoch: epoch, Topics: m.topics,
+	return m.client.rpc.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.group, MemberId: m.id, MemberEpoch: epoch, Topics: m.topics,
 		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.shares.release()})
 }
 
@@ -175,7 +175,7 @@ func (m *member) replaced() {
 // commit stores what the program is done with, topic by topic: one that was deleted is no concern of the others.
 func (m *member) commit(ctx context.Context) error {
 	for _, offsets := range m.shares.progress() { // each by itself, in any order
-		err := m.client.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.group, MemberId: m.id, MemberEpoch: m.epoch, Offsets: offsets})
+		err := m.client.rpc.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.group, MemberId: m.id, MemberEpoch: m.epoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
 			return err
 		}

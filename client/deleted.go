@@ -27,9 +27,9 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err e
 // DeleteTopicKept is like [Client.DeleteTopic], but also returns how long the topic can be
 // undeleted. A duration of 0 means that the deletion is permanent.
 func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, kept time.Duration, err error) {
-	defer c.unresolve(name)
+	defer c.unary.unresolve(name)
 	id, err = c.onTopic(ctx, name, func(id uint64) (err error) {
-		kept, err = c.deleteID(ctx, name, id, false)
+		kept, err = c.rpc.deleteID(ctx, name, id, false)
 		return err
 	})
 	return id, kept, err
@@ -39,9 +39,9 @@ func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, k
 // has the name, DeleteTopicNow purges all deleted topics with that name and returns the ID of the
 // most recent one.
 func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, err error) {
-	defer c.unresolve(name)
+	defer c.unary.unresolve(name)
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
-		_, err := c.deleteID(ctx, name, id, true)
+		_, err := c.rpc.deleteID(ctx, name, id, true)
 		return err
 	})
 	if !errors.Is(err, UnknownTopic) {
@@ -68,11 +68,11 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 
 // DropDeletedTopic permanently removes the data of a deleted topic, so that it cannot be undeleted.
 func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
-	_, err := c.deleteID(ctx, fmt.Sprint("with ID ", id), id, true)
+	_, err := c.rpc.deleteID(ctx, fmt.Sprint("with ID ", id), id, true)
 	return err
 }
 
-func (c *Client) deleteID(ctx context.Context, name string, id uint64, now bool) (kept time.Duration, err error) {
+func (c *rpcClient) deleteID(ctx context.Context, name string, id uint64, now bool) (kept time.Duration, err error) {
 	lost := false // an attempt may have had its effect
 	op := "delete topic " + name
 	err = c.do(ctx, request{op: op, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -95,7 +95,7 @@ func (c *Client) deleteID(ctx context.Context, name string, id uint64, now bool)
 // support has been finalized.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
-	err := c.do(ctx, request{op: "list deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.do(ctx, request{op: "list deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		return err
 	}})
@@ -134,7 +134,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.do(ctx, request{op: op, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.do(ctx, request{op: op, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
 		return err
 	}})
@@ -144,7 +144,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 // KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
 // cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.do(ctx, request{op: "set how long deleted topics are kept", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.rpc.do(ctx, request{op: "set how long deleted topics are kept", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
 		return err
 	}})

@@ -31,7 +31,7 @@ func FuzzAddress(f *testing.F) {
 		if err != nil {
 			return
 		}
-		conn, err := c.conn(addr)
+		conn, err := c.rpc.conn(addr)
 		if err != nil {
 			t.Fatalf("%q was accepted: %v", addr, err)
 		}

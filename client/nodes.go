@@ -12,7 +12,7 @@ import (
 // admin makes a call of AdminService that may be repeated.
 func admin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
 	var resp T
-	err := c.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
 		return err
 	}})

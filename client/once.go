@@ -16,27 +16,33 @@ import (
 // idempotent: if an attempt may have been stored, AppendOnce returns [OutcomeUnknown] instead of
 // retrying. Use a [Producer] for anything but occasional records.
 func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, records ...Record) (Receipt, error) {
-	receipt, known, err := c.appendTo(ctx, topic, partition, records)
+	receipt, known, err := c.unary.appendTo(ctx, topic, partition, records)
 	if known && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
 		// Another topic may have the name since it was resolved. Nothing was stored.
-		receipt, _, err = c.appendTo(ctx, topic, partition, records)
+		receipt, _, err = c.unary.appendTo(ctx, topic, partition, records)
 	}
 	return receipt, err
 }
 
+// unaryAppender implements [Client.AppendOnce] and caches the topic metadata that it needs.
+type unaryAppender struct {
+	client *Client
+	topics map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
+}
+
 // appendTo makes one attempt; known = with what was known of the topic from before.
-func (c *Client) appendTo(ctx context.Context, topic string, partition int, records []Record) (r Receipt, known bool, err error) {
-	desc, known, err := c.resolve(ctx, topic)
+func (a *unaryAppender) appendTo(ctx context.Context, topic string, partition int, records []Record) (r Receipt, known bool, err error) {
+	desc, known, err := a.resolve(ctx, topic)
 	if err != nil {
 		return Receipt{}, false, err
 	}
-	if r, err = c.appendAs(ctx, desc, partition, records); err != nil {
-		c.unresolve(topic)
+	if r, err = a.appendAs(ctx, desc, partition, records); err != nil {
+		a.unresolve(topic)
 	}
 	return r, known, err
 }
 
-func (c *Client) appendAs(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
+func (a *unaryAppender) appendAs(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
 		return Receipt{}, refuse(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", desc.GetName(), len(desc.GetPartitions())-1, partition)
 	}
@@ -44,10 +50,10 @@ func (c *Client) appendAs(ctx context.Context, desc *multiraftv1.DescribeRespons
 	if err != nil {
 		return Receipt{}, err
 	}
-	span := c.startAppend(desc.GetName(), uint32(partition), len(records))
+	span := a.client.startAppend(desc.GetName(), uint32(partition), len(records))
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
-	err = c.do(ctx, request{op: "append", node: desc.GetPartitions()[partition].GetLeader(), timeout: answerTimeout, once: true,
+	err = a.client.rpc.do(ctx, request{op: "append", node: desc.GetPartitions()[partition].GetLeader(), timeout: answerTimeout, once: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := appendOnce(ctx, multiraftv1.NewLogServiceClient(conn), item)
 			if e != nil {
@@ -79,24 +85,24 @@ func onceItem(desc *multiraftv1.DescribeResponse, partition int, records []Recor
 }
 
 // resolve describes a topic once, until an append fails; known = it was described before.
-func (c *Client) resolve(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, known bool, err error) {
-	c.mu.Lock()
-	desc = c.topics[topic]
-	c.mu.Unlock()
+func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, known bool, err error) {
+	a.client.mu.Lock()
+	desc = a.topics[topic]
+	a.client.mu.Unlock()
 	if desc != nil {
 		return desc, true, nil
 	}
-	if desc, err = c.Describe(ctx, topic, false); err != nil {
+	if desc, err = a.client.Describe(ctx, topic, false); err != nil {
 		return nil, false, err
 	}
-	c.mu.Lock()
-	c.topics[topic] = desc
-	c.mu.Unlock()
+	a.client.mu.Lock()
+	a.topics[topic] = desc
+	a.client.mu.Unlock()
 	return desc, false, nil
 }
 
-func (c *Client) unresolve(topic string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.topics, topic)
+func (a *unaryAppender) unresolve(topic string) {
+	a.client.mu.Lock()
+	defer a.client.mu.Unlock()
+	delete(a.topics, topic)
 }

@@ -55,17 +55,18 @@ type Producer struct {
 	wakeAt   time.Time     // when pace looks next
 	lookAt   time.Time     // when the topic is looked at anew, if there are more requests than looked
 	looked   uint64
-	acks     []*batch // settled, to be delivered
-	lastAck  *batch   // the last that was ever in acks
-	failure  error    // the first since the last Flush
+	failure  error // the first since the last Flush
 	closed   bool
 	ended    chan struct{} // closed when Close has ended
 	endedAs  error         // what it returned
 
-	takesCompressed bool     // the cluster does: once, and for good
-	unpacked        []*batch // to be compressed, oldest first
+	takesCompressed bool // the cluster does: once, and for good
 
-	wakePace, wakeChores, wakeDeliver, wakePackers chan struct{} // hold one each
+	wakePace chan struct{} // hold one each
+
+	refresher  refresher
+	notifier   ackNotifier
+	compressor compressor
 }
 
 // NewProducer looks up the topic, obtains a producer ID and returns a Producer. ctx limits only
@@ -78,17 +79,17 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 	if err != nil {
 		return nil, err
 	}
-	id, err := c.newProducerID(ctx)
+	id, err := c.rpc.newProducerID(ctx)
 	if err != nil {
 		return nil, err
 	}
 	p := newProducer(c, cfg.withDefaults(), desc, id)
 	p.wg.Go(p.pace)
-	p.wg.Go(p.chores)
-	p.wg.Go(p.deliver)
+	p.wg.Go(p.refresher.chores)
+	p.wg.Go(p.notifier.deliver)
 	if cfg.Compression != NoCompression {
 		for range min(packersMax, runtime.GOMAXPROCS(0)) {
-			p.wg.Go(p.packer)
+			p.wg.Go(p.compressor.packer)
 		}
 	}
 	return p, nil
@@ -97,7 +98,10 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeResponse, id recordbatch.Producer) *Producer {
 	p := &Producer{client: c, cfg: cfg, topic: desc.GetName(), id: desc.GetTopicId(), recordBytesMax: int(desc.GetRecordBytesMax()),
 		couriers: make(map[string]courier), inFlight: make(map[uint64]*batch), space: make(chan struct{}), ended: make(chan struct{}),
-		wakePace: make(chan struct{}, 1), wakeChores: make(chan struct{}, 1), wakeDeliver: make(chan struct{}, 1), wakePackers: make(chan struct{}, 1)}
+		wakePace: make(chan struct{}, 1)}
+	p.refresher = refresher{p: p, wake: make(chan struct{}, 1)}
+	p.notifier = ackNotifier{p: p, wake: make(chan struct{}, 1)}
+	p.compressor = compressor{p: p, wake: make(chan struct{}, 1)}
 	if p.recordBytesMax == 0 {
 		p.recordBytesMax = math.MaxInt32 // the node did not say; it will judge
 	}
@@ -117,7 +121,7 @@ func (p *Producer) extend(desc *multiraftv1.DescribeResponse, id recordbatch.Pro
 	p.lookAt, p.looked = time.Now().Add(lookInterval), p.requests
 }
 
-func (c *Client) newProducerID(ctx context.Context) (recordbatch.Producer, error) {
+func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, error) {
 	resp, err := c.initProducer(ctx)
 	if err != nil {
 		return recordbatch.None, err
@@ -312,8 +316,8 @@ func (p *Producer) flush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var last []chan struct{}
-	if p.lastAck != nil { // they are delivered in order
-		last = append(last, p.lastAck.done)
+	if p.notifier.lastAck != nil { // they are delivered in order
+		last = append(last, p.notifier.lastAck.done)
 	}
 	for _, l := range p.lanes {
 		if l.open != nil {

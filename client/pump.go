@@ -20,7 +20,7 @@ const (
 // pump moves l along: whatever can be sent now is given to a courier, whatever is settled to deliver.
 func (p *Producer) pump(l *lane, now time.Time) {
 	l.drain()
-	if l.inFlight == 0 && p.client.closed.Load() { // no connection will ever come
+	if l.inFlight == 0 && p.client.rpc.closed.Load() { // no connection will ever come
 		l.abandon(ErrClosed)
 	}
 	if l.inFlight == 0 && l.stranded != nil {
@@ -31,7 +31,7 @@ func (p *Producer) pump(l *lane, now time.Time) {
 		l.close(now)
 	}
 	if p.compresses() {
-		p.pack(l)
+		p.compressor.pack(l)
 	}
 	for b := l.next(now, p.cfg.InFlight); b != nil; b = l.next(now, p.cfg.InFlight) {
 		if err := l.freeze(b); err != nil {
@@ -52,7 +52,7 @@ func (p *Producer) move(l *lane, now time.Time) {
 	p.pump(l, now)
 	p.arm(l, now)
 	if !l.idle() && (l.needsID || l.leader == 0 && l.failures > 0) {
-		notify(p.wakeChores)
+		notify(p.refresher.wake)
 	}
 }
 
@@ -108,7 +108,7 @@ func (p *Producer) route(l *lane, now time.Time) courier {
 
 // hire starts a courier to addr; nil, with l stalled, when there cannot be one.
 func (p *Producer) hire(addr string, l *lane, now time.Time) courier {
-	conn, err := p.client.conn(addr)
+	conn, err := p.client.rpc.conn(addr)
 	if err != nil {
 		e := fromStatus("append", err)
 		e.unsent = true
@@ -129,9 +129,9 @@ func (p *Producer) settle(l *lane, now time.Time) {
 	if len(popped) == 0 {
 		return
 	}
-	p.acks = append(p.acks, popped...)
-	p.lastAck = popped[len(popped)-1]
-	notify(p.wakeDeliver)
+	p.notifier.acks = append(p.notifier.acks, popped...)
+	p.notifier.lastAck = popped[len(popped)-1]
+	notify(p.notifier.wake)
 }
 
 // answered implements sender.
@@ -240,7 +240,7 @@ func (p *Producer) tick(now time.Time) time.Duration {
 		}
 	}
 	if chores {
-		notify(p.wakeChores)
+		notify(p.refresher.wake)
 	}
 	return max(p.wakeAt.Sub(now), time.Millisecond)
 }
@@ -276,57 +276,64 @@ func (p *Producer) expire(l *lane, now time.Time) {
 	}
 }
 
+// refresher looks up partition leaders and obtains new producer IDs for a Producer, in a goroutine
+// of its own so that these RPCs do not delay sends.
+type refresher struct {
+	p    *Producer
+	wake chan struct{} // requests a refresh; capacity 1
+}
+
 // chores makes the calls that lanes need: who leads, and new producer ids.
-func (p *Producer) chores() {
+func (r *refresher) chores() {
 	for {
 		select {
-		case <-p.ctx.Done():
+		case <-r.p.ctx.Done():
 			return
-		case <-p.wakeChores:
+		case <-r.wake:
 		}
-		p.renewIDs()
-		p.findLeaders()
-		if sleep(p.ctx, choreInterval) != nil {
+		r.renewIDs()
+		r.findLeaders()
+		if sleep(r.p.ctx, choreInterval) != nil {
 			return
 		}
-		notify(p.wakePace) // which decides whether there is more to do
+		notify(r.p.wakePace) // which decides whether there is more to do
 	}
 }
 
 // findLeaders asks where the topic is led, and how many partitions it has. A failure shows in the batches that wait for it, unless it ends them.
-func (p *Producer) findLeaders() {
-	ctx, cancel := context.WithTimeout(p.ctx, attemptTimeout)
+func (r *refresher) findLeaders() {
+	ctx, cancel := context.WithTimeout(r.p.ctx, attemptTimeout)
 	defer cancel()
-	desc, err := p.client.Describe(ctx, p.topic, false)
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	desc, err := r.p.client.Describe(ctx, r.p.topic, false)
+	r.p.mu.Lock()
+	defer r.p.mu.Unlock()
 	now := time.Now()
-	p.strand(err, now)
-	if err == nil && desc.GetTopicId() == p.id {
-		p.extend(desc, recordbatch.Producer{ID: p.lanes[0].producer.ID, Epoch: p.lanes[0].producer.Epoch})
+	r.strand(err, now)
+	if err == nil && desc.GetTopicId() == r.p.id {
+		r.p.extend(desc, recordbatch.Producer{ID: r.p.lanes[0].producer.ID, Epoch: r.p.lanes[0].producer.Epoch})
 	}
-	for i, l := range p.lanes {
-		if err == nil && i < len(desc.GetPartitions()) && desc.GetTopicId() == p.id {
+	for i, l := range r.p.lanes {
+		if err == nil && i < len(desc.GetPartitions()) && desc.GetTopicId() == r.p.id {
 			info := desc.GetPartitions()[i]
 			l.led(info.GetLeader(), info.GetTerm(), now)
 		}
-		p.move(l, now)
+		r.p.move(l, now)
 	}
 }
 
 // renewIDs gives a producer id to each lane that waits for one. They share one: sequences are per partition.
-func (p *Producer) renewIDs() {
-	if len(p.renewable()) == 0 {
+func (r *refresher) renewIDs() {
+	if len(r.renewable()) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(r.p.ctx, attemptTimeout)
 	defer cancel()
-	id, err := p.client.newProducerID(ctx)
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	id, err := r.p.client.rpc.newProducerID(ctx)
+	r.p.mu.Lock()
+	defer r.p.mu.Unlock()
 	now := time.Now()
-	p.strand(err, now)
-	for _, l := range p.lanes {
+	r.strand(err, now)
+	for _, l := range r.p.lanes {
 		if !l.renewable() {
 			continue
 		}
@@ -335,31 +342,31 @@ func (p *Producer) renewIDs() {
 		} else {
 			l.lastErr = err
 		}
-		p.move(l, now)
+		r.p.move(l, now)
 	}
 }
 
 // strand has all that waits fail when err says that another cluster has all addresses at which anybody answers, or that no node
 // lets the producer do that. What is in flight is waited for: whoever has it will say that it is not stored.
-func (p *Producer) strand(err error, now time.Time) {
+func (r *refresher) strand(err error, now time.Time) {
 	var e *Error
 	if !errors.As(err, &e) || e.Reason != WrongCluster && !e.denied() {
 		return
 	}
 	refusal := *e
 	refusal.Op = "append"
-	for _, l := range p.lanes {
+	for _, l := range r.p.lanes {
 		if !l.idle() {
 			l.stalled, l.stranded = true, &refusal
-			p.move(l, now)
+			r.p.move(l, now)
 		}
 	}
 }
 
-func (p *Producer) renewable() (lanes []*lane) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, l := range p.lanes {
+func (r *refresher) renewable() (lanes []*lane) {
+	r.p.mu.Lock()
+	defer r.p.mu.Unlock()
+	for _, l := range r.p.lanes {
 		if l.renewable() {
 			lanes = append(lanes, l)
 		}
@@ -367,42 +374,51 @@ func (p *Producer) renewable() (lanes []*lane) {
 	return lanes
 }
 
+// ackNotifier passes the results of batches to ProducerConfig.OnAck and to Tickets. Producer.mu
+// guards acks and lastAck.
+type ackNotifier struct {
+	p       *Producer
+	acks    []*batch      // completed batches whose results have not been delivered yet
+	lastAck *batch        // the batch most recently added to acks
+	wake    chan struct{} // signals that acks has grown; capacity 1
+}
+
 // deliver tells the fate of batches, in order.
-func (p *Producer) deliver() {
+func (n *ackNotifier) deliver() {
 	for {
-		p.mu.Lock()
-		acks := p.acks
-		p.acks = nil
-		p.mu.Unlock()
+		n.p.mu.Lock()
+		acks := n.acks
+		n.acks = nil
+		n.p.mu.Unlock()
 		for _, b := range acks {
-			p.tell(b)
+			n.tell(b)
 		}
 		if len(acks) > 0 {
 			continue
 		}
 		select {
-		case <-p.wakeDeliver:
-		case <-p.ctx.Done():
-			if p.told() {
+		case <-n.wake:
+		case <-n.p.ctx.Done():
+			if n.told() {
 				return
 			}
 		}
 	}
 }
 
-func (p *Producer) tell(b *batch) {
-	p.cfg.OnAck(b.ack)
-	p.mu.Lock()
-	if p.failure == nil {
-		p.failure = b.ack.Err
+func (n *ackNotifier) tell(b *batch) {
+	n.p.cfg.OnAck(b.ack)
+	n.p.mu.Lock()
+	if n.p.failure == nil {
+		n.p.failure = b.ack.Err
 	}
-	p.release(b.bytes)
-	p.mu.Unlock()
+	n.p.release(b.bytes)
+	n.p.mu.Unlock()
 	close(b.done)
 }
 
-func (p *Producer) told() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.acks) == 0
+func (n *ackNotifier) told() bool {
+	n.p.mu.Lock()
+	defer n.p.mu.Unlock()
+	return len(n.acks) == 0
 }

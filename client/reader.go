@@ -350,7 +350,7 @@ func (r *Reader) failed(ctx context.Context, err error) error {
 	}
 	if e.Reason == "" || e.Reason == WrongCluster {
 		r.client.dir.failed(r.addr, now, e)
-		r.client.tell(e.Op, now)
+		r.client.rpc.tell(e.Op, now)
 	}
 	r.leader = 0 // the next stream begins at any node
 	if node, addr := e.leader(); node != 0 {
@@ -378,7 +378,7 @@ func (r *Reader) skip(first int64) bool {
 // reopen opens a stream at the next offset and takes its first response, which tells the bounds.
 func (r *Reader) reopen(ctx context.Context) error {
 	r.addr = r.client.dir.order(r.leader, time.Now())[0]
-	conn, err := r.client.conn(r.addr)
+	conn, err := r.client.rpc.conn(r.addr)
 	if err != nil {
 		r.err = err
 		return err
@@ -399,7 +399,7 @@ func (r *Reader) reopen(ctx context.Context) error {
 		return r.failed(ctx, err)
 	}
 	r.client.dir.succeeded(r.addr)
-	r.client.tell("", time.Now())
+	r.client.rpc.tell("", time.Now())
 	r.rpc, r.opened = rpc, time.Now()
 	if r.err = r.rewind(first); r.err != nil {
 		r.disconnect()

@@ -18,7 +18,7 @@ type silence struct {
 }
 
 // tell logs that no node answers, or that one does again. op is what waits for it.
-func (c *Client) tell(op string, now time.Time) {
+func (c *rpcClient) tell(op string, now time.Time) {
 	since, due, over := c.dir.news(now)
 	switch {
 	case over:

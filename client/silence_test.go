@@ -61,20 +61,20 @@ func TestASilenceIsToldOnceInAWhileAndItsEndToo(t *testing.T) {
 	}
 	at := testEpoch
 	c.dir.failed("a:1", at, refused)
-	c.tell("describe t", at.Add(time.Hour)) // b may answer
+	c.rpc.tell("describe t", at.Add(time.Hour)) // b may answer
 	lines(0, "")
 	c.dir.failed("b:1", at, refused)
-	c.tell("describe t", at.Add(silenceToldAfter-1))
+	c.rpc.tell("describe t", at.Add(silenceToldAfter-1))
 	lines(0, "")
-	c.tell("describe t", at.Add(silenceToldAfter))
+	c.rpc.tell("describe t", at.Add(silenceToldAfter))
 	lines(1, `call="describe t" for=3s asked="a:1, b:1: connection refused"`)
-	c.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery-1))
+	c.rpc.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery-1))
 	lines(1, "")
-	c.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery))
+	c.rpc.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery))
 	lines(2, "")
 	c.dir.succeeded("a:1")
-	c.tell("", at)
-	c.tell("", at)
+	c.rpc.tell("", at)
+	c.rpc.tell("", at)
 	lines(3, "the cluster is reachable again")
 }
 

@@ -108,7 +108,7 @@ func nth(offsets []int64, i int) int64 {
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.proto(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
-	err = c.do(ctx, request{op: "create topic " + t.Name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = c.rpc.do(ctx, request{op: "create topic " + t.Name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
 		return err
 	}})
@@ -134,7 +134,7 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 	}
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			now = retentionOf(resp.GetRetention())
 			return err
@@ -151,7 +151,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.onTopic(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})
@@ -167,7 +167,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.onTopic(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
 			ready = resp.GetReady()
 			return err

@@ -59,7 +59,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	var wg sync.WaitGroup
 	for i, n := range st.GetNodes() {
 		wg.Go(func() {
-			answer, err := c.traceAt(ctx, n.GetClientAddr(), id)
+			answer, err := c.rpc.traceAt(ctx, n.GetClientAddr(), id)
 			if answers[i] = answer; err != nil {
 				errs[i] = fmt.Errorf("get spans from node %d: %w", n.GetNodeId(), err)
 			}
@@ -75,7 +75,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	return found, errors.Join(errs...)
 }
 
-func (c *Client) traceAt(ctx context.Context, addr, id string) (*multiraftv1.GetTraceResponse, error) {
+func (c *rpcClient) traceAt(ctx context.Context, addr, id string) (*multiraftv1.GetTraceResponse, error) {
 	conn, err := c.conn(addr)
 	if err != nil {
 		return nil, err

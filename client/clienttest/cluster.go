@@ -52,26 +52,25 @@ type Call struct {
 
 // Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
-	mu         sync.Mutex
-	nodes      []*node
-	topics     map[string]*topic
-	fault      func(Call) Fault
-	forward    bool
-	producers  int64
-	creates    map[string]uint64 // request id -> topic
-	created    uint64            // topics, deleted ones too
-	deleted    []*topic          // that can be taken back, oldest first
-	keepMs     int64             // for how long they can be, as somebody has set it
-	recordsMax uint32
-	retryMs    uint32 // see SetRetryAfter; 0 = retryMillis
-	describes  int
-	id         string
-	clock      int64                                                 // see SetTime
-	recovery   string                                                // told in each answer; see SetRecovery
-	login      string                                                // what calls must have as their authorization; "" = anything. See SetLogin
-	plainOnly  bool                                                  // see SetPlainOnly
-	groups     map[string]*multiraftv1.DescribeConsumerGroupResponse // of consumers
-	consumers  map[string]*consumer                                  // by the members' ids
+	mu          sync.Mutex
+	nodes       []*node
+	topics      map[string]*topic
+	fault       func(Call) Fault
+	forward     bool
+	producers   int64
+	creates     map[string]uint64 // request id -> topic
+	created     uint64            // topics, deleted ones too
+	deleted     []*topic          // that can be taken back, oldest first
+	keepMs      int64             // for how long they can be, as somebody has set it
+	recordsMax  uint32
+	retryMs     uint32 // see SetRetryAfter; 0 = retryMillis
+	describes   int
+	id          string
+	clock       int64  // see SetTime
+	recovery    string // told in each answer; see SetRecovery
+	login       string // what calls must have as their authorization; "" = anything. See SetLogin
+	plainOnly   bool   // see SetPlainOnly
+	coordinator groupCoordinator
 }
 
 type topic struct {
@@ -99,8 +98,8 @@ func Start(n int) (*Cluster, error) {
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
 // different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
-	c := &Cluster{topics: make(map[string]*topic), creates: make(map[string]uint64), groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), consumers: make(map[string]*consumer),
-		recordsMax: 4 << 20, id: id}
+	c := &Cluster{topics: make(map[string]*topic), creates: make(map[string]uint64), recordsMax: 4 << 20, id: id}
+	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), consumers: make(map[string]*consumer)}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
 		if err := c.StartNode(uint64(i + 1)); err != nil {
@@ -130,7 +129,7 @@ func (c *Cluster) StartNode(id uint64) error {
 	}
 	n.addr = lis.Addr().String()
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(messageBytesMax), grpc.MaxSendMsgSize(messageBytesMax),
-		grpc.UnaryInterceptor(c.unary), grpc.StreamInterceptor(c.stream))
+		grpc.UnaryInterceptor(interceptor{c}.unary), grpc.StreamInterceptor(interceptor{c}.stream))
 	multiraftv1.RegisterLogServiceServer(n.server, &logService{c: c, node: n.id})
 	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{c: c, node: n.id})
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{c: c, node: n.id})

@@ -22,15 +22,15 @@ type consumerService struct {
 func (c *Cluster) SetConsumerGroup(d *multiraftv1.DescribeConsumerGroupResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.groups[d.GetGroup()] = proto.CloneOf(d)
+	c.coordinator.groups[d.GetGroup()] = proto.CloneOf(d)
 }
 
 func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
-	for _, name := range slices.Sorted(maps.Keys(s.c.groups)) {
-		g := s.c.groups[name]
+	for _, name := range slices.Sorted(maps.Keys(s.c.coordinator.groups)) {
+		g := s.c.coordinator.groups[name]
 		summary := &multiraftv1.ConsumerGroupSummary{Group: name, State: g.GetState(), Members: uint32(len(g.GetMembers())), Coordinator: g.GetCoordinator()}
 		for _, p := range g.GetPositions() {
 			if p.LagMs != nil && p.GetLagMs() >= summary.GetLagMs() {
@@ -45,7 +45,7 @@ func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListC
 func (s *consumerService) DescribeConsumerGroup(_ context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	g := s.c.groups[req.GetGroup()]
+	g := s.c.coordinator.groups[req.GetGroup()]
 	if g == nil {
 		return nil, unknownConsumerGroup()
 	}
@@ -60,8 +60,8 @@ func unknownConsumerGroup() error {
 func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	g := s.c.groups[req.GetGroup()]
-	if err := s.c.mayCommit(g, req); err != nil {
+	g := s.c.coordinator.groups[req.GetGroup()]
+	if err := s.c.coordinator.mayCommit(g, req); err != nil {
 		return nil, err
 	}
 	for _, o := range req.GetOffsets() {
@@ -71,10 +71,10 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 	}
 	if g == nil {
 		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, Coordinator: s.node}
-		s.c.groups[req.GetGroup()] = g
+		s.c.coordinator.groups[req.GetGroup()] = g
 	}
 	for _, o := range req.GetOffsets() {
-		position := s.c.positionOf(g, o)
+		position := s.c.coordinator.positionOf(g, o)
 		position.Committed, position.Metadata = &o.Offset, o.GetMetadata()
 	}
 	return &multiraftv1.CommitOffsetsResponse{}, nil
@@ -85,13 +85,13 @@ func consumerGroupInUse() error {
 }
 
 // positionOf finds or adds the position of a group in a partition.
-func (c *Cluster) positionOf(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
+func (c *groupCoordinator) positionOf(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
 	for _, p := range g.GetPositions() {
 		if p.GetTopicId() == o.GetTopicId() && p.GetPartition() == o.GetPartition() {
 			return p
 		}
 	}
-	added := &multiraftv1.ConsumerPosition{Topic: c.byID(o.GetTopicId()).name, TopicId: o.GetTopicId(), Partition: o.GetPartition()}
+	added := &multiraftv1.ConsumerPosition{Topic: c.cluster.byID(o.GetTopicId()).name, TopicId: o.GetTopicId(), Partition: o.GetPartition()}
 	g.Positions = append(g.Positions, added)
 	slices.SortFunc(g.Positions, func(a, b *multiraftv1.ConsumerPosition) int {
 		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))
@@ -102,12 +102,12 @@ func (c *Cluster) positionOf(g *multiraftv1.DescribeConsumerGroupResponse, o *mu
 func (s *consumerService) DeleteConsumerGroup(_ context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	switch g := s.c.groups[req.GetGroup()]; {
+	switch g := s.c.coordinator.groups[req.GetGroup()]; {
 	case g == nil:
 		return nil, unknownConsumerGroup()
 	case len(g.GetMembers()) > 0:
 		return nil, consumerGroupInUse()
 	}
-	delete(s.c.groups, req.GetGroup())
+	delete(s.c.coordinator.groups, req.GetGroup())
 	return &multiraftv1.DeleteConsumerGroupResponse{}, nil
 }

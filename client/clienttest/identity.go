@@ -49,25 +49,28 @@ func (c *Cluster) SetLogin(user, password string) {
 	}
 }
 
-func (c *Cluster) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := c.meet(ctx); err != nil {
+// interceptor checks the credentials and the cluster ID of every request.
+type interceptor struct{ c *Cluster }
+
+func (i interceptor) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if err := i.meet(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
-func (c *Cluster) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := c.meet(rpc.Context()); err != nil {
+func (i interceptor) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	if err := i.meet(rpc.Context()); err != nil {
 		return err
 	}
 	return handler(srv, rpc)
 }
 
 // meet names the cluster, and refuses a call that names another one, or whose caller can't log in.
-func (c *Cluster) meet(ctx context.Context) error {
-	c.mu.Lock()
-	id, login, recovery := c.id, c.login, c.recovery
-	c.mu.Unlock()
+func (i interceptor) meet(ctx context.Context) error {
+	i.c.mu.Lock()
+	id, login, recovery := i.c.id, i.c.login, i.c.recovery
+	i.c.mu.Unlock()
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return statusOf(refusal(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
 	}

@@ -13,6 +13,14 @@ import (
 // heartbeatMillis is how often members say that they are there.
 const heartbeatMillis = 20
 
+// groupCoordinator holds the consumer groups and assigns partitions to their members. Cluster.mu
+// guards it.
+type groupCoordinator struct {
+	cluster   *Cluster
+	groups    map[string]*multiraftv1.DescribeConsumerGroupResponse // by consumer group name
+	consumers map[string]*consumer                                  // by member ID
+}
+
 // consumer is a member of a group that came by a heartbeat.
 type consumer struct {
 	epoch  int32
@@ -25,9 +33,9 @@ type consumer struct {
 func (c *Cluster) ForgetConsumers(group string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if g := c.groups[group]; g != nil {
+	if g := c.coordinator.groups[group]; g != nil {
 		for _, m := range slices.Clone(g.GetMembers()) {
-			c.forget(g, m.GetMemberId())
+			c.coordinator.forget(g, m.GetMemberId())
 		}
 	}
 }
@@ -36,32 +44,32 @@ func (c *Cluster) ForgetConsumers(group string) {
 func (s *consumerService) ConsumerHeartbeat(_ context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	g := s.c.groups[req.GetGroup()]
+	g := s.c.coordinator.groups[req.GetGroup()]
 	if g == nil {
 		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), Coordinator: s.node}
-		s.c.groups[req.GetGroup()] = g
+		s.c.coordinator.groups[req.GetGroup()] = g
 	}
 	id := req.GetMemberId()
-	m := s.c.consumers[id]
+	m := s.c.coordinator.consumers[id]
 	switch {
 	case req.GetMemberEpoch() == 0:
-		s.c.forget(g, id)
+		s.c.coordinator.forget(g, id)
 		m = &consumer{topics: req.GetTopics()}
-		s.c.consumers[id] = m
+		s.c.coordinator.consumers[id] = m
 		g.Members = append(g.Members, &multiraftv1.ConsumerGroupMember{MemberId: id, ClientId: req.GetClientId()})
 	case m == nil || req.GetMemberEpoch() > m.epoch:
 		return nil, consumerReplaced()
 	case req.GetMemberEpoch() < 0:
-		s.c.forget(g, id)
+		s.c.coordinator.forget(g, id)
 		return &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: req.GetMemberEpoch()}, nil
 	}
 	named := partitions(req.GetReads())
 	m.leaves = slices.DeleteFunc(m.leaves, func(p *multiraftv1.TopicPartition) bool { return !among(p, named) })
-	s.c.deal(g, id)
+	s.c.coordinator.deal(g, id)
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: m.epoch, HeartbeatIntervalMs: heartbeatMillis}
 	for _, p := range m.reads {
 		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{Topic: p.GetTopic(), TopicId: p.GetTopicId(), Partitions: []uint32{p.GetPartition()}})
-		if at := s.c.positionOf(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}); at.Committed != nil && !among(p, named) {
+		if at := s.c.coordinator.positionOf(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}); at.Committed != nil && !among(p, named) {
 			resp.Committed = append(resp.Committed, proto.CloneOf(at))
 		}
 	}
@@ -81,14 +89,14 @@ func consumerReplaced() error {
 	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_REPLACED", "this member was removed from the consumer group", 0))
 }
 
-func (c *Cluster) forget(g *multiraftv1.DescribeConsumerGroupResponse, id string) {
+func (c *groupCoordinator) forget(g *multiraftv1.DescribeConsumerGroupResponse, id string) {
 	delete(c.consumers, id)
 	g.Members = slices.DeleteFunc(g.Members, func(m *multiraftv1.ConsumerGroupMember) bool { return m.GetMemberId() == id })
 	c.show(g)
 }
 
 // deal brings a member as close to its part as the others let it.
-func (c *Cluster) deal(g *multiraftv1.DescribeConsumerGroupResponse, id string) {
+func (c *groupCoordinator) deal(g *multiraftv1.DescribeConsumerGroupResponse, id string) {
 	m := c.consumers[id]
 	part := c.part(g, id)
 	reads := slices.DeleteFunc(slices.Clone(part), func(p *multiraftv1.TopicPartition) bool { return c.taken(g, p, id) || among(p, m.leaves) })
@@ -105,27 +113,27 @@ func (c *Cluster) deal(g *multiraftv1.DescribeConsumerGroupResponse, id string) 
 }
 
 // part is what a member reads in the end.
-func (c *Cluster) part(g *multiraftv1.DescribeConsumerGroupResponse, id string) (all []*multiraftv1.TopicPartition) {
+func (c *groupCoordinator) part(g *multiraftv1.DescribeConsumerGroupResponse, id string) (all []*multiraftv1.TopicPartition) {
 	turn := slices.IndexFunc(g.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return m.GetMemberId() == id })
 	for _, name := range c.consumers[id].topics {
 		for i := range c.partitionsOf(name) {
 			if i%len(g.GetMembers()) == turn {
-				all = append(all, &multiraftv1.TopicPartition{Topic: name, TopicId: c.topics[name].id, Partition: uint32(i)})
+				all = append(all, &multiraftv1.TopicPartition{Topic: name, TopicId: c.cluster.topics[name].id, Partition: uint32(i)})
 			}
 		}
 	}
 	return all
 }
 
-func (c *Cluster) partitionsOf(name string) []*partition {
-	if t := c.topics[name]; t != nil {
+func (c *groupCoordinator) partitionsOf(name string) []*partition {
+	if t := c.cluster.topics[name]; t != nil {
 		return t.partitions
 	}
 	return nil
 }
 
 // taken says that a member other than id has a partition, or may still be reading it.
-func (c *Cluster) taken(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.TopicPartition, id string) bool {
+func (c *groupCoordinator) taken(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.TopicPartition, id string) bool {
 	return slices.ContainsFunc(g.GetMembers(), func(other *multiraftv1.ConsumerGroupMember) bool {
 		m := c.consumers[other.GetMemberId()]
 		return other.GetMemberId() != id && m != nil && (among(p, m.reads) || among(p, m.leaves))
@@ -133,7 +141,7 @@ func (c *Cluster) taken(g *multiraftv1.DescribeConsumerGroupResponse, p *multira
 }
 
 // show has the group described as it is.
-func (c *Cluster) show(g *multiraftv1.DescribeConsumerGroupResponse) {
+func (c *groupCoordinator) show(g *multiraftv1.DescribeConsumerGroupResponse) {
 	for _, p := range g.GetPositions() {
 		p.MemberId = ""
 	}
@@ -151,7 +159,7 @@ func (c *Cluster) show(g *multiraftv1.DescribeConsumerGroupResponse) {
 		}
 		shown.Partitions = m.reads
 		for _, p := range m.reads {
-			if c.byID(p.GetTopicId()) != nil {
+			if c.cluster.byID(p.GetTopicId()) != nil {
 				c.positionOf(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}).MemberId = shown.GetMemberId()
 			}
 		}
@@ -167,7 +175,7 @@ func among(p *multiraftv1.TopicPartition, all []*multiraftv1.TopicPartition) boo
 }
 
 // mayCommit says whether a commit comes from a member, or from who is none while there are none.
-func (c *Cluster) mayCommit(g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest) error {
+func (c *groupCoordinator) mayCommit(g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest) error {
 	m := c.consumers[req.GetMemberId()]
 	switch {
 	case req.GetMemberId() == "" && len(g.GetMembers()) > 0:
