@@ -21,42 +21,43 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if len(req.GetRequestId()) != 16 || req.GetName() == "" || req.GetPartitions() == 0 {
-		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "invalid request ID, topic name or partition count", 0))
+		return nil, statusOf(appendError(codes.InvalidArgument, "INVALID_ARGUMENT", "invalid request ID, topic name or partition count", 0))
 	}
-	if id, ok := s.c.creates[string(req.GetRequestId())]; ok {
-		return &multiraftv1.CreateTopicResponse{TopicId: id, Ready: true, FirstOffsets: s.c.byID(id).first}, nil
+	if id, ok := s.c.createRequests[string(req.GetRequestId())]; ok {
+		return &multiraftv1.CreateTopicResponse{TopicId: id, Ready: true, FirstOffsets: s.c.topicByID(id).firstOffsets}, nil
 	}
 	if int(req.GetReplicas()) > len(s.c.nodes) {
-		return nil, statusOf(refusal(codes.FailedPrecondition, "NOT_ENOUGH_NODES", "the replication factor exceeds the number of nodes", 0))
+		return nil, statusOf(appendError(codes.FailedPrecondition, "NOT_ENOUGH_NODES", "the replication factor exceeds the number of nodes", 0))
 	}
 	if s.c.topics[req.GetName()] != nil {
-		return nil, statusOf(refusal(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists", 0))
+		return nil, statusOf(appendError(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists", 0))
 	}
-	if why := refusedSetting(req); why != "" && !s.c.plainOnly {
-		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
+	if why := invalidSetting(req); why != "" && !s.c.plainOnly {
+		return nil, statusOf(appendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
 	}
 	t := s.c.create(req.GetName(), int(req.GetPartitions()))
 	if t.retention = req.GetRetention(); !s.c.plainOnly {
 		t.settings = req.GetSettings()
-		t.begin(req.GetFirstOffsets())
+		t.setFirstOffsets(req.GetFirstOffsets())
 	}
-	s.c.creates[string(req.GetRequestId())] = t.id
+	s.c.createRequests[string(req.GetRequestId())] = t.id
 	if s.c.faultOf(Call{Node: s.node}) == BreakAfter {
 		return nil, errBroken
 	}
-	return &multiraftv1.CreateTopicResponse{TopicId: t.id, Ready: true, FirstOffsets: t.first}, nil
+	return &multiraftv1.CreateTopicResponse{TopicId: t.id, Ready: true, FirstOffsets: t.firstOffsets}, nil
 }
 
-// begin lets the first records of t get these offsets.
-func (t *topic) begin(offsets []int64) {
-	t.first = offsets
+// setFirstOffsets sets the start offset of each partition of t.
+func (t *topic) setFirstOffsets(offsets []int64) {
+	t.firstOffsets = offsets
 	for i, o := range offsets {
-		t.partitions[i].logStart, t.partitions[i].next = o, o
+		t.partitions[i].logStart, t.partitions[i].nextOffset = o, o
 	}
 }
 
-// refusedSetting says why a setting can't be had; "" = all can. Of what multiraftd judges it knows what depends on the request alone.
-func refusedSetting(req *multiraftv1.CreateTopicRequest) string {
+// invalidSetting returns why a topic config in req is invalid, or "" if all are valid. Unlike
+// multiraftd, it checks only min.insync.replicas.
+func invalidSetting(req *multiraftv1.CreateTopicRequest) string {
 	for _, set := range req.GetSettings() {
 		n, err := strconv.Atoi(set.GetValue())
 		if set.GetName() == "min.insync.replicas" && (err != nil || n > int(req.GetReplicas()/2+1)) {
@@ -69,9 +70,9 @@ func refusedSetting(req *multiraftv1.CreateTopicRequest) string {
 func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	t := s.c.byID(req.GetTopicId())
+	t := s.c.topicByID(req.GetTopicId())
 	if t == nil {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
 	r := &multiraftv1.Retention{RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes()}
 	if req.RetentionMs != nil {
@@ -82,22 +83,22 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 	}
 	t.retention = r
 	if req.Replicas != nil {
-		s.c.resize(t, int(req.GetReplicas()))
+		s.c.setReplicationFactor(t, int(req.GetReplicas()))
 	}
-	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.c.replicasMeant(t))}, nil
+	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.c.replicationFactor(t))}, nil
 }
 
 func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	t := s.c.byID(req.GetTopicId())
+	t := s.c.topicByID(req.GetTopicId())
 	switch {
 	case t == nil:
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case int(req.GetPartitions()) < len(t.partitions):
-		return nil, statusOf(refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "partitions: the partition count cannot be reduced", 0))
+		return nil, statusOf(appendError(codes.InvalidArgument, "INVALID_ARGUMENT", "partitions: the partition count cannot be reduced", 0))
 	}
-	s.c.extend(t, int(req.GetPartitions()))
+	s.c.addPartitions(t, int(req.GetPartitions()))
 	return &multiraftv1.AddPartitionsResponse{TopicId: t.id, Partitions: uint32(len(t.partitions)), Ready: true}, nil
 }
 
@@ -105,17 +106,17 @@ func (s *adminService) DeleteTopic(_ context.Context, req *multiraftv1.DeleteTop
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	resp := &multiraftv1.DeleteTopicResponse{TopicId: req.GetTopicId(), WasDeleted: true}
-	switch t := s.c.byID(req.GetTopicId()); {
+	switch t := s.c.topicByID(req.GetTopicId()); {
 	case t != nil:
 		s.c.delete(t.name)
 		if resp.WasDeleted = false; !req.GetNow() {
 			s.c.deleted = append(s.c.deleted, t)
 			resp.KeptMs = s.c.keepMs
 		}
-	case req.GetNow() && s.c.drop(req.GetTopicId()):
+	case req.GetNow() && s.c.purge(req.GetTopicId()):
 		resp.WasDeleted = false
-	case req.GetTopicId() == 0 || req.GetTopicId() > s.c.created:
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
+	case req.GetTopicId() == 0 || req.GetTopicId() > s.c.lastTopicID:
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
 	if s.c.faultOf(Call{Node: s.node}) == BreakAfter {
 		return nil, errBroken
@@ -128,7 +129,7 @@ func (s *adminService) ListTopics(context.Context, *multiraftv1.ListTopicsReques
 	defer s.c.mu.Unlock()
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.c.topics {
-		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.c.replicasMeant(t)),
+		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.c.replicationFactor(t)),
 			Retention: t.retention, Settings: t.settings})
 	}
 	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -165,12 +166,12 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if req.GetGroupId() != 1 {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_GROUP", "no such Raft group", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_GROUP", "no such Raft group", 0))
 	}
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: 1}
 	for _, n := range s.c.nodes {
 		resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: 1, NodeId: n.id, ReplicaId: n.id, Term: 2, Leader: 1,
-			Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, LastIndex: 9, Commit: 9, Applied: 9, Hash: 0xabc, Voters: s.c.ids(),
+			Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, LastIndex: 9, Commit: 9, Applied: 9, Hash: 0xabc, Voters: s.c.nodeIDs(),
 			Quiet: true, Detail: s.detailOf(n.id)})
 		if n.id == 1 {
 			resp.Replicas[len(resp.Replicas)-1].Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
@@ -179,10 +180,11 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 	return resp, nil
 }
 
-// detailOf is a replica's own account: it has voted for the leader, which knows how far all are.
+// detailOf returns the Raft details of a node's replica. Every replica has voted for node 1, and
+// only that leader reports the progress of the members.
 func (s *adminService) detailOf(node uint64) *multiraftv1.ReplicaDetail {
 	d := &multiraftv1.ReplicaDetail{Vote: 1, Entries: []*multiraftv1.EntrySummary{{Index: 9, Term: 2, Kind: "appends", Appends: 3, Bytes: 120, TimeMs: 1_700_000_000_000}}}
-	for _, id := range s.c.ids() {
+	for _, id := range s.c.nodeIDs() {
 		m := &multiraftv1.MemberProgress{ReplicaId: id, NodeId: id, Voter: true}
 		if node == 1 {
 			m.State, m.Match, m.Next, m.Active = multiraftv1.MemberState_MEMBER_STATE_REPLICATE, 9, 10, true

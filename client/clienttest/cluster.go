@@ -16,10 +16,10 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// clusterID is that of every cluster that Start starts, until SetID.
+// clusterID is the initial ID of a cluster created by Start.
 const clusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
 
-// messageBytesMax is above any batch.
+// messageBytesMax is the gRPC message size limit. It is larger than any batch.
 const messageBytesMax = 64 << 20
 
 // Fault is a failure to inject into one append or read. See [Cluster.SetFault].
@@ -52,42 +52,42 @@ type Call struct {
 
 // Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
-	mu          sync.Mutex
-	nodes       []*node
-	topics      map[string]*topic
-	fault       func(Call) Fault
-	forward     bool
-	producers   int64
-	creates     map[string]uint64 // request id -> topic
-	created     uint64            // topics, deleted ones too
-	deleted     []*topic          // that can be taken back, oldest first
-	keepMs      int64             // for how long they can be, as somebody has set it
-	recordsMax  uint32
-	retryMs     uint32 // see SetRetryAfter; 0 = retryMillis
-	describes   int
-	id          string
-	clock       int64  // see SetTime
-	recovery    string // told in each answer; see SetRecovery
-	login       string // what calls must have as their authorization; "" = anything. See SetLogin
-	plainOnly   bool   // see SetPlainOnly
-	coordinator groupCoordinator
+	mu             sync.Mutex
+	nodes          []*node
+	topics         map[string]*topic
+	fault          func(Call) Fault
+	forward        bool
+	lastProducerID int64
+	createRequests map[string]uint64 // topic ID by CreateTopic request ID
+	lastTopicID    uint64            // number of topics ever created, including deleted ones
+	deleted        []*topic          // topics that can be undeleted, oldest first
+	keepMs         int64             // period set by KeepDeletedTopics
+	recordBytesMax uint32
+	retryMs        uint32 // set by SetRetryAfter; 0 means retryMillis
+	describes      int
+	id             string
+	clock          int64  // Unix time in seconds, set by SetTime
+	recovery       string // recovery number for every response, set by SetRecovery
+	login          string // required authorization header, set by SetLogin; "" if none
+	plainOnly      bool   // set by SetPlainOnly
+	coordinator    groupCoordinator
 }
 
 type topic struct {
-	name       string
-	id         uint64
-	partitions []*partition
-	retention  *multiraftv1.Retention
-	settings   []*multiraftv1.TopicSetting
-	first      []int64 // offsets of the partitions' first records; nil = 0
-	replicas   int     // of each partition, as asked for; 0 = as many as there are nodes
+	name         string
+	id           uint64
+	partitions   []*partition
+	retention    *multiraftv1.Retention
+	settings     []*multiraftv1.TopicSetting
+	firstOffsets []int64 // start offset of each partition; nil means 0
+	replicas     int     // replication factor; 0 means the number of nodes
 }
 
 type node struct {
-	id     uint64
-	addr   string
-	server *grpc.Server // nil while stopped
-	free   func()       // gives back the address of a stopped one; nil = it is not kept
+	id        uint64
+	addr      string
+	server    *grpc.Server // nil while stopped
+	unreserve func()       // releases the port reservation; nil if there is none
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
@@ -98,8 +98,8 @@ func Start(n int) (*Cluster, error) {
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
 // different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
-	c := &Cluster{topics: make(map[string]*topic), creates: make(map[string]uint64), recordsMax: 4 << 20, id: id}
-	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), consumers: make(map[string]*consumer)}
+	c := &Cluster{topics: make(map[string]*topic), createRequests: make(map[string]uint64), recordBytesMax: 4 << 20, id: id}
+	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), members: make(map[string]*groupMember)}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
 		if err := c.StartNode(uint64(i + 1)); err != nil {
@@ -118,9 +118,10 @@ func (c *Cluster) StartNode(id uint64) error {
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
-	if n.free == nil {
-		if addr, free, err := reserve(n.addr); err == nil { // else addr is a host name, or Listen fails as well
-			n.addr, n.free = addr, free
+	if n.unreserve == nil {
+		// On an error, addr is a host name or Listen will fail too.
+		if addr, free, err := reserve(n.addr); err == nil {
+			n.addr, n.unreserve = addr, free
 		}
 	}
 	lis, err := net.Listen("tcp", n.addr)
@@ -138,7 +139,7 @@ func (c *Cluster) StartNode(id uint64) error {
 	return nil
 }
 
-// serve ends when the server is stopped; any other end shows as a node that cannot be reached.
+// serve runs s until it is stopped. It ignores errors, which clients see as an unreachable node.
 func serve(s *grpc.Server, lis net.Listener) { _ = s.Serve(lis) }
 
 // StopNode simulates a crash by stopping a node and breaking its connections. The next running node
@@ -150,7 +151,7 @@ func (c *Cluster) StopNode(id uint64) {
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
 			if p.leader == id {
-				p.leader = c.runningAfter(id)
+				p.leader = c.nextRunningNode(id)
 			}
 		}
 	}
@@ -162,13 +163,13 @@ func (c *Cluster) StopNode(id uint64) {
 }
 
 func (n *node) release() {
-	if n.free != nil {
-		n.free()
-		n.free = nil
+	if n.unreserve != nil {
+		n.unreserve()
+		n.unreserve = nil
 	}
 }
 
-func (c *Cluster) runningAfter(id uint64) uint64 {
+func (c *Cluster) nextRunningNode(id uint64) uint64 {
 	for i := range c.nodes {
 		if n := c.nodes[(int(id)+i)%len(c.nodes)]; n.server != nil {
 			return n.id
@@ -219,7 +220,7 @@ func (c *Cluster) SetForward(on bool) {
 func (c *Cluster) SetRecordBytesMax(n uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recordsMax = n
+	c.recordBytesMax = n
 }
 
 // SetRetryAfter sets the retry delay in the response to a rejected append. The default is 2 ms.
@@ -287,15 +288,15 @@ func (c *Cluster) CreateTopic(name string, partitions int) {
 }
 
 func (c *Cluster) create(name string, partitions int) *topic {
-	c.created++
-	t := &topic{name: name, id: c.created}
-	c.extend(t, partitions)
+	c.lastTopicID++
+	t := &topic{name: name, id: c.lastTopicID}
+	c.addPartitions(t, partitions)
 	c.topics[name] = t
 	return t
 }
 
-// extend gives t more partitions: n with those that it has.
-func (c *Cluster) extend(t *topic, n int) {
+// addPartitions grows t to a total of n partitions.
+func (c *Cluster) addPartitions(t *topic, n int) {
 	for i := len(t.partitions); i < n; i++ {
 		t.partitions = append(t.partitions, newPartition(uint64(i%len(c.nodes)+1), &c.clock))
 	}
@@ -308,16 +309,16 @@ func (c *Cluster) DeleteTopic(name string) {
 	c.delete(name)
 }
 
-// delete ends the topic's readers, too.
+// delete removes a topic and ends its Read streams.
 func (c *Cluster) delete(name string) {
 	for _, p := range c.topics[name].partitions {
-		p.gone = true
+		p.deleted = true
 		close(p.grown)
 		p.grown = make(chan struct{})
 	}
-	for request, id := range c.creates {
+	for request, id := range c.createRequests {
 		if id == c.topics[name].id {
-			delete(c.creates, request)
+			delete(c.createRequests, request)
 		}
 	}
 	delete(c.topics, name)
@@ -334,7 +335,7 @@ func (c *Cluster) MoveLeader(name string, partition int, leader uint64) {
 func (c *Cluster) ForgetProducers(name string, partition int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.topics[name].partitions[partition].sessions)
+	clear(c.topics[name].partitions[partition].producers)
 }
 
 // Topics returns the names of all topics, sorted.
@@ -350,7 +351,7 @@ func (c *Cluster) Records(name string, partition int) ([]recordbatch.Record, err
 	defer c.mu.Unlock()
 	var all []recordbatch.Record
 	for _, b := range c.topics[name].partitions[partition].batches {
-		plain, err := inflated(b)
+		plain, err := decompress(b)
 		if err != nil {
 			return nil, err
 		}
@@ -389,7 +390,7 @@ func (c *Cluster) faultOf(call Call) Fault {
 	return c.fault(call)
 }
 
-func (c *Cluster) byID(id uint64) *topic {
+func (c *Cluster) topicByID(id uint64) *topic {
 	for _, t := range c.topics {
 		if t.id == id {
 			return t

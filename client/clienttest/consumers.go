@@ -53,20 +53,20 @@ func (s *consumerService) DescribeConsumerGroup(_ context.Context, req *multiraf
 }
 
 func unknownConsumerGroup() error {
-	return statusOf(refusal(codes.NotFound, "UNKNOWN_CONSUMER_GROUP", "no such consumer group", 0))
+	return statusOf(appendError(codes.NotFound, "UNKNOWN_CONSUMER_GROUP", "no such consumer group", 0))
 }
 
-// CommitOffsets begins a group that there is not, as multiraftd does.
+// CommitOffsets creates the consumer group if it does not exist, as multiraftd does.
 func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	g := s.c.coordinator.groups[req.GetGroup()]
-	if err := s.c.coordinator.mayCommit(g, req); err != nil {
+	if err := s.c.coordinator.checkCommit(g, req); err != nil {
 		return nil, err
 	}
 	for _, o := range req.GetOffsets() {
-		if t := s.c.byID(o.GetTopicId()); t == nil || int(o.GetPartition()) >= len(t.partitions) {
-			return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
+		if t := s.c.topicByID(o.GetTopicId()); t == nil || int(o.GetPartition()) >= len(t.partitions) {
+			return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 		}
 	}
 	if g == nil {
@@ -81,17 +81,18 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 }
 
 func consumerGroupInUse() error {
-	return statusOf(refusal(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
+	return statusOf(appendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
 }
 
-// positionOf finds or adds the position of a group in a partition.
+// positionOf returns the position of consumer group g in the partition of o, adding it if
+// necessary.
 func (c *groupCoordinator) positionOf(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
 	for _, p := range g.GetPositions() {
 		if p.GetTopicId() == o.GetTopicId() && p.GetPartition() == o.GetPartition() {
 			return p
 		}
 	}
-	added := &multiraftv1.ConsumerPosition{Topic: c.cluster.byID(o.GetTopicId()).name, TopicId: o.GetTopicId(), Partition: o.GetPartition()}
+	added := &multiraftv1.ConsumerPosition{Topic: c.cluster.topicByID(o.GetTopicId()).name, TopicId: o.GetTopicId(), Partition: o.GetPartition()}
 	g.Positions = append(g.Positions, added)
 	slices.SortFunc(g.Positions, func(a, b *multiraftv1.ConsumerPosition) int {
 		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))

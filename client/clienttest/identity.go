@@ -53,35 +53,36 @@ func (c *Cluster) SetLogin(user, password string) {
 type interceptor struct{ c *Cluster }
 
 func (i interceptor) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := i.meet(ctx); err != nil {
+	if err := i.checkRequest(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
 func (i interceptor) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := i.meet(rpc.Context()); err != nil {
+	if err := i.checkRequest(rpc.Context()); err != nil {
 		return err
 	}
 	return handler(srv, rpc)
 }
 
-// meet names the cluster, and refuses a call that names another one, or whose caller can't log in.
-func (i interceptor) meet(ctx context.Context) error {
+// checkRequest rejects a request with wrong credentials or for another cluster. It also adds the
+// cluster ID and recovery number to the response header.
+func (i interceptor) checkRequest(ctx context.Context) error {
 	i.c.mu.Lock()
 	id, login, recovery := i.c.id, i.c.login, i.c.recovery
 	i.c.mu.Unlock()
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
-		return statusOf(refusal(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
+		return statusOf(appendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
 	}
 	if id == "" {
 		return nil
 	}
-	told := metadata.Pairs(clusterKey, id)
+	header := metadata.Pairs(clusterKey, id)
 	if recovery != "" {
-		told.Set(recoveryKey, recovery)
+		header.Set(recoveryKey, recovery)
 	}
-	if err := grpc.SetHeader(ctx, told); err != nil {
+	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
 	for _, wanted := range metadata.ValueFromIncomingContext(ctx, clusterKey) {

@@ -21,7 +21,7 @@ import (
 
 const retryMillis = 2
 
-// errBroken ends a stream as a lost connection does.
+// errBroken ends an RPC with the status of a lost connection.
 var errBroken = status.Error(codes.Unavailable, "clienttest: connection broken")
 
 type logService struct {
@@ -33,8 +33,8 @@ type logService struct {
 func (s *logService) InitProducer(context.Context, *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	s.c.producers++
-	return &multiraftv1.InitProducerResponse{ProducerId: s.c.producers}, nil
+	s.c.lastProducerID++
+	return &multiraftv1.InitProducerResponse{ProducerId: s.c.lastProducerID}, nil
 }
 
 func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
@@ -84,25 +84,26 @@ func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnce
 	return &multiraftv1.AppendOnceResponse{Receipt: res.GetReceipt()}, nil
 }
 
-// append handles one item: a result, nothing (never answered), or an error that ends the stream.
+// append handles one item. A nil result means that the item gets no response, and an error ends the
+// stream.
 func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendResult, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	p, refused := s.locate(item)
+	p, refused := s.findPartition(item)
 	fault := None
 	if refused == nil {
 		fault = s.c.faultOf(Call{Node: s.node, Partition: item.GetPartition()})
-		refused = s.refuse(p, fault)
+		refused = s.checkAppend(p, fault)
 	}
 	if refused == nil && s.c.plainOnly && isCompressed(item.GetBatch()) {
-		refused = refusal(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "compressed batches are not accepted until the cluster upgrade is finalized", 0)
+		refused = appendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "compressed batches are not accepted until the cluster upgrade is finalized", 0)
 	}
 	if fault == BreakBefore {
 		return nil, errBroken
 	}
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
-		receipt, refused = p.append(item.GetPartition(), content(item))
+		receipt, refused = p.append(item.GetPartition(), encodedBatch(item))
 	}
 	switch fault {
 	case BreakAfter:
@@ -110,7 +111,7 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 	case SwallowedReply:
 		return nil, nil
 	case UnknownStored:
-		receipt, refused = nil, refusal(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
+		receipt, refused = nil, appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
 	}
 	if refused != nil {
 		if refused.GetRetryAfterMs() > 0 && s.c.retryMs > 0 {
@@ -121,7 +122,7 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 	return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Receipt{Receipt: receipt}}, nil
 }
 
-func content(item *multiraftv1.AppendItem) []byte {
+func encodedBatch(item *multiraftv1.AppendItem) []byte {
 	if item.GetRecords() == nil {
 		return item.GetBatch()
 	}
@@ -131,50 +132,50 @@ func content(item *multiraftv1.AppendItem) []byte {
 	}
 	b, err := recordbatch.Encode(nil, recordbatch.None, rs)
 	if err != nil {
-		return nil // refused as an invalid batch
+		return nil // the partition rejects nil as an invalid batch
 	}
 	return b
 }
 
-func (s *logService) locate(item *multiraftv1.AppendItem) (*partition, *multiraftv1.AppendError) {
-	t := s.c.byID(item.GetTopicId())
+func (s *logService) findPartition(item *multiraftv1.AppendItem) (*partition, *multiraftv1.AppendError) {
+	t := s.c.topicByID(item.GetTopicId())
 	if t == nil {
-		return nil, refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0)
+		return nil, appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0)
 	}
 	if int(item.GetPartition()) >= len(t.partitions) {
-		return nil, refusal(codes.NotFound, "UNKNOWN_PARTITION", "no such partition", 0)
+		return nil, appendError(codes.NotFound, "UNKNOWN_PARTITION", "no such partition", 0)
 	}
 	return t.partitions[item.GetPartition()], nil
 }
 
-func (s *logService) refuse(p *partition, f Fault) *multiraftv1.AppendError {
+func (s *logService) checkAppend(p *partition, f Fault) *multiraftv1.AppendError {
 	switch {
 	case f == NoLeader || p.leader == 0:
-		return refusal(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis)
+		return appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis)
 	case f == NotLeader || p.leader != s.node && !s.c.forward:
-		e := refusal(codes.Unavailable, "NOT_LEADER", "another node is the leader", retryMillis)
+		e := appendError(codes.Unavailable, "NOT_LEADER", "another node is the leader", retryMillis)
 		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leader, 10), "leader_addr": s.c.nodes[p.leader-1].addr}
 		return e
 	case f == Overloaded:
-		return refusal(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", retryMillis)
+		return appendError(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", retryMillis)
 	case f == DiskFull:
-		return refusal(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillis)
+		return appendError(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillis)
 	case f == TooLarge:
-		return refusal(codes.InvalidArgument, "BATCH_TOO_LARGE", "the batch is too large", 0)
+		return appendError(codes.InvalidArgument, "BATCH_TOO_LARGE", "the batch is too large", 0)
 	case f == Denied:
 		return denied("write")
 	case f == UnknownLost:
-		return refusal(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
+		return appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
 	}
 	return nil
 }
 
-// denied is what multiraftd says to who may not do something with a topic.
+// denied returns the error for a topic operation that no ACL allows.
 func denied(operation string) *multiraftv1.AppendError {
-	return refusal(codes.PermissionDenied, "NOT_ALLOWED", "User:test may not "+operation+" this topic: no ACL allows it", 0)
+	return appendError(codes.PermissionDenied, "NOT_ALLOWED", "User:test may not "+operation+" this topic: no ACL allows it", 0)
 }
 
-// statusOf is the error of a unary call for what the stream says in an item.
+// statusOf converts the error of an append item to the equivalent gRPC status error.
 func statusOf(e *multiraftv1.AppendError) error {
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: e.GetReason(), Domain: "multiraft", Metadata: e.GetMetadata()}}
 	if ms := e.GetRetryAfterMs(); ms > 0 {
@@ -193,19 +194,19 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 	s.c.describes++
 	t := s.c.topics[req.GetName()]
 	if req.GetTopicId() != 0 {
-		t = s.c.byID(req.GetTopicId())
+		t = s.c.topicByID(req.GetTopicId())
 	}
 	if t == nil {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
 	}
-	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.c.recordsMax,
+	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.c.recordBytesMax,
 		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.c.plainOnly, Settings: t.settings}
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue
 		}
 		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{Partition: uint32(i), GroupId: uint64(i + 2),
-			Leader: p.leader, Term: 1, Replicas: s.c.replicasOf(p), HighWatermark: p.next, LogStart: p.logStart})
+			Leader: p.leader, Term: 1, Replicas: s.c.replicasOf(p), HighWatermark: p.nextOffset, LogStart: p.logStart})
 	}
 	for _, n := range s.c.nodes {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr})
@@ -213,7 +214,7 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 	return resp, nil
 }
 
-func (c *Cluster) ids() (ids []uint64) {
+func (c *Cluster) nodeIDs() (ids []uint64) {
 	for _, n := range c.nodes {
 		ids = append(ids, n.id)
 	}

@@ -10,51 +10,52 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// leaderEpoch is that of all leaders.
+// leaderEpoch is the constant leader epoch of all partitions.
 const leaderEpoch = 1
 
-// windowBatches is how many batches a partition remembers of each producer.
+// windowBatches is how many batches per producer a partition keeps for deduplication.
 const windowBatches = 5
 
-// partition is a log. It has no lock: the cluster's guards it.
+// partition is the in-memory log of one partition. Cluster.mu guards it.
 type partition struct {
-	leader   uint64
-	next     int64
-	logStart int64
-	batches  [][]byte
-	sessions map[int64]*session
-	replicas []uint64      // nodes; nil = all
-	moves    uint64        // how often it was moved
-	gone     bool          // its topic is deleted
-	grown    chan struct{} // closed and replaced when batches grows
-	clock    *int64        // the cluster's, see SetTime
+	leader     uint64
+	nextOffset int64
+	logStart   int64
+	batches    [][]byte
+	producers  map[int64]*producerState
+	replicas   []uint64      // node IDs; nil means all nodes
+	moves      uint64        // number of times the partition was moved
+	deleted    bool          // whether the topic has been deleted
+	grown      chan struct{} // closed and replaced when a batch is added
+	clock      *int64        // points to Cluster.clock
 }
 
-type session struct {
-	epoch int16
-	next  int32
-	last  []stored
+type producerState struct {
+	epoch        int16
+	nextSequence int32
+	recent       []storedBatch
 }
 
-type stored struct {
+type storedBatch struct {
 	sequence int32
 	count    int
 	offset   int64
 }
 
 func newPartition(leader uint64, clock *int64) *partition {
-	return &partition{leader: leader, clock: clock, sessions: make(map[int64]*session), grown: make(chan struct{})}
+	return &partition{leader: leader, clock: clock, producers: make(map[int64]*producerState), grown: make(chan struct{})}
 }
 
-// append judges a batch as multiraftd's partition machine does. It is stored as it came, compressed or not.
+// append validates and deduplicates a batch like multiraftd's partition state machine, and stores
+// it with its compression unchanged.
 func (p *partition) append(number uint32, b []byte) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
 	info, err := validate(b)
 	if err != nil {
-		return nil, refusal(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
+		return nil, appendError(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
 	}
 	receipt := &multiraftv1.Receipt{Partition: number, Count: uint32(info.Count), Term: 1, Index: uint64(len(p.batches) + 2), FsyncedReplicas: 2}
 	if info.ProducerID >= 0 {
-		offset, duplicate, refused := p.judge(info)
+		offset, duplicate, refused := p.checkSequence(info)
 		if refused != nil {
 			return nil, refused
 		}
@@ -63,21 +64,21 @@ func (p *partition) append(number uint32, b []byte) (*multiraftv1.Receipt, *mult
 			return receipt, nil
 		}
 	}
-	receipt.FirstOffset = p.next
+	receipt.FirstOffset = p.nextOffset
 	p.store(b, info)
 	return receipt, nil
 }
 
 func validate(b []byte) (recordbatch.Info, error) {
-	plain, err := inflated(b)
+	plain, err := decompress(b)
 	if err != nil {
 		return recordbatch.Info{}, err
 	}
 	return recordbatch.Validate(plain, recordbatch.Limits{RecordBytesMax: messageBytesMax, BatchBytesMax: messageBytesMax})
 }
 
-// inflated returns a batch without compression.
-func inflated(b []byte) ([]byte, error) {
+// decompress returns the uncompressed form of a batch.
+func decompress(b []byte) ([]byte, error) {
 	if !isCompressed(b) {
 		return b, nil
 	}
@@ -91,39 +92,39 @@ func isCompressed(b []byte) bool {
 
 func (p *partition) store(b []byte, info recordbatch.Info) {
 	b = slices.Clone(b)
-	recordbatch.SetBase(b, p.next, max(leaderEpoch, int32(*p.clock)))
+	recordbatch.SetBase(b, p.nextOffset, max(leaderEpoch, int32(*p.clock)))
 	p.batches = append(p.batches, b)
-	p.next += int64(info.Count)
+	p.nextOffset += int64(info.Count)
 	close(p.grown)
 	p.grown = make(chan struct{})
 }
 
-func (p *partition) judge(info recordbatch.Info) (offset int64, duplicate bool, refused *multiraftv1.AppendError) {
-	s, known := p.sessions[info.ProducerID]
+func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicate bool, refused *multiraftv1.AppendError) {
+	s, known := p.producers[info.ProducerID]
 	switch {
 	case !known && info.BaseSequence != 0:
-		return 0, false, refusal(codes.FailedPrecondition, "UNKNOWN_PRODUCER", "the first batch of a new producer must have sequence number 0", 0)
+		return 0, false, appendError(codes.FailedPrecondition, "UNKNOWN_PRODUCER", "the first batch of a new producer must have sequence number 0", 0)
 	case !known:
-		s = &session{epoch: info.Epoch}
-		p.sessions[info.ProducerID] = s
+		s = &producerState{epoch: info.Epoch}
+		p.producers[info.ProducerID] = s
 	case info.Epoch < s.epoch:
-		return 0, false, refusal(codes.FailedPrecondition, "PRODUCER_FENCED", "the producer was fenced by a newer epoch", 0)
+		return 0, false, appendError(codes.FailedPrecondition, "PRODUCER_FENCED", "the producer was fenced by a newer epoch", 0)
 	}
-	for _, l := range s.last {
+	for _, l := range s.recent {
 		if l.sequence == info.BaseSequence && l.count == info.Count {
 			return l.offset, true, nil
 		}
 	}
-	if info.BaseSequence != s.next {
-		return 0, false, refusal(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.next), 0)
+	if info.BaseSequence != s.nextSequence {
+		return 0, false, appendError(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)
 	}
-	s.next = recordbatch.NextSequence(info.BaseSequence, info.Count)
-	s.last = append(s.last, stored{info.BaseSequence, info.Count, p.next})
-	s.last = s.last[max(0, len(s.last)-windowBatches):]
+	s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
+	s.recent = append(s.recent, storedBatch{info.BaseSequence, info.Count, p.nextOffset})
+	s.recent = s.recent[max(0, len(s.recent)-windowBatches):]
 	return 0, false, nil
 }
 
-func refusal(code codes.Code, reason, message string, retryMillis uint32) *multiraftv1.AppendError {
+func appendError(code codes.Code, reason, message string, retryMillis uint32) *multiraftv1.AppendError {
 	return &multiraftv1.AppendError{Code: int32(code), Reason: reason, Message: message, RetryAfterMs: retryMillis}
 }
 

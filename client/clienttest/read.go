@@ -13,19 +13,19 @@ import (
 
 const readBytesDefault = 1 << 20
 
-// reading is one Read stream.
-type reading struct {
-	s         *logService
-	p         *partition
-	number    uint32
-	next, end int64 // end -1 = follow
-	bytesMax  int
-	inflates  bool // the client can
-	times     bool // the client wants to know when batches were stored
+// readStream is the state of one Read stream.
+type readStream struct {
+	s              *logService
+	p              *partition
+	partitionID    uint32
+	next, end      int64 // end is -1 for a following read
+	bytesMax       int
+	sendCompressed bool // whether to send compressed batches as stored
+	logTimes       bool // whether the client requested log times
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
-	r, first, err := s.begin(req)
+	r, first, err := s.startRead(req)
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreaming
 		return err
 	}
 	for r.end < 0 || r.next < r.end {
-		resp, wait, err := r.chunk()
+		resp, wait, err := r.nextResponse()
 		if err != nil {
 			return err
 		}
@@ -52,22 +52,22 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreaming
 	return nil
 }
 
-func (s *logService) begin(req *multiraftv1.ReadRequest) (*reading, *multiraftv1.ReadResponse, error) {
+func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *multiraftv1.ReadResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	p, refused := s.locate(&multiraftv1.AppendItem{TopicId: req.GetTopicId(), Partition: req.GetPartition()})
+	p, refused := s.findPartition(&multiraftv1.AppendItem{TopicId: req.GetTopicId(), Partition: req.GetPartition()})
 	if refused != nil {
 		return nil, nil, statusOf(refused)
 	}
 	switch s.c.faultOf(Call{Node: s.node, Read: true, Partition: req.GetPartition()}) {
 	case NoLeader:
-		return nil, nil, statusOf(refusal(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis))
+		return nil, nil, statusOf(appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis))
 	case Behind:
-		return nil, nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
+		return nil, nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case Denied:
 		return nil, nil, statusOf(denied("read"))
 	}
-	r := &reading{s: s, p: p, number: req.GetPartition(), end: p.next, bytesMax: int(req.GetMaxBytes()), inflates: req.GetTakesCompressed() && !s.c.plainOnly, times: req.GetLogTimes()}
+	r := &readStream{s: s, p: p, partitionID: req.GetPartition(), end: p.nextOffset, bytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.c.plainOnly, logTimes: req.GetLogTimes()}
 	if r.bytesMax == 0 {
 		r.bytesMax = readBytesDefault
 	}
@@ -77,53 +77,54 @@ func (s *logService) begin(req *multiraftv1.ReadRequest) (*reading, *multiraftv1
 	if req.GetFollow() {
 		r.end = -1
 	}
-	if refused := r.position(req); refused != nil {
+	if refused := r.seek(req); refused != nil {
 		return nil, nil, statusOf(refused)
 	}
-	return r, &multiraftv1.ReadResponse{NextOffset: r.next, HighWatermark: p.next, LogStart: p.logStart, EndOffset: r.end}, nil
+	return r, &multiraftv1.ReadResponse{NextOffset: r.next, HighWatermark: p.nextOffset, LogStart: p.logStart, EndOffset: r.end}, nil
 }
 
-func (r *reading) position(req *multiraftv1.ReadRequest) *multiraftv1.AppendError {
+func (r *readStream) seek(req *multiraftv1.ReadRequest) *multiraftv1.AppendError {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		r.next = from.Offset
 	case *multiraftv1.ReadRequest_TimestampMs:
-		r.next = r.p.at(from.TimestampMs)
+		r.next = r.p.offsetAt(from.TimestampMs)
 	case *multiraftv1.ReadRequest_Position:
 		r.next = r.p.logStart
 		if from.Position == multiraftv1.Position_POSITION_END {
-			r.next = r.p.next
+			r.next = r.p.nextOffset
 		}
 	default:
-		return refusal(codes.InvalidArgument, "INVALID_ARGUMENT", "the read request must set the from field", 0)
+		return appendError(codes.InvalidArgument, "INVALID_ARGUMENT", "the read request must set the from field", 0)
 	}
-	if r.next < r.p.logStart || r.next > r.p.next {
+	if r.next < r.p.logStart || r.next > r.p.nextOffset {
 		return r.outOfRange()
 	}
 	return nil
 }
 
-func (r *reading) outOfRange() *multiraftv1.AppendError {
-	e := refusal(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "the requested offset is out of range", 0)
-	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.p.logStart, 10), "high_watermark": strconv.FormatInt(r.p.next, 10)}
+func (r *readStream) outOfRange() *multiraftv1.AppendError {
+	e := appendError(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "the requested offset is out of range", 0)
+	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.p.logStart, 10), "high_watermark": strconv.FormatInt(r.p.nextOffset, 10)}
 	return e
 }
 
-// at is the first offset of a batch stored at or after a time.
-func (p *partition) at(millis int64) int64 {
+// offsetAt returns the base offset of the first batch with a timestamp of at least millis, or the
+// end offset if there is none.
+func (p *partition) offsetAt(millis int64) int64 {
 	for _, b := range p.batches {
 		if info, err := recordbatch.ParseHeader(b); err == nil && info.MaxTimestamp >= millis {
 			return info.BaseOffset
 		}
 	}
-	return p.next
+	return p.nextOffset
 }
 
-// chunk is the next response, or a channel to wait on.
-func (r *reading) chunk() (*multiraftv1.ReadResponse, chan struct{}, error) {
+// nextResponse returns the next response or, if there are no new batches, a channel to wait on.
+func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, error) {
 	r.s.c.mu.Lock()
 	defer r.s.c.mu.Unlock()
-	switch r.s.c.faultOf(Call{Node: r.s.node, Read: true, Partition: r.number}) {
+	switch r.s.c.faultOf(Call{Node: r.s.node, Read: true, Partition: r.partitionID}) {
 	case BreakBefore, BreakAfter:
 		return nil, nil, errBroken
 	case Denied:
@@ -131,13 +132,13 @@ func (r *reading) chunk() (*multiraftv1.ReadResponse, chan struct{}, error) {
 	case Truncated:
 		r.p.truncate()
 	}
-	if r.p.gone {
+	if r.p.deleted {
 		return nil, nil, errBroken
 	}
 	if r.next < r.p.logStart {
 		return nil, nil, statusOf(r.outOfRange())
 	}
-	resp := &multiraftv1.ReadResponse{HighWatermark: r.p.next, LogStart: r.p.logStart, EndOffset: r.end}
+	resp := &multiraftv1.ReadResponse{HighWatermark: r.p.nextOffset, LogStart: r.p.logStart, EndOffset: r.end}
 	bytes := 0
 	for _, b := range r.p.batches {
 		info, err := recordbatch.ParseHeader(b)
@@ -150,12 +151,12 @@ func (r *reading) chunk() (*multiraftv1.ReadResponse, chan struct{}, error) {
 		if len(resp.Batches) > 0 && (bytes+len(b) > r.bytesMax || r.end >= 0 && r.next >= r.end) {
 			break
 		}
-		if !r.inflates {
-			if b, err = inflated(b); err != nil {
+		if !r.sendCompressed {
+			if b, err = decompress(b); err != nil {
 				return nil, nil, err
 			}
 		}
-		if !r.times && info.LeaderEpoch != leaderEpoch {
+		if !r.logTimes && info.LeaderEpoch != leaderEpoch {
 			b = slices.Clone(b)
 			recordbatch.SetBase(b, info.BaseOffset, leaderEpoch)
 		}

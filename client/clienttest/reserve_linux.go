@@ -28,7 +28,7 @@ func reserve(addr string) (bound string, free func(), err error) {
 		to, err = syscall.Getsockname(fd)
 	}
 	if err != nil {
-		_ = syscall.Close(fd) // there is a better error
+		_ = syscall.Close(fd) // the earlier error is more useful
 		return "", nil, err
 	}
 	var port int
@@ -38,5 +38,6 @@ func reserve(addr string) (bound string, free func(), err error) {
 	case *syscall.SockaddrInet6:
 		port = to.Port
 	}
-	return netip.AddrPortFrom(at.Addr(), uint16(port)).String(), func() { _ = syscall.Close(fd) }, nil // nothing was written to it
+	// Close errors do not matter, because nothing was written to the socket.
+	return netip.AddrPortFrom(at.Addr(), uint16(port)).String(), func() { _ = syscall.Close(fd) }, nil
 }

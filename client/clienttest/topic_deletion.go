@@ -10,8 +10,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// drop forgets a deleted topic, and returns false when there is none.
-func (c *Cluster) drop(id uint64) bool {
+// purge permanently removes a deleted topic, and reports whether it existed.
+func (c *Cluster) purge(id uint64) bool {
 	before := len(c.deleted)
 	c.deleted = slices.DeleteFunc(c.deleted, func(t *topic) bool { return t.id == id })
 	return len(c.deleted) < before
@@ -22,16 +22,16 @@ func (s *adminService) UndeleteTopic(_ context.Context, req *multiraftv1.Undelet
 	defer s.c.mu.Unlock()
 	i := slices.IndexFunc(s.c.deleted, func(t *topic) bool { return t.id == req.GetTopicId() })
 	if i < 0 {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no deleted topic named "+req.GetName()+" can be undeleted", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no deleted topic named "+req.GetName()+" can be undeleted", 0))
 	}
 	t := s.c.deleted[i]
 	name := cmp.Or(req.GetNewName(), t.name)
 	if s.c.topics[name] != nil {
-		return nil, statusOf(refusal(codes.AlreadyExists, "TOPIC_EXISTS", "a topic named "+name+" already exists", 0))
+		return nil, statusOf(appendError(codes.AlreadyExists, "TOPIC_EXISTS", "a topic named "+name+" already exists", 0))
 	}
-	s.c.drop(t.id)
+	s.c.purge(t.id)
 	for _, p := range t.partitions {
-		p.gone = false
+		p.deleted = false
 	}
 	t.name, s.c.topics[name] = name, t
 	return &multiraftv1.UndeleteTopicResponse{TopicId: t.id, Name: name, Ready: true}, nil
@@ -43,7 +43,7 @@ func (s *adminService) ListDeletedTopics(context.Context, *multiraftv1.ListDelet
 	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: s.c.keepMs}
 	for i, t := range slices.Backward(s.c.deleted) {
 		at := int64(i+1) * 1000
-		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.c.replicasMeant(t)),
+		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.c.replicationFactor(t)),
 			DeletedMs: at, EndsMs: at + s.c.keepMs, RecordBytes: 5})
 	}
 	slices.SortStableFunc(resp.Topics, func(a, b *multiraftv1.DeletedTopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })

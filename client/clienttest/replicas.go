@@ -9,31 +9,32 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// replicasMeant is how many replicas each partition of a topic should have.
-func (c *Cluster) replicasMeant(t *topic) int { return cmp.Or(t.replicas, len(c.nodes)) }
+// replicationFactor returns how many replicas each partition of t should have.
+func (c *Cluster) replicationFactor(t *topic) int { return cmp.Or(t.replicas, len(c.nodes)) }
 
 func (c *Cluster) replicasOf(p *partition) []uint64 {
 	if p.replicas != nil {
 		return p.replicas
 	}
-	return c.ids()
+	return c.nodeIDs()
 }
 
-// resize brings all partitions to a number of replicas, at once.
-func (c *Cluster) resize(t *topic, replicas int) {
+// setReplicationFactor immediately gives every partition of t that number of replicas.
+func (c *Cluster) setReplicationFactor(t *topic, replicas int) {
 	t.replicas = replicas
 	for _, p := range t.partitions {
-		p.replicas = c.ids()[:min(replicas, len(c.nodes))]
+		p.replicas = c.nodeIDs()[:min(replicas, len(c.nodes))]
 	}
 }
 
-// MovePartition moves at once, and takes fewer nodes than there were, as multiraftd does.
+// MovePartition completes the move immediately. Like multiraftd, it accepts fewer nodes than the
+// partition had.
 func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	t := s.c.topics[req.GetTopic()]
 	if t == nil || int(req.GetPartition()) >= len(t.partitions) {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 	}
 	p := t.partitions[req.GetPartition()]
 	if len(req.GetNodes()) > 0 {
@@ -43,13 +44,13 @@ func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePar
 	return &multiraftv1.MovePartitionResponse{TargetId: p.moves, Done: true, Voters: s.c.replicasOf(p)}, nil
 }
 
-// TransferLeader has a node lead at once.
+// TransferLeader completes the transfer immediately.
 func (s *adminService) TransferLeader(_ context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	t := s.c.topics[req.GetTopic()]
 	if t == nil || int(req.GetPartition()) >= len(t.partitions) {
-		return nil, statusOf(refusal(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
+		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 	}
 	t.partitions[req.GetPartition()].leader = req.GetNodeId()
 	return &multiraftv1.TransferLeaderResponse{Leader: req.GetNodeId()}, nil
