@@ -11,10 +11,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// usersSince is the version of a cluster from which on it has users and rules.
-const usersSince = 5
+// usersMinVersion is the first cluster version that supports users and ACLs.
+const usersMinVersion = 5
 
-// Most of what a cluster has.
+// Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax         = 100_000
 	mechanismsMax    = 2
@@ -87,35 +87,35 @@ func (a *Access) check() error {
 		return nil
 	}
 	if len(a.Users) > usersMax || len(a.Rules) > usersMax {
-		return damaged(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
+		return corruptError(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
 	}
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return damaged(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, ruleNameBytesMax, mechanismsMax)
+			return corruptError(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, ruleNameBytesMax, mechanismsMax)
 		}
 		for _, k := range u.Keys {
 			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {
-				return damaged(manifestName, "the SCRAM credentials of user %.80q are too long", u.Name)
+				return corruptError(manifestName, "the SCRAM credentials of user %.80q are too long", u.Name)
 			}
 		}
 	}
 	return nil
 }
 
-// readAccess notes who may do what, where there are users or rules.
-func (b *run) readAccess(ctx context.Context, m *Manifest) error {
-	if b.options.NoUsers || b.version < usersSince {
+// readAccess adds the cluster's users, ACLs and quotas to m, if it has any.
+func (b *backupRun) readAccess(ctx context.Context, m *Manifest) error {
+	if b.options.NoUsers || b.clusterVersion < usersMinVersion {
 		return nil
 	}
-	ask, cancel := withTimeout(ctx, b.options.Timeout)
+	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
-	users, err := b.client.UsersWithKeys(ask)
+	users, err := b.client.UsersWithKeys(callCtx)
 	if errors.Is(err, client.NotAllowed) {
-		users, err = b.client.ListUsers(ask)
+		users, err = b.client.ListUsers(callCtx)
 	}
 	var rules []*multiraftv1.AccessRule
 	if err == nil {
-		rules, err = b.client.ListRules(ask, "")
+		rules, err = b.client.ListRules(callCtx, "")
 	}
 	switch {
 	case errors.Is(err, client.NotAllowed):
@@ -130,7 +130,7 @@ func (b *run) readAccess(ctx context.Context, m *Manifest) error {
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
 		b.note("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
-	b.progress.moves.Add(1)
+	b.progress.steps.Add(1)
 	return nil
 }
 
@@ -181,18 +181,19 @@ const (
 	UsersLeft
 )
 
-// admit restores users, rules and quotas. It comes last: nobody gets in before the records are there.
-func (r *restore) admit(ctx context.Context) error {
+// restoreAccess restores users, ACLs and quotas. It runs last, so that no restored user can connect
+// before the records are in place.
+func (r *restoreRun) restoreAccess(ctx context.Context) error {
 	a := r.manifest.Access
 	if a == nil || r.options.Users == UsersLeft || r.options.Users == UsersIfNone && len(r.options.Topics) > 0 {
 		return nil
 	}
-	ask, cancel := withTimeout(ctx, r.options.Timeout)
+	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	there, err := r.client.ListUsers(ask)
+	existing, err := r.client.ListUsers(callCtx)
 	var rules []*multiraftv1.AccessRule
 	if err == nil {
-		rules, err = r.client.ListRules(ask, "")
+		rules, err = r.client.ListRules(callCtx, "")
 	}
 	switch {
 	case errors.Is(err, client.NotAllowed) && r.options.Users == UsersIfNone:
@@ -200,17 +201,17 @@ func (r *restore) admit(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("cannot restore users and ACLs: %w", err)
-	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(there.GetUsers()) > 1):
-		if !allThere(a, there, rules) {
+	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(existing.GetUsers()) > 1):
+		if !hasAllAccess(a, existing, rules) {
 			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; use --users add to add the missing ones from the backup")
 		}
 		return nil
 	}
-	return r.admitThose(ask, a, there)
+	return r.addMissingAccess(callCtx, a, existing)
 }
 
-// allThere says whether the cluster has all users and rules of the backup: then there is nothing to tell.
-func allThere(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
+// hasAllAccess reports whether the cluster already has every user and ACL in the backup.
+func hasAllAccess(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
 	now := accessOf(users, rules)
 	return !slices.ContainsFunc(a.Rules, func(r Rule) bool { return !slices.Contains(now.Rules, r) }) &&
 		!slices.ContainsFunc(a.Users, func(u User) bool {
@@ -218,10 +219,10 @@ func allThere(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraf
 		})
 }
 
-func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.ListUsersResponse) error {
-	made, locked := 0, []string(nil)
+func (r *restoreRun) addMissingAccess(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse) error {
+	created, withoutKeys := 0, []string(nil)
 	for _, u := range a.Users {
-		if slices.ContainsFunc(there.GetUsers(), func(t *multiraftv1.UserSummary) bool { return t.GetName() == u.Name }) {
+		if slices.ContainsFunc(existing.GetUsers(), func(t *multiraftv1.UserSummary) bool { return t.GetName() == u.Name }) {
 			continue
 		}
 		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.proto()}
@@ -231,10 +232,10 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
 			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
 		}
-		if made++; len(u.Keys) == 0 {
-			locked = append(locked, u.Name)
+		if created++; len(u.Keys) == 0 {
+			withoutKeys = append(withoutKeys, u.Name)
 		}
-		r.progress.moves.Add(1)
+		r.progress.steps.Add(1)
 	}
 	if len(a.Rules) > 0 {
 		var rules []*multiraftv1.AccessRule
@@ -245,27 +246,27 @@ func (r *restore) admitThose(ctx context.Context, a *Access, there *multiraftv1.
 			return fmt.Errorf("cannot restore ACLs: %w", err)
 		}
 	}
-	if a.Quota != nil && there.Quota == nil {
+	if a.Quota != nil && existing.Quota == nil {
 		if err := r.client.SetQuota(ctx, "", a.Quota.proto()); err != nil {
 			return fmt.Errorf("cannot restore quotas: %w", err)
 		}
 	}
-	r.sayAdmitted(a, there, made, locked)
+	r.noteAccessRestored(a, existing, created, withoutKeys)
 	return nil
 }
 
-func (r *restore) sayAdmitted(a *Access, there *multiraftv1.ListUsersResponse, made int, locked []string) {
-	r.options.Note(fmt.Sprintf("users restored: %d, ACLs restored: %d", made, len(a.Rules)))
-	if len(locked) > 0 {
-		r.options.Note("these users were restored without a password and need a client certificate or a new password (mrctl user password NAME): " + some(locked))
+func (r *restoreRun) noteAccessRestored(a *Access, existing *multiraftv1.ListUsersResponse, created int, withoutKeys []string) {
+	r.options.Note(fmt.Sprintf("users restored: %d, ACLs restored: %d", created, len(a.Rules)))
+	if len(withoutKeys) > 0 {
+		r.options.Note("these users were restored without a password and need a client certificate or a new password (mrctl user password NAME): " + formatList(withoutKeys))
 	}
-	if a.Authorization && !there.GetAuthorization() {
+	if a.Authorization && !existing.GetAuthorization() {
 		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; to enable it, run: mrctl cluster authorization on")
 	}
 }
 
 func sortedKeys(set map[string]bool) (names []string) {
-	for name := range set { // sorted below: no order is lost
+	for name := range set { // the order does not matter: names is sorted below
 		names = append(names, name)
 	}
 	slices.SortFunc(names, strings.Compare)

@@ -14,11 +14,12 @@ import (
 )
 
 const (
-	// partitionsAtOnce is how many partitions are copied or restored at the same time.
-	partitionsAtOnce = 4
-	// notCopied is the start of a partition that is yet to be copied.
+	// partitionConcurrency is how many partitions are copied or restored concurrently.
+	partitionConcurrency = 4
+	// notCopied is the Start of a partition that has not been copied yet.
 	notCopied = -1
-	// copyTriesMax is how often a partition is begun anew whose records are retired while they are copied.
+	// copyTriesMax limits the attempts to copy a partition whose records retention deletes during
+	// the copy.
 	copyTriesMax = 5
 )
 
@@ -70,30 +71,30 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
 	}
-	ctx, stop := o.Progress.watch(o.Progress.moving(ctx), o.Timeout)
+	ctx, stop := o.Progress.startWatchdog(o.Progress.attachTo(ctx), o.Timeout)
 	defer stop()
 	t, old, err := openTarget(ctx, placeOf(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
 	if err != nil {
 		return nil, causeOf(ctx, err)
 	}
-	b := &run{client: c, options: o, target: t, old: old, progress: o.Progress, points: o.Keep != 0 || old != nil && len(old.Points) > 0}
+	b := &backupRun{client: c, options: o, target: t, old: old, progress: o.Progress, hasPoints: o.Keep != 0 || old != nil && len(old.Points) > 0}
 	res, installed, err := b.run(ctx)
 	switch {
 	case err == nil:
 	case installed:
 		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably and could be lost in a crash: %w", t.path, err)
 	default:
-		switch undone := t.discard(ctx); {
-		case undone == nil:
+		switch discardErr := t.discard(ctx); {
+		case discardErr == nil:
 			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.path)
-		case b.points:
+		case b.hasPoints:
 			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this failed backup wrote", err)
 		default:
-			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w", err, t.path, undone)
+			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w", err, t.path, discardErr)
 		}
 	}
-	if ended := t.guard(installed); err == nil && ended != nil {
-		err = fmt.Errorf("backup: %w", ended)
+	if unlockErr := t.unlock(installed); err == nil && unlockErr != nil {
+		err = fmt.Errorf("backup: %w", unlockErr)
 	}
 	if err != nil {
 		return nil, err
@@ -101,33 +102,33 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	return res, nil
 }
 
-// run is one call of Backup.
-type run struct {
-	client   *client.Client
-	options  Options
-	target   *target
-	old      *Manifest
-	progress *Progress
-	result   Result
-	points   bool // the backup has points in time
+// backupRun holds the state of one call to Backup.
+type backupRun struct {
+	client    *client.Client
+	options   Options
+	target    *target
+	old       *Manifest
+	progress  *Progress
+	result    Result
+	hasPoints bool // whether the backup has restore points
 
-	version   uint32 // of the cluster
-	positions positions
-	current   []Topic // the point that is being made
+	clusterVersion uint32 // cluster version
+	offsets        committedOffsets
+	pointTopics    []Topic // topics of the restore point that this run creates
 }
 
-func (b *run) run(ctx context.Context) (*Result, bool, error) {
+func (b *backupRun) run(ctx context.Context) (*Result, bool, error) {
 	m, err := b.copy(ctx)
 	if err != nil {
 		return nil, false, causeOf(ctx, err)
 	}
 	m.Ended = now()
-	if b.points {
-		m.addPoint(b.current, b.options.Keep)
+	if b.hasPoints {
+		m.addPoint(b.pointTopics, b.options.Keep)
 	}
 	var gone []string
-	m.Unused, gone = expired(m.Unused, m.Ended)
-	m.Version = m.needs()
+	m.Unused, gone = splitExpired(m.Unused, m.Ended)
+	m.Version = m.requiredVersion()
 	var installed bool
 	err = b.target.write(func() (err error) {
 		installed, err = b.target.commit(ctx, m)
@@ -136,15 +137,15 @@ func (b *run) run(ctx context.Context) (*Result, bool, error) {
 	if err != nil {
 		return nil, installed, fmt.Errorf("backup: %w", causeOf(ctx, err))
 	}
-	b.tidy(ctx, m, gone)
+	b.removeUnused(ctx, m, gone)
 	b.result.Manifest = m
 	return &b.result, true, nil
 }
 
-// copy copies what there is.
-func (b *run) copy(ctx context.Context) (*Manifest, error) {
-	if b.points || !b.target.exclusive() {
-		if err := b.target.apart(); err != nil {
+// copy copies the cluster's data to the target and returns the new manifest, without storing it.
+func (b *backupRun) copy(ctx context.Context) (*Manifest, error) {
+	if b.hasPoints || !b.target.exclusive() {
+		if err := b.target.useUniqueNames(); err != nil {
 			return nil, err
 		}
 	}
@@ -152,22 +153,22 @@ func (b *run) copy(ctx context.Context) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.joinAll(ctx, m); err != nil {
+	if err := b.mergeSegments(ctx, m); err != nil {
 		return nil, err
 	}
 	if err := b.readAccess(ctx, m); err != nil {
 		return nil, err
 	}
-	if err := b.readPositions(ctx); err != nil {
+	if err := b.readOffsets(ctx); err != nil {
 		return nil, err
 	}
 	return m, b.copyAll(ctx, m, chosen)
 }
 
-// expired returns the files that stay, and those that nobody can be reading any more.
-func expired(unused []Unused, now time.Time) (stay []Unused, gone []string) {
+// splitExpired splits unused files into those to keep and those whose grace period has expired.
+func splitExpired(unused []Unused, now time.Time) (stay []Unused, gone []string) {
 	for _, u := range unused {
-		if now.Sub(u.Since) < unusedFor {
+		if now.Sub(u.Since) < unusedGracePeriod {
 			stay = append(stay, u)
 		} else {
 			gone = append(gone, u.File)
@@ -176,13 +177,14 @@ func expired(unused []Unused, now time.Time) (stay []Unused, gone []string) {
 	return stay, gone
 }
 
-// tidy removes what the backup does not need. What can't be removed costs room, and not the backup.
-func (b *run) tidy(ctx context.Context, m *Manifest, gone []string) {
+// removeUnused deletes the files that the backup no longer needs. A failure only wastes space, so
+// it is reported as a note.
+func (b *backupRun) removeUnused(ctx context.Context, m *Manifest, gone []string) {
 	if b.old == nil {
 		gone = append(gone, unfinishedName)
 	}
-	if b.points || !b.target.exclusive() {
-		gone = append(gone, b.target.strays(m)...)
+	if b.hasPoints || !b.target.exclusive() {
+		gone = append(gone, b.target.orphans(m)...)
 	}
 	err := b.target.write(func() error {
 		var errs []error
@@ -198,7 +200,8 @@ func (b *run) tidy(ctx context.Context, m *Manifest, gone []string) {
 
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
-// causeOf is why ctx ended, where err says only that it did.
+// causeOf returns the cause of the cancellation of ctx if err is context.Canceled, and otherwise
+// err.
 func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && errors.Is(err, context.Canceled) {
 		return cause
@@ -206,37 +209,38 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// plan makes the manifest to be: what the old one has, and the chosen topics as they are in the cluster.
-func (b *run) plan(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
-	ask, cancel := withTimeout(ctx, b.options.Timeout)
+// plan returns the topics to copy and the initial manifest, which is the old manifest updated with
+// the current configuration of those topics.
+func (b *backupRun) plan(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
+	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
-	st, err := b.client.ClusterStatus(ask)
+	st, err := b.client.ClusterStatus(callCtx)
 	if err != nil {
 		return nil, nil, err
 	}
-	b.version = st.GetVersion()
+	b.clusterVersion = st.GetVersion()
 	m, err := b.newManifest(st.GetClusterId())
 	if err != nil {
 		return nil, nil, err
 	}
-	topics, err := b.client.ListTopics(ask)
+	topics, err := b.client.ListTopics(callCtx)
 	if err != nil {
 		return nil, nil, err
 	}
-	chosen, err := b.choose(topics)
+	chosen, err := b.selectTopics(topics)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, t := range chosen {
-		if err := m.include(t, b.points); err != nil {
+		if err := m.includeTopic(t, b.hasPoints); err != nil {
 			return nil, nil, err
 		}
 	}
-	b.noteGone(topics)
+	b.noteDeletedTopics(topics)
 	return m, chosen, nil
 }
 
-func (b *run) newManifest(cluster string) (*Manifest, error) {
+func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 	m := &Manifest{Format: formatName, Cluster: cluster, Began: now(), Topics: []Topic{}}
 	if b.old == nil {
 		id := make([]byte, 16)
@@ -250,16 +254,16 @@ func (b *run) newManifest(cluster string) (*Manifest, error) {
 		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
 	}
 	m.ID, m.Topics, m.Points, m.Unused = b.old.ID, slices.Clone(b.old.Topics), b.old.Points, slices.Clone(b.old.Unused)
-	for i := range m.Topics { // they change; the old manifest does not
+	for i := range m.Topics { // deep copy, so that the old manifest stays unchanged
 		m.Topics[i].Partitions = slices.Clone(m.Topics[i].Partitions)
 	}
-	if b.points && len(m.Points) == 0 {
-		m.firstPoint(b.old)
+	if b.hasPoints && len(m.Points) == 0 {
+		m.addFirstPoint(b.old)
 	}
 	return m, nil
 }
 
-func (b *run) choose(topics []*multiraftv1.TopicSummary) ([]*multiraftv1.TopicSummary, error) {
+func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multiraftv1.TopicSummary, error) {
 	if len(b.options.Topics) == 0 {
 		return topics, nil
 	}
@@ -274,34 +278,35 @@ func (b *run) choose(topics []*multiraftv1.TopicSummary) ([]*multiraftv1.TopicSu
 	return chosen, nil
 }
 
-// include adds a topic without records, or takes over the settings of one that is there.
-func (m *Manifest) include(t *multiraftv1.TopicSummary, points bool) error {
-	at, ok := m.search(t.GetTopicId())
+// includeTopic adds t to m without records, or updates the configuration of t if m already has it.
+func (m *Manifest) includeTopic(t *multiraftv1.TopicSummary, points bool) error {
+	at, ok := m.topicIndex(t.GetTopicId())
 	if !ok {
-		if _, other := m.topic(t.GetName()); other && !points {
+		if _, other := m.topicByName(t.GetName()); other && !points {
 			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; start a new backup in another location", t.GetName())
 		}
 		m.Topics = slices.Insert(m.Topics, at, Topic{ID: t.GetTopicId()})
 	}
-	was := &m.Topics[at]
-	had := uint32(len(was.Partitions))
+	entry := &m.Topics[at]
+	had := uint32(len(entry.Partitions))
 	if ok && had != t.GetPartitions() && !points {
 		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
 	for p := had; p < t.GetPartitions(); p++ {
-		was.Partitions = append(was.Partitions, Partition{Partition: p, Start: notCopied, Segments: []Segment{}})
+		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: notCopied, Segments: []Segment{}})
 	}
-	was.Name, was.Replicas = t.GetName(), t.GetReplicas()
-	was.RetentionMillis, was.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()
-	was.Settings = map[string]string{}
+	entry.Name, entry.Replicas = t.GetName(), t.GetReplicas()
+	entry.RetentionMillis, entry.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()
+	entry.Settings = map[string]string{}
 	for _, s := range t.GetSettings() {
-		was.Settings[s.GetName()] = s.GetValue()
+		entry.Settings[s.GetName()] = s.GetValue()
 	}
 	return nil
 }
 
-// noteGone tells of topics that the older backup has and the cluster has no more.
-func (b *run) noteGone(topics []*multiraftv1.TopicSummary) {
+// noteDeletedTopics adds a note about topics that are in the previous backup but no longer in the
+// cluster.
+func (b *backupRun) noteDeletedTopics(topics []*multiraftv1.TopicSummary) {
 	if b.old == nil {
 		return
 	}
@@ -313,14 +318,14 @@ func (b *run) noteGone(topics []*multiraftv1.TopicSummary) {
 	}
 	if len(gone) > 0 {
 		keptIn := "the backup"
-		if b.points {
+		if b.hasPoints {
 			keptIn = "earlier restore points"
 		}
-		b.note("these topics were deleted from the cluster but remain in %s: %s", keptIn, some(gone))
+		b.note("these topics were deleted from the cluster but remain in %s: %s", keptIn, formatList(gone))
 	}
 }
 
-func (b *run) note(format string, args ...any) {
+func (b *backupRun) note(format string, args ...any) {
 	b.result.Notes = append(b.result.Notes, fmt.Sprintf(format, args...))
 }
 

@@ -18,11 +18,11 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-func TestABackupHoldsTheBatchesAsTheyAreStored(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestBackupCopiesBatchesUnchanged(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	res := r.backup(dir)
-	m := verified(t, dir)
+	m := mustVerify(t, dir)
 	if len(m.Topics) != 2 || m.Topics[0].Records() != 353 || m.Topics[1].Records() != 15 || res.Added[1].Records != 353 || res.Added[1].Bytes != m.Topics[0].Bytes() {
 		t.Fatalf("%+v, added %+v", m.Topics, res.Added)
 	}
@@ -50,22 +50,22 @@ func TestABackupHoldsTheBatchesAsTheyAreStored(t *testing.T) {
 	}
 }
 
-func TestOnlyTheTopicsAskedForAreCopied(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestBackupCopiesSelectedTopics(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir, "b", "b")
-	if m := verified(t, dir); len(m.Topics) != 1 || m.Topics[0].Name != "b" || m.Topics[0].ID != 2 {
+	if m := mustVerify(t, dir); len(m.Topics) != 1 || m.Topics[0].Name != "b" || m.Topics[0].ID != 2 {
 		t.Errorf("%+v", m.Topics)
 	}
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir + "2", Topics: []string{"b", "c"}})
 	if err == nil || !strings.Contains(err.Error(), "topic c does not exist in the cluster") {
 		t.Errorf("an unknown topic: %v", err)
 	}
-	wantGone(t, dir+"2")
+	wantNotExist(t, dir+"2")
 }
 
-func TestABackupGoesOnThroughBrokenStreamsAndLeadersThatMove(t *testing.T) {
-	r := filled(t)
+func TestBackupSurvivesReadFaults(t *testing.T) {
+	r := newFilledFixture(t)
 	calls, broken := 0, 0
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if calls++; c.Read && calls%3 == 0 && broken < 20 {
@@ -74,20 +74,20 @@ func TestABackupGoesOnThroughBrokenStreamsAndLeadersThatMove(t *testing.T) {
 		}
 		return clienttest.None
 	})
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
 	if broken == 0 {
 		t.Fatal("nothing broke")
 	}
-	verified(t, dir)
-	to := newRig(t)
+	mustVerify(t, dir)
+	to := newFixture(t)
 	to.restore(dir)
 	to.wantSame("a", 0, r, "a")
 	to.wantSame("b", 0, r, "b")
 }
 
-func TestAFolderWithSomethingInItIsRefused(t *testing.T) {
-	r := filled(t)
+func TestBackupRejectsNonEmptyDir(t *testing.T) {
+	r := newFilledFixture(t)
 	for name, prepare := range map[string]func(dir string){
 		"found a backup made at":      func(dir string) { r.backup(dir) },
 		"contains no complete backup": func(dir string) { r.must(os.WriteFile(filepath.Join(dir, "letter"), nil, 0o600)) },
@@ -95,10 +95,10 @@ func TestAFolderWithSomethingInItIsRefused(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		prepare(dir)
-		before := tree(t, dir)
+		before := readTree(t, dir)
 		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 		wantError(t, err, ErrNotEmpty, name)
-		if !reflect.DeepEqual(before, tree(t, dir)) {
+		if !reflect.DeepEqual(before, readTree(t, dir)) {
 			t.Errorf("%s: it was changed", name)
 		}
 	}
@@ -106,41 +106,41 @@ func TestAFolderWithSomethingInItIsRefused(t *testing.T) {
 	wantError(t, err, os.ErrNotExist)
 }
 
-// An empty folder may be the root of a disk of its own.
-func TestAnEmptyFolderIsTakenAndStays(t *testing.T) {
-	r := filled(t)
+// A backup directory may be the root of a file system, with entries such as lost+found.
+func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
+	r := newFilledFixture(t)
 	dir := t.TempDir()
-	for _, name := range ofFileSystems {
+	for _, name := range fileSystemEntries {
 		r.must(os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
 	r.backup(dir)
-	verified(t, dir)
+	mustVerify(t, dir)
 	dir = t.TempDir()
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"c"}})
-	if err == nil || len(tree(t, dir)) != 0 {
-		t.Errorf("%v, %v", err, tree(t, dir))
+	if err == nil || len(readTree(t, dir)) != 0 {
+		t.Errorf("%v, %v", err, readTree(t, dir))
 	}
 	if _, err := os.Stat(dir); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestTwoBackupsAtOnceDoNotShareAFolder(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestBackupLocksDir(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	f, _, err := openTarget(r.ctx(), Folder(dir), false, &Progress{})
 	r.must(err)
-	_, err = r.add(dir)
+	_, err = r.backupIncremental(dir)
 	wantError(t, err, errBusy)
-	r.must(errors.Join(f.discard(r.ctx()), f.guard(false)))
-	_, err = r.add(dir)
+	r.must(errors.Join(f.discard(r.ctx()), f.unlock(false)))
+	_, err = r.backupIncremental(dir)
 	r.must(err)
-	verified(t, dir)
+	mustVerify(t, dir)
 }
 
-func TestAnInterruptedBackupLeavesNothing(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestBackupCleansUpWhenInterrupted(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	ctx, cancel := context.WithCancelCause(r.ctx())
 	why := errors.New("interrupt signal received")
 	reads := 0
@@ -154,11 +154,11 @@ func TestAnInterruptedBackupLeavesNothing(t *testing.T) {
 	})
 	_, err := Backup(ctx, r.client, Options{Dir: dir, Timeout: 10 * time.Second})
 	wantError(t, err, why, dir+" is unchanged")
-	wantGone(t, dir)
+	wantNotExist(t, dir)
 }
 
-func TestABackupEndsWhenAnotherClusterHasTheAddresses(t *testing.T) {
-	r, dir := filled(t), fresh(t)
+func TestBackupFailsOnWrongCluster(t *testing.T) {
+	r, dir := newFilledFixture(t), newBackupDir(t)
 	reading := make(chan struct{})
 	begun := sync.OnceFunc(func() { close(reading) })
 	r.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -171,32 +171,32 @@ func TestABackupEndsWhenAnotherClusterHasTheAddresses(t *testing.T) {
 	}()
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 	wantError(t, err, client.WrongCluster, "another")
-	wantGone(t, dir)
+	wantNotExist(t, dir)
 }
 
-func TestAClusterThatDoesNotAnswerEndsABackupAfterTheTimeout(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestBackupTimesOutWithoutLeader(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 50 * time.Millisecond})
 	if !errors.Is(err, client.NoLeader) && !errors.Is(err, ErrStalled) {
 		t.Errorf("%v", err)
 	}
-	wantGone(t, dir)
+	wantNotExist(t, dir)
 }
 
-func TestTheWatchdogEndsWhatHangsButNotASlowDisk(t *testing.T) {
+func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	var p Progress
-	ctx, stop := p.watch(t.Context(), time.Millisecond)
+	ctx, stop := p.startWatchdog(t.Context(), time.Millisecond)
 	defer stop()
 	<-ctx.Done()
 	wantError(t, context.Cause(ctx), ErrStalled)
 
-	slow, stopSlow := p.watch(t.Context(), time.Millisecond)
+	slow, stopSlow := p.startWatchdog(t.Context(), time.Millisecond)
 	err := p.onDisk(func() error {
-		again, stop := (&Progress{}).watch(t.Context(), 20*time.Millisecond)
+		again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
 		defer stop()
-		<-again.Done() // forty times as long as the other one waits
+		<-again.Done() // wait 20 times as long as the first watchdog would
 		return slow.Err()
 	})
 	stopSlow()
@@ -205,9 +205,10 @@ func TestTheWatchdogEndsWhatHangsButNotASlowDisk(t *testing.T) {
 	}
 }
 
-// chase lets retention overtake the reader of a partition with batches of a megabyte: when one has been read, the stream
-// breaks, and by the time it could go on, the next one has gone. It does so a number of times.
-func chase(r *rig, times int) {
+// raceRetention makes retention overtake the reader of a partition with 1 MiB batches, the given
+// number of times. Each time, the stream breaks after one batch, and the next batch is deleted
+// before the reader reconnects.
+func raceRetention(r *fixture, times int) {
 	r.cluster.CreateTopic("a", 1)
 	p, err := r.client.NewProducer(r.ctx(), "a", client.ProducerConfig{BatchBytes: 1})
 	r.must(err)
@@ -225,9 +226,9 @@ func chase(r *rig, times int) {
 		switch chunks++; {
 		case pending && !truncated.Load():
 			return clienttest.NoLeader
-		case pending: // the stream that finds its next offset gone
+		case pending: // this stream finds that its next offset was deleted
 			chunks, pending = 0, false
-		case chunks == 3 && times > 0: // the stream was opened, and one chunk sent
+		case chunks == 3 && times > 0: // the stream is open and has sent one batch
 			times, chunks = times-1, 0
 			pending = true
 			truncated.Store(false)
@@ -242,43 +243,43 @@ func chase(r *rig, times int) {
 	})
 }
 
-func TestRetentionDuringABackupBeginsThePartitionAnew(t *testing.T) {
-	r := newRig(t)
-	chase(r, 2)
-	dir := fresh(t)
+func TestBackupRestartsAfterRetention(t *testing.T) {
+	r := newFixture(t)
+	raceRetention(r, 2)
+	dir := newBackupDir(t)
 	r.backup(dir)
-	m := verified(t, dir)
+	m := mustVerify(t, dir)
 	if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
 		t.Errorf("%+v", p)
 	}
-	if n := len(tree(t, dir)); n != 2 {
+	if n := len(readTree(t, dir)); n != 2 {
 		t.Errorf("%d files: what the first tries wrote is still there", n)
 	}
 }
 
-func TestRetentionThatIsFasterThanTheBackupIsSaid(t *testing.T) {
-	r := newRig(t)
-	chase(r, copyTriesMax)
-	dir := fresh(t)
+func TestBackupFailsIfRetentionOutruns(t *testing.T) {
+	r := newFixture(t)
+	raceRetention(r, copyTriesMax)
+	dir := newBackupDir(t)
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 10 * time.Second})
 	wantError(t, err, ErrRetired, "a/0", "all 5 attempts")
-	wantGone(t, dir)
+	wantNotExist(t, dir)
 }
 
-func TestDeletedRecordsAreInNoBackup(t *testing.T) {
-	r := newRig(t)
+func TestBackupOmitsDeletedRecords(t *testing.T) {
+	r := newFixture(t)
 	r.cluster.CreateTopic("a", 1)
 	r.append("a", 0, 5, 3)
 	r.cluster.DeleteRecords("a", 0, 2)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
-	if p := verified(t, dir).Topics[0].Partitions[0]; p.Start != 2 || p.End != 8 {
+	if p := mustVerify(t, dir).Topics[0].Partitions[0]; p.Start != 2 || p.End != 8 {
 		t.Errorf("%+v", p)
 	}
 	r.append("a", 0, 1)
-	_, err := r.add(dir)
+	_, err := r.backupIncremental(dir)
 	r.must(err)
-	if m := verified(t, dir); m.Topics[0].Records() != 7 {
+	if m := mustVerify(t, dir); m.Topics[0].Records() != 7 {
 		t.Errorf("%d records after an increment", m.Topics[0].Records())
 	}
 }

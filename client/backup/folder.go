@@ -13,39 +13,39 @@ import (
 )
 
 const (
-	// partialEnding is that of files that are being written.
-	partialEnding = ".partial"
-	partialName   = manifestName + partialEnding
+	// partialSuffix ends the name of a file that is still being written.
+	partialSuffix = ".partial"
+	partialName   = manifestName + partialSuffix
 
-	// Backups hold what topics hold: they are for whoever made them.
-	folderMode = 0o700
-	fileMode   = 0o600
+	// A backup contains the topics' records, so only its owner may access it.
+	dirMode  = 0o700
+	fileMode = 0o600
 )
 
-// ofFileSystems are names that file systems put into their own root, as package node has them: a folder with nothing else is
-// empty.
-var ofFileSystems = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs"}
+// fileSystemEntries are names that file systems create in their root directory. A directory with
+// nothing else in it counts as empty. Package node has the same list.
+var fileSystemEntries = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs"}
 
 var errBusy = errors.New("another process is writing a backup to this directory")
 
 // Folder returns a [Place] backed by a local directory. It opens only regular files, and never
 // follows a symlink out of the directory.
-func Folder(dir string) Place { return folder(dir) }
+func Folder(dir string) Place { return dirPlace(dir) }
 
-type folder string
+type dirPlace string
 
-func (f folder) String() string { return string(f) }
+func (f dirPlace) String() string { return string(f) }
 
-// there says whether there is such a folder.
-func (f folder) there() error {
+// checkExists returns an error if the directory does not exist.
+func (f dirPlace) checkExists() error {
 	_, err := os.Stat(string(f))
 	return err
 }
 
-// begin makes the folder, and keeps other processes out of it.
-func (f folder) begin() (end func(complete bool) error, err error) {
+// lock creates the directory if necessary and locks it against other processes.
+func (f dirPlace) lock() (end func(complete bool) error, err error) {
 	made := false
-	if err := os.Mkdir(string(f), folderMode); err == nil {
+	if err := os.Mkdir(string(f), dirMode); err == nil {
 		made = true
 	} else if !errors.Is(err, os.ErrExist) {
 		return nil, err
@@ -54,13 +54,13 @@ func (f folder) begin() (end func(complete bool) error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lockFolder(dir); err != nil {
+	if err := lockDir(dir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return func(complete bool) error {
 		switch {
 		case made && complete:
-			err = syncAt(filepath.Dir(string(f)))
+			err = syncDirPath(filepath.Dir(string(f)))
 		case made:
 			err = os.Remove(string(f))
 		}
@@ -68,16 +68,16 @@ func (f folder) begin() (end func(complete bool) error, err error) {
 	}, nil
 }
 
-func syncAt(dir string) error {
+func syncDirPath(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncFolder(d), d.Close())
+	return errors.Join(syncDir(d), d.Close())
 }
 
-// in calls do with the folder.
-func (f folder) in(do func(root *os.Root) error) error {
+// withRoot opens the directory as an os.Root and calls do with it.
+func (f dirPlace) withRoot(do func(root *os.Root) error) error {
 	root, err := os.OpenRoot(string(f))
 	if err != nil {
 		return err
@@ -85,32 +85,32 @@ func (f folder) in(do func(root *os.Root) error) error {
 	return errors.Join(do(root), root.Close())
 }
 
-// Put is part of Place: it writes beside the file, and puts the new one in its place.
-func (f folder) Put(_ context.Context, name string, content io.Reader) error {
-	return f.in(func(root *os.Root) error {
+// Put implements Place. It writes a temporary file and renames it.
+func (f dirPlace) Put(_ context.Context, name string, content io.Reader) error {
+	return f.withRoot(func(root *os.Root) error {
 		dir := path.Dir(name)
 		made := false
-		if err := root.Mkdir(dir, folderMode); err == nil {
+		if err := root.Mkdir(dir, dirMode); err == nil {
 			made = true
 		} else if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		err := write(root, name+partialEnding, content)
+		err := writeFile(root, name+partialSuffix, content)
 		if err == nil {
-			err = root.Rename(name+partialEnding, name)
+			err = root.Rename(name+partialSuffix, name)
 		}
 		if err != nil {
-			return errors.Join(err, remove(root, name+partialEnding))
+			return errors.Join(err, removeFile(root, name+partialSuffix))
 		}
-		if err := syncIn(root, dir); err != nil || !made {
+		if err := syncDirInRoot(root, dir); err != nil || !made {
 			return err
 		}
-		return syncIn(root, ".")
+		return syncDirInRoot(root, ".")
 	})
 }
 
-// write creates a file, in the place of one that a process left behind which was killed.
-func write(root *os.Root, name string, content io.Reader) error {
+// writeFile creates and fsyncs a file, replacing any file that a killed process left behind.
+func writeFile(root *os.Root, name string, content io.Reader) error {
 	if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -124,42 +124,42 @@ func write(root *os.Root, name string, content io.Reader) error {
 	return errors.Join(err, file.Close())
 }
 
-// onlyWriter keeps io.CopyBuffer to its buffer.
+// onlyWriter hides the ReadFrom method of a file, so that io.CopyBuffer uses the given buffer.
 type onlyWriter struct{ io.Writer }
 
-func syncIn(root *os.Root, name string) error {
+func syncDirInRoot(root *os.Root, name string) error {
 	dir, err := root.Open(name)
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncFolder(dir), dir.Close())
+	return errors.Join(syncDir(dir), dir.Close())
 }
 
-// remove removes a file, and the folder that it was the last one in.
-func remove(root *os.Root, name string) error {
+// removeFile removes a file, and its subdirectory if that is then empty.
+func removeFile(root *os.Root, name string) error {
 	if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if dir := path.Dir(name); dir != "." {
-		_ = root.Remove(dir) // it fails where there is another file in it
+		_ = root.Remove(dir) // fails if the directory is not empty
 	}
 	return nil
 }
 
-// Remove is part of Place.
-func (f folder) Remove(_ context.Context, name string) error {
-	return f.in(func(root *os.Root) error { return remove(root, name) })
+// Remove implements Place.
+func (f dirPlace) Remove(_ context.Context, name string) error {
+	return f.withRoot(func(root *os.Root) error { return removeFile(root, name) })
 }
 
-// Get is part of Place.
-func (f folder) Get(_ context.Context, name string) (content io.ReadCloser, size int64, err error) {
-	err = f.in(func(root *os.Root) error {
+// Get implements Place.
+func (f dirPlace) Get(_ context.Context, name string) (content io.ReadCloser, size int64, err error) {
+	err = f.withRoot(func(root *os.Root) error {
 		st, err := root.Lstat(name)
 		if err != nil {
 			return err
 		}
 		if !st.Mode().IsRegular() {
-			return damaged(name, "not a regular file")
+			return corruptError(name, "not a regular file")
 		}
 		size = st.Size()
 		content, err = root.Open(name)
@@ -168,19 +168,19 @@ func (f folder) Get(_ context.Context, name string) (content io.ReadCloser, size
 	return content, size, err
 }
 
-// List is part of Place. Of what file systems put there it says nothing.
-func (f folder) List(context.Context) (all []File, err error) {
-	err = f.in(func(root *os.Root) error {
+// List implements Place. It omits fileSystemEntries.
+func (f dirPlace) List(context.Context) (all []File, err error) {
+	err = f.withRoot(func(root *os.Root) error {
 		return fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 			switch {
 			case err != nil:
 				return err
-			case slices.Contains(ofFileSystems, name):
+			case slices.Contains(fileSystemEntries, name):
 				if e.IsDir() {
 					return fs.SkipDir
 				}
 				return nil
-			case e.IsDir() && (name == "." || strings.HasPrefix(name, topicDirBegin)):
+			case e.IsDir() && (name == "." || strings.HasPrefix(name, topicDirPrefix)):
 				return nil
 			}
 			st, err := e.Info()
@@ -188,7 +188,7 @@ func (f folder) List(context.Context) (all []File, err error) {
 				return err
 			}
 			if all = append(all, File{name, st.ModTime()}); e.IsDir() {
-				return fs.SkipDir // whatever is in it is not ours
+				return fs.SkipDir // the directory is not part of a backup
 			}
 			return nil
 		})

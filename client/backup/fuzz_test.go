@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// example is a manifest with a bit of everything.
-func example() *Manifest {
+// exampleManifest returns a manifest with topic configs, several segments and empty partitions.
+func exampleManifest() *Manifest {
 	sum := strings.Repeat("0123456789abcdef", 4)
 	at := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 	m := &Manifest{Format: formatName, ID: sum[:32], Cluster: "6f1b0a52-6f0d-4d5e-9d6c-000000000001", Began: at, Ended: at, Topics: []Topic{
@@ -28,13 +28,13 @@ func example() *Manifest {
 			{Partition: 1, Start: 5, End: 5, Segments: []Segment{}, Compressed: true}}},
 		{Name: "b", ID: 9, Replicas: 1, RetentionBytes: 5, Partitions: []Partition{{Segments: []Segment{}}}},
 	}}
-	m.Version = m.needs()
+	m.Version = m.requiredVersion()
 	return m
 }
 
-// kept is an example with points in time, and with users and rules.
-func kept() *Manifest {
-	m := example()
+// manifestWithPoints returns an example manifest with a restore point, users and ACLs.
+func manifestWithPoints() *Manifest {
+	m := exampleManifest()
 	p := &m.Topics[0].Partitions[0]
 	p.Segments[1] = Segment{segmentName(1, 0, 20, "0123abcd"), 20, 25, 80, p.Segments[0].SHA256}
 	p.End = 30
@@ -44,21 +44,22 @@ func kept() *Manifest {
 		Users: []User{{Name: "u", Keys: []Keys{{"SCRAM-SHA-256", []byte("salt"), 4096, []byte("stored"), []byte("server")}}, Quota: &Quota{AppendBytes: 5}}},
 		Rules: []Rule{{Principal: "User:u", Operation: "read", Kind: "topic", Name: "a", Prefixed: true}}}}}
 	m.Unused = []Unused{{File: segmentName(1, 0, 5, ""), Since: m.Began}}
-	m.Version = m.needs()
+	m.Version = m.requiredVersion()
 	return m
 }
 
-// FuzzManifest: what is decoded is, byte for byte, what is encoded again; every file that it makes us open is below the
-// folder; and nothing else of it panics or allocates beyond its size. Sealed makes form and checksum right, which no
-// mutation would.
+// FuzzManifest checks that an accepted manifest re-encodes to the same bytes and names only files
+// inside the backup directory, and that decoding neither panics nor allocates excessively. With
+// sealed, the input first gets canonical formatting and a valid checksum, which mutation alone
+// would never produce.
 func FuzzManifest(f *testing.F) {
-	b, err := example().encode()
+	b, err := exampleManifest().encode()
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b, false)
 	f.Add(b, true)
-	points, err := kept().encode()
+	points, err := manifestWithPoints().encode()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// sealManifest writes what can be decoded in the form that it must have.
+// sealManifest re-encodes b with canonical formatting and a valid checksum, if b can be parsed.
 func sealManifest(b []byte) []byte {
 	var m Manifest
 	if json.Unmarshal(b, &m) != nil {
@@ -108,12 +109,12 @@ func sealManifest(b []byte) []byte {
 func checkNames(t *testing.T, m *Manifest) {
 	for i := range m.Topics {
 		topic := &m.Topics[i]
-		if !validName(topic.Name) {
+		if !validTopicName(topic.Name) {
 			t.Errorf("topic %q", topic.Name)
 		}
 		for j := range topic.Partitions {
 			for _, s := range topic.Partitions[j].Segments {
-				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentEnding)
+				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentExtension)
 				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPattern.MatchString(s.File) {
 					t.Errorf("%q is opened, where it should begin with %q", s.File, begin)
 				}
@@ -122,12 +123,13 @@ func checkNames(t *testing.T, m *Manifest) {
 	}
 }
 
-// FuzzSegment: a file is either refused, with the place, or it is its batches, with offsets that go on without a gap and
-// records that can be read. A batch that claims to be large makes nothing larger than the file.
+// FuzzSegment checks that a segment is either rejected as corrupt or yields exactly its own
+// batches, with contiguous offsets. A large length field must not cause an allocation larger than
+// the file.
 func FuzzSegment(f *testing.F) {
 	var two []byte
 	for i, base := range []int64{5, 8} {
-		b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 3, Sequence: int32(i)}, someRecords(3, i))
+		b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 3, Sequence: int32(i)}, variedRecords(3, i))
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -139,17 +141,18 @@ func FuzzSegment(f *testing.F) {
 	f.Add(two[:len(two)-1], int64(len(two)), int64(5), int64(11), true)
 	f.Add([]byte("\x00\x00\x00\x00\x00\x00\x00\x05\x7f\xff\xff\xff"), int64(1)<<62, int64(5), int64(11), false)
 	f.Add([]byte{}, int64(0), int64(5), int64(5), false)
-	f.Fuzz(func(t *testing.T, file []byte, bytesSaid, start, end int64, seal bool) {
+	f.Fuzz(func(t *testing.T, file []byte, claimedBytes, start, end int64, seal bool) {
 		if seal {
 			file = sealBatches(file, start)
 		}
 		decodetest.Bounded(t, len(file), decodetest.PerByte, func() {
-			// The size of a file is compared before it is read: a decoder is never told more than is there.
-			d := decoder{in: bufio.NewReaderSize(bytes.NewReader(file), 4096), name: "x", left: max(0, min(bytesSaid, int64(len(file)))), next: start, end: end}
-			all, next := d.left, start
+			// openSegment checks the file size first, so the decoder never expects more bytes than
+			// exist.
+			d := segmentDecoder{in: bufio.NewReaderSize(bytes.NewReader(file), 4096), name: "x", remaining: max(0, min(claimedBytes, int64(len(file)))), next: start, end: end}
+			all, next := d.remaining, start
 			var whole []byte
 			for {
-				b, info, err := d.batch()
+				b, info, err := d.nextBatch()
 				if errors.Is(err, io.EOF) {
 					break
 				}
@@ -164,7 +167,7 @@ func FuzzSegment(f *testing.F) {
 				}
 				next += int64(info.Count)
 				whole = append(whole, b...)
-				if info.Compression != 0 { // what that costs is for recordbatch's FuzzInflate
+				if info.Compression != 0 { // recordbatch's FuzzInflate covers decompression
 					continue
 				}
 				if _, err := largestRecord(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
@@ -178,7 +181,7 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// sealBatches makes lengths, offsets and checksums right, where there is a header.
+// sealBatches fixes the base offset and checksum of each batch in file that has a valid header.
 func sealBatches(file []byte, next int64) []byte {
 	file = bytes.Clone(file)
 	for rest := file; len(rest) >= recordbatch.HeaderBytes; {
@@ -199,9 +202,10 @@ func sealBatches(file []byte, next int64) []byte {
 	return file
 }
 
-// FuzzFolder: whatever is in the two files of a backup, checking it ends, and says so if it is not what was written.
+// FuzzFolder checks that Verify terminates for any segment and manifest entry, and reports a
+// segment that does not match the manifest.
 func FuzzFolder(f *testing.F) {
-	segment, err := recordbatch.Encode(nil, recordbatch.None, someRecords(2, 0))
+	segment, err := recordbatch.Encode(nil, recordbatch.None, variedRecords(2, 0))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -210,7 +214,7 @@ func FuzzFolder(f *testing.F) {
 	f.Add(segment[:20], int64(20), int64(0), int64(2), false)
 	f.Fuzz(func(t *testing.T, segment []byte, size, start, end int64, rightSum bool) {
 		dir := t.TempDir()
-		m := example()
+		m := exampleManifest()
 		m.Topics, m.Version = m.Topics[1:], 1
 		sum := strings.Repeat("00", 32)
 		if rightSum {

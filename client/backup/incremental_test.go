@@ -12,28 +12,28 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-func TestAnIncrementAddsWhatIsNewAndNothingElse(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
-	_, err := r.add(dir) // into nothing, it makes the first one
+func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
+	_, err := r.backupIncremental(dir) // creates the first backup, because none exists
 	r.must(err)
-	first := verified(t, dir)
-	old := tree(t, dir)
+	first := mustVerify(t, dir)
+	old := readTree(t, dir)
 	r.append("a", 0, 4)
 	r.append("a", 1, 2)
 	r.cluster.CreateTopic("c", 1)
 	r.append("c", 0, 9)
-	r.cluster.Truncate("a", 0) // what the backup has, it keeps
-	res, err := r.add(dir)
+	r.cluster.Truncate("a", 0) // the backup keeps records that retention has deleted
+	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if res.Added[1].Records != 6 || res.Added[2].Records != 0 || res.Added[3].Records != 9 || len(res.Notes) > 0 {
 		t.Errorf("%+v", res)
 	}
-	m := verified(t, dir)
+	m := mustVerify(t, dir)
 	if m.ID != first.ID || len(m.Topics) != 3 || m.Topics[0].Partitions[0].Start != 0 || m.Topics[0].Partitions[0].End != 317 {
 		t.Errorf("%+v", m)
 	}
-	now := tree(t, dir)
+	now := readTree(t, dir)
 	for name, content := range old {
 		if name != "/"+manifestName && now[name] != content {
 			t.Errorf("%s was changed", name)
@@ -42,7 +42,7 @@ func TestAnIncrementAddsWhatIsNewAndNothingElse(t *testing.T) {
 	if len(now) != len(old)+3 {
 		t.Errorf("%d files, before there were %d", len(now), len(old))
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restore(dir)
 	to.wantSame("a", 1, r, "a")
 	to.wantSame("c", 0, r, "c")
@@ -51,19 +51,19 @@ func TestAnIncrementAddsWhatIsNewAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestAnIncrementThatFailsLeavesTheOldBackup(t *testing.T) {
+func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 	t.Parallel()
-	r := filled(t)
-	dir := fresh(t)
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	r.append("a", 0, 4)
 	r.append("a", 1, 4)
 	reads := 0
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if c.Read && c.Partition == 2 {
 			if reads++; reads == 1 {
-				go r.cluster.DeleteTopic("a") // ends every reader
+				go r.cluster.DeleteTopic("a") // ends all reads of the topic
 			}
 			return clienttest.NoLeader
 		}
@@ -71,25 +71,26 @@ func TestAnIncrementThatFailsLeavesTheOldBackup(t *testing.T) {
 	})
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Topics: []string{"a", "b"}, Timeout: 10 * time.Second})
 	wantError(t, err, client.UnknownTopic)
-	if now := tree(t, dir); !reflect.DeepEqual(before, now) {
+	if now := readTree(t, dir); !reflect.DeepEqual(before, now) {
 		t.Errorf("%d files became %d", len(before), len(now))
 	}
-	verified(t, dir)
+	mustVerify(t, dir)
 }
 
-func TestTopicsThatAreDeletedMeanwhileDoNotEndABackupOfAll(t *testing.T) {
+func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 	t.Parallel()
-	r := filled(t)
-	dir := fresh(t)
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
-	want := tree(t, dir)
+	want := readTree(t, dir)
 	r.append("a", 0, 4)
 	r.cluster.CreateTopic("c", 4)
 	r.append("c", 0, 1)
 	r.append("c", 1, 1)
 	deleting := false
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read && c.Partition == 3 && !deleting { // others of both topics have been copied
+		// Other partitions of both topics have been copied.
+		if c.Read && c.Partition == 3 && !deleting {
 			deleting = true
 			go func() { r.cluster.DeleteTopic("a"); r.cluster.DeleteTopic("c") }()
 		}
@@ -98,26 +99,26 @@ func TestTopicsThatAreDeletedMeanwhileDoNotEndABackupOfAll(t *testing.T) {
 		}
 		return clienttest.None
 	})
-	res, err := r.add(dir)
+	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
 		t.Errorf("%+v", res)
 	}
-	if m := verified(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
+	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
 		t.Errorf("%+v", m.Topics)
 	}
-	now := tree(t, dir)
+	now := readTree(t, dir)
 	want["/"+manifestName] = now["/"+manifestName]
 	if !reflect.DeepEqual(want, now) {
 		t.Errorf("%d files became %d", len(want), len(now))
 	}
-	wantGone(t, filepath.Join(dir, topicDir(3)))
+	wantNotExist(t, filepath.Join(dir, topicDir(3)))
 }
 
-func TestATopicThatExistsIsNotLeftOutForANodeThatDoesNotKnowIt(t *testing.T) {
+func TestBackupNeverSkipsExistingTopic(t *testing.T) {
 	t.Parallel()
-	r := filled(t)
-	dir := fresh(t)
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if c.Read && c.Partition == 2 {
 			return clienttest.Behind
@@ -126,72 +127,72 @@ func TestATopicThatExistsIsNotLeftOutForANodeThatDoesNotKnowIt(t *testing.T) {
 	})
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 	wantError(t, err, client.UnknownTopic)
-	wantGone(t, dir)
+	wantNotExist(t, dir)
 }
 
-func TestWhatAKilledIncrementLeftBehindIsWrittenOver(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestIncrementalOverwritesLeftovers(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
 	r.append("b", 0, 4)
 	for _, name := range []string{segmentName(2, 0, 15, ""), partialName} {
 		r.must(os.WriteFile(filepath.Join(dir, name), []byte(strings.Repeat("x", 10000)), 0o600))
 	}
-	verified(t, dir) // it is no part of the backup
-	_, err := r.add(dir)
+	mustVerify(t, dir) // leftover files are not part of the backup
+	_, err := r.backupIncremental(dir)
 	r.must(err)
-	if m := verified(t, dir); m.Topics[1].Partitions[0].End != 19 {
+	if m := mustVerify(t, dir); m.Topics[1].Partitions[0].End != 19 {
 		t.Errorf("%+v", m.Topics[1])
 	}
-	wantGone(t, filepath.Join(dir, partialName))
+	wantNotExist(t, filepath.Join(dir, partialName))
 }
 
-func TestAnIncrementIsRefusedWhereItWouldNotFit(t *testing.T) {
+func TestIncrementalRejectsMismatch(t *testing.T) {
 	for name, tt := range map[string]struct {
-		change func(r *rig, dir string)
-		want   error
-		says   string
+		change   func(r *fixture, dir string)
+		want     error
+		wantText string
 	}{
-		"another cluster": {func(r *rig, _ string) { r.cluster.SetID("another"); r.connect() }, ErrOtherCluster, "this cluster's ID is another"},
-		"records that are gone": {func(r *rig, _ string) {
+		"another cluster": {func(r *fixture, _ string) { r.cluster.SetID("another"); r.connect() }, ErrOtherCluster, "this cluster's ID is another"},
+		"records that are gone": {func(r *fixture, _ string) {
 			r.append("b", 0, 1, 1)
 			for range 4 {
 				r.cluster.Truncate("b", 0)
 			}
 		}, ErrRetired, "b/0"},
-		"a topic made anew": {func(r *rig, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
-		"no backup":         {func(r *rig, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
-		"a damaged one":     {func(r *rig, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
+		"a topic made anew": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
+		"no backup":         {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
+		"a damaged one":     {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := filled(t)
-			dir := fresh(t)
+			r := newFilledFixture(t)
+			dir := newBackupDir(t)
 			r.backup(dir)
 			tt.change(r, dir)
-			before := tree(t, dir)
-			_, err := r.add(dir)
+			before := readTree(t, dir)
+			_, err := r.backupIncremental(dir)
 			if tt.want == nil {
 				tt.want = err
 			}
-			wantError(t, err, tt.want, tt.says)
-			if err == nil || !reflect.DeepEqual(before, tree(t, dir)) {
+			wantError(t, err, tt.want, tt.wantText)
+			if err == nil || !reflect.DeepEqual(before, readTree(t, dir)) {
 				t.Errorf("%v, and the folder was changed", err)
 			}
 		})
 	}
 }
 
-func TestATopicThatIsGoneStaysInTheBackup(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestIncrementalKeepsDeletedTopic(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
 	r.cluster.DeleteTopic("a")
-	res, err := r.add(dir)
+	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were deleted from the cluster but remain in the backup: a") {
 		t.Errorf("%q", res.Notes)
 	}
-	if m := verified(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
+	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
 		t.Errorf("%+v", m.Topics)
 	}
 }

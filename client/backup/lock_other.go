@@ -4,8 +4,9 @@ package backup
 
 import "os"
 
-// lockFolder does nothing: this system can't lock a folder.
-func lockFolder(*os.File) error { return nil }
+// lockDir does nothing, because this platform cannot lock a directory.
+func lockDir(*os.File) error { return nil }
 
-// syncFolder does nothing: this system can't sync a folder, and keeps names by itself.
-func syncFolder(*os.File) error { return nil }
+// syncDir does nothing, because this platform cannot fsync a directory and persists directory
+// entries by itself.
+func syncDir(*os.File) error { return nil }

@@ -8,9 +8,10 @@ import (
 	"syscall"
 )
 
-// lockFolder keeps other processes out of a folder until dir is closed, or this process ends in whatever way. File
-// systems that can't lock a folder (some over a network) go without.
-func lockFolder(dir *os.File) error {
+// lockDir locks a directory against other processes until dir is closed or this process exits. It
+// succeeds without a lock on file systems that do not support one, such as some network file
+// systems.
+func lockDir(dir *os.File) error {
 	err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return errBusy
@@ -18,5 +19,5 @@ func lockFolder(dir *os.File) error {
 	return nil
 }
 
-// syncFolder makes the names in a folder durable.
-func syncFolder(dir *os.File) error { return dir.Sync() }
+// syncDir makes the entries of a directory durable.
+func syncDir(dir *os.File) error { return dir.Sync() }

@@ -16,21 +16,25 @@ import (
 const (
 	manifestName     = "manifest.json"
 	manifestBytesMax = 64 << 20
-	// objectBytesMin is less than any object of a manifest takes, a topic's settings counted with the topic. It bounds what decoding may
-	// allocate.
+	// objectBytesMin is a lower bound on the encoded size of a JSON object in a manifest, counting
+	// a topic and its settings together. It limits how much decoding can allocate.
 	objectBytesMin = 64
 
 	formatName = "multiraftd-backup"
-	// formatVersion is the latest one. Version 2 has settings of topics, and batches that are compressed; version 3 has how far consumer
-	// groups have come; version 4 has points in time, and users with their rules; version 5 has recovery numbers, and unique
-	// segment names without points in time. A backup is of the earliest version that has what is in it, for builds that know nothing else.
+	// formatVersion is the latest format version. A backup uses the lowest version that can
+	// represent it, so that older builds can read it. The versions added:
+	//
+	//   - 2: topic configs and compressed batches
+	//   - 3: committed offsets
+	//   - 4: restore points, users and ACLs
+	//   - 5: recovery numbers, and unique segment names in backups without restore points
 	formatVersion = 5
 
-	topicDirBegin = "topic-"
-	segmentEnding = ".batches"
-	endingBytes   = 4 // random ones in the names of segments, twice as many digits
+	topicDirPrefix   = "topic-"
+	segmentExtension = ".batches"
+	suffixBytes      = 4 // random bytes in a unique segment name, written in hex
 
-	partitionsMax = 1000 // of a topic, as in the cluster
+	partitionsMax = 1000 // per topic; the same limit as the cluster's
 )
 
 // Manifest describes the contents of a backup. It is stored as manifest.json.
@@ -110,8 +114,8 @@ type Segment struct {
 	SHA256 string `json:"sha256"`
 }
 
-// needs is the earliest version that has what is in m.
-func (m *Manifest) needs() int {
+// requiredVersion returns the lowest format version that can represent m.
+func (m *Manifest) requiredVersion() int {
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsVersion5(len(m.Points) > 0) }) {
 		return 5
 	}
@@ -139,7 +143,7 @@ func (m *Manifest) needs() int {
 func (t *Topic) needsVersion5(points bool) bool {
 	return slices.ContainsFunc(t.Partitions, func(p Partition) bool {
 		unique := func(s Segment) bool {
-			return s.File != segmentName(t.ID, p.Partition, s.Start, "") && s.isNamed(t.ID, p.Partition)
+			return s.File != segmentName(t.ID, p.Partition, s.Start, "") && s.hasValidName(t.ID, p.Partition)
 		}
 		return p.Recovery != 0 || !points && slices.ContainsFunc(p.Segments, unique)
 	})
@@ -172,29 +176,31 @@ func (t *Topic) Bytes() (n int64) {
 	return n
 }
 
-// topicDir and segmentName make names of numbers. A topic's own name may be too long for a file, or differ from
-// another one's in case only.
-func topicDir(topic uint64) string { return fmt.Sprintf("%s%d", topicDirBegin, topic) }
+// topicDir returns the name of a topic's directory. It uses the topic ID, because a topic name may
+// be too long for a file name or differ from another name only in case.
+func topicDir(topic uint64) string { return fmt.Sprintf("%s%d", topicDirPrefix, topic) }
 
-// segmentName has an ending where several runs may write segments that begin at the same offset; "" = none.
-func segmentName(topic uint64, partition uint32, start int64, ending string) string {
-	if ending != "" {
-		ending = "-" + ending
+// segmentName returns the path of a segment file. A non-empty suffix makes the name unique when
+// several runs may write segments that start at the same offset.
+func segmentName(topic uint64, partition uint32, start int64, suffix string) string {
+	if suffix != "" {
+		suffix = "-" + suffix
 	}
-	return fmt.Sprintf("%s/%05d-%020d%s%s", topicDir(topic), partition, start, ending, segmentEnding)
+	return fmt.Sprintf("%s/%05d-%020d%s%s", topicDir(topic), partition, start, suffix, segmentExtension)
 }
 
-// isNamed says whether a segment has a name that segmentName makes, with or without an ending.
-func (s *Segment) isNamed(topic uint64, partition uint32) bool {
+// hasValidName reports whether s.File is a name that segmentName returns for s, with or without a
+// suffix.
+func (s *Segment) hasValidName(topic uint64, partition uint32) bool {
 	name := segmentName(topic, partition, s.Start, "")
 	if s.File == name {
 		return true
 	}
-	ending, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentEnding), strings.TrimSuffix(name, segmentEnding)+"-")
-	return ok && hexEnding.MatchString(ending) && s.File == segmentName(topic, partition, s.Start, ending)
+	suffix, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentExtension), strings.TrimSuffix(name, segmentExtension)+"-")
+	return ok && hexSuffix.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
 }
 
-// encode sets the checksum and returns the file.
+// encode sets m.Checksum and returns the contents of the manifest file.
 func (m *Manifest) encode() ([]byte, error) {
 	m.Checksum = ""
 	b, err := json.MarshalIndent(m, "", " ")
@@ -212,28 +218,29 @@ func (m *Manifest) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeManifest takes only what encode makes: with unknown or doubled fields, other spaces or another checksum, it
-// has been changed by somebody.
+// decodeManifest parses and validates a manifest. It accepts only the exact output of encode:
+// unknown or duplicate fields, different whitespace or a wrong checksum mean that the file was
+// modified.
 func decodeManifest(b []byte) (*Manifest, error) {
 	if len(b) > manifestBytesMax {
-		return nil, damaged(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
+		return nil, corruptError(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/objectBytesMin {
-		return nil, damaged(manifestName, "too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
+		return nil, corruptError(manifestName, "too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
 		Version int    `json:"version"`
 	}
 	if err := json.Unmarshal(b, &version); err != nil {
-		return nil, damaged(manifestName, "%v", err)
+		return nil, corruptError(manifestName, "%v", err)
 	}
 	if version.Format == formatName && version.Version > formatVersion {
 		return nil, fmt.Errorf("%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl", ErrNewer, version.Version, formatVersion)
 	}
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
-		return nil, damaged(manifestName, "%v", err)
+		return nil, corruptError(manifestName, "%v", err)
 	}
 	if err := m.check(); err != nil {
 		return nil, err
@@ -241,38 +248,40 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	claimed := m.Checksum
 	canonical, err := m.encode()
 	if err != nil {
-		return nil, damaged(manifestName, "%v", err)
+		return nil, corruptError(manifestName, "%v", err)
 	}
 	if m.Checksum != claimed {
-		return nil, damaged(manifestName, "the manifest's checksum does not match the contents")
+		return nil, corruptError(manifestName, "the manifest's checksum does not match the contents")
 	}
 	if !bytes.Equal(canonical, b) {
-		return nil, damaged(manifestName, "the file was edited or reformatted after it was written")
+		return nil, corruptError(manifestName, "the file was edited or reformatted after it was written")
 	}
 	return &m, nil
 }
 
 var (
-	hexID       = regexp.MustCompile(`^[0-9a-f]{32}$`)
-	hexSHA256   = regexp.MustCompile(`^[0-9a-f]{64}$`)
-	clusterText = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
-	topicName   = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
-	hexEnding   = regexp.MustCompile(`^[0-9a-f]{8}$`)
+	hexID            = regexp.MustCompile(`^[0-9a-f]{32}$`)
+	hexSHA256        = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	clusterIDPattern = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
+	topicNamePattern = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
+	hexSuffix        = regexp.MustCompile(`^[0-9a-f]{8}$`)
 
 	segmentPattern = regexp.MustCompile(`^topic-[1-9][0-9]{0,19}/[0-9]{5}-[0-9]{20}(-[0-9a-f]{8})?\.batches$`)
 )
 
-// validName says whether a cluster takes it as a topic's name.
-func validName(name string) bool { return topicName.MatchString(name) && name != "." && name != ".." }
+// validTopicName reports whether a cluster accepts name as a topic name.
+func validTopicName(name string) bool {
+	return topicNamePattern.MatchString(name) && name != "." && name != ".."
+}
 
 func (m *Manifest) check() error {
 	switch {
-	case m.Format != formatName || m.Version != m.needs():
-		return damaged(manifestName, "the manifest declares format %.80q version %d; expected format %q version %d", m.Format, m.Version, formatName, m.needs())
+	case m.Format != formatName || m.Version != m.requiredVersion():
+		return corruptError(manifestName, "the manifest declares format %.80q version %d; expected format %q version %d", m.Format, m.Version, formatName, m.requiredVersion())
 	case !hexID.MatchString(m.ID):
-		return damaged(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
-	case !clusterText.MatchString(m.Cluster):
-		return damaged(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
+		return corruptError(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
+	case !clusterIDPattern.MatchString(m.Cluster):
+		return corruptError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
 	points := len(m.Points) > 0
 	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.check(t, points) }); err != nil {
@@ -284,18 +293,19 @@ func (m *Manifest) check() error {
 	return m.checkPoints()
 }
 
-// checkTopics checks a list of topics, and each partition with check. In some lists several may have the same name.
-func checkTopics(topics []Topic, again bool, check func(*Partition, *Topic) error) error {
+// checkTopics validates a list of topics and calls check for each partition. allowDuplicates
+// permits several topics with the same name.
+func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *Topic) error) error {
 	names, last := map[string]bool{}, uint64(0)
 	for i := range topics {
 		t := &topics[i]
 		switch {
-		case !validName(t.Name):
-			return damaged(manifestName, "%.260q is not a valid topic name", t.Name)
-		case names[t.Name] && !again:
-			return damaged(manifestName, "topic %s is listed twice", t.Name)
+		case !validTopicName(t.Name):
+			return corruptError(manifestName, "%.260q is not a valid topic name", t.Name)
+		case names[t.Name] && !allowDuplicates:
+			return corruptError(manifestName, "topic %s is listed twice", t.Name)
 		case t.ID <= last:
-			return damaged(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d", t.ID, last)
+			return corruptError(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d", t.ID, last)
 		}
 		names[t.Name], last = true, t.ID
 		if err := t.check(check); err != nil {
@@ -308,15 +318,15 @@ func checkTopics(topics []Topic, again bool, check func(*Partition, *Topic) erro
 func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	switch n := len(t.Partitions); {
 	case n < 1 || n > partitionsMax:
-		return damaged(manifestName, "topic %s has %d partitions, but must have 1 to %d", t.Name, n, partitionsMax)
+		return corruptError(manifestName, "topic %s has %d partitions, but must have 1 to %d", t.Name, n, partitionsMax)
 	case t.Replicas < 1:
-		return damaged(manifestName, "topic %s has a replication factor of 0", t.Name)
+		return corruptError(manifestName, "topic %s has a replication factor of 0", t.Name)
 	case t.RetentionMillis < 0 || t.RetentionBytes < 0:
-		return damaged(manifestName, "topic %s has a negative retention time or size", t.Name)
+		return corruptError(manifestName, "topic %s has a negative retention time or size", t.Name)
 	}
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
-			return damaged(manifestName, "the partitions of topic %s are out of order: found partition %d where partition %d is expected", t.Name, p.Partition, i)
+			return corruptError(manifestName, "the partitions of topic %s are out of order: found partition %d where partition %d is expected", t.Name, p.Partition, i)
 		} else if err := check(p, t); err != nil {
 			return err
 		}
@@ -324,30 +334,31 @@ func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	return nil
 }
 
-// check wants segments that follow each other. In backups with Points there may be gaps: records that had gone before they were copied.
+// check verifies that the segments of p are valid and contiguous. A backup with restore points may
+// have gaps, where retention deleted records before they were copied.
 func (p *Partition) check(t *Topic, points bool) error {
 	next := p.Start
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		if s.Start < next || s.Start > next && !points || s.End <= s.Start {
-			return damaged(manifestName, "partition %s/%d: a segment has the invalid offset range %d to %d; expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
+			return corruptError(manifestName, "partition %s/%d: a segment has the invalid offset range %d to %d; expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
 		}
-		if !s.isNamed(t.ID, p.Partition) {
-			return damaged(manifestName, "partition %s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
+		if !s.hasValidName(t.ID, p.Partition) {
+			return corruptError(manifestName, "partition %s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
 		}
 		if s.Bytes < 1 || !hexSHA256.MatchString(s.SHA256) {
-			return damaged(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
+			return corruptError(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
 		next = s.End
 	}
 	if p.Start < 0 || p.End < next || p.End > next && !points {
-		return damaged(manifestName, "the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
+		return corruptError(manifestName, "the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
 	}
 	return p.checkPositions(t)
 }
 
-// topic finds a topic by name, and topicOf by id.
-func (m *Manifest) topic(name string) (*Topic, bool) {
+// topicByName returns the first topic with the given name.
+func (m *Manifest) topicByName(name string) (*Topic, bool) {
 	for i := range m.Topics {
 		if m.Topics[i].Name == name {
 			return &m.Topics[i], true
@@ -356,21 +367,21 @@ func (m *Manifest) topic(name string) (*Topic, bool) {
 	return nil, false
 }
 
-func (m *Manifest) topicOf(id uint64) (*Topic, bool) {
-	i, ok := m.search(id)
+func (m *Manifest) topicByID(id uint64) (*Topic, bool) {
+	i, ok := m.topicIndex(id)
 	if !ok {
 		return nil, false
 	}
 	return &m.Topics[i], true
 }
 
-// search finds where a topic is, or belongs.
-func (m *Manifest) search(id uint64) (int, bool) {
+// topicIndex returns the index of a topic in m.Topics, or the index at which to insert it.
+func (m *Manifest) topicIndex(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(m.Topics, id, func(t Topic, id uint64) int { return cmp.Compare(t.ID, id) })
 }
 
-// choose lists the topics with these names, all without names.
-func (m *Manifest) choose(names []string) ([]*Topic, error) {
+// selectTopics returns the topics with the given names, or all topics if names is empty.
+func (m *Manifest) selectTopics(names []string) ([]*Topic, error) {
 	var chosen []*Topic
 	if len(names) == 0 {
 		for i := range m.Topics {
@@ -379,27 +390,27 @@ func (m *Manifest) choose(names []string) ([]*Topic, error) {
 		return chosen, nil
 	}
 	for _, name := range dedupe(names) {
-		t, ok := m.topic(name)
+		t, ok := m.topicByName(name)
 		if !ok {
-			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s", name, some(m.names()))
+			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s", name, formatList(m.topicNames()))
 		}
 		chosen = append(chosen, t)
 	}
 	return chosen, nil
 }
 
-func (m *Manifest) names() (names []string) {
+func (m *Manifest) topicNames() (names []string) {
 	for i := range m.Topics {
 		names = append(names, m.Topics[i].Name)
 	}
 	return names
 }
 
-// some lists the first few.
-func some(names []string) string {
-	const toldMax = 10
-	if n := len(names); n > toldMax {
-		names = append(names[:toldMax:toldMax], fmt.Sprintf("and %d more", n-toldMax))
+// formatList joins the first ten names for a message and counts the rest.
+func formatList(names []string) string {
+	const listedMax = 10
+	if n := len(names); n > listedMax {
+		names = append(names[:listedMax:listedMax], fmt.Sprintf("and %d more", n-listedMax))
 	}
 	return strings.Join(names, ", ")
 }

@@ -12,26 +12,27 @@ import (
 	"time"
 )
 
-var errAway = errors.New("the store is away")
+var errStoreDown = errors.New("the store is away")
 
-// memory is a Place like an object store: it has no locks, and may be away.
-type memory struct {
-	mu    sync.Mutex
-	files map[string][]byte
-	away  func(op, name string) bool // nil = never
-	lost  bool                       // what is put is there, and nobody says so
-	age   func(name string) time.Duration
+// memoryPlace is an in-memory Place that behaves like an object store: it has no lock, and its
+// operations can fail.
+type memoryPlace struct {
+	mu              sync.Mutex
+	files           map[string][]byte
+	failWhen        func(op, name string) bool // selects the operations that fail; nil means none
+	losePutResponse bool                       // Put stores the file but returns an error
+	age             func(name string) time.Duration
 }
 
-func newMemory() *memory { return &memory{files: map[string][]byte{}} }
+func newMemoryPlace() *memoryPlace { return &memoryPlace{files: map[string][]byte{}} }
 
-func (m *memory) String() string { return "s3://memory" }
+func (m *memoryPlace) String() string { return "s3://memory" }
 
-func (m *memory) fails(op, name string) bool {
-	return m.away != nil && m.away(op, name)
+func (m *memoryPlace) fails(op, name string) bool {
+	return m.failWhen != nil && m.failWhen(op, name)
 }
 
-func (m *memory) Put(ctx context.Context, name string, content io.Reader) error {
+func (m *memoryPlace) Put(ctx context.Context, name string, content io.Reader) error {
 	b, err := io.ReadAll(content)
 	if err != nil {
 		return err
@@ -39,20 +40,20 @@ func (m *memory) Put(ctx context.Context, name string, content io.Reader) error 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fails("put", name) {
-		return errAway
+		return errStoreDown
 	}
 	m.files[name] = b
-	if m.lost {
-		return errAway
+	if m.losePutResponse {
+		return errStoreDown
 	}
 	return ctx.Err()
 }
 
-func (m *memory) Get(_ context.Context, name string) (io.ReadCloser, int64, error) {
+func (m *memoryPlace) Get(_ context.Context, name string) (io.ReadCloser, int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fails("get", name) {
-		return nil, 0, errAway
+		return nil, 0, errStoreDown
 	}
 	b, ok := m.files[name]
 	if !ok {
@@ -61,21 +62,21 @@ func (m *memory) Get(_ context.Context, name string) (io.ReadCloser, int64, erro
 	return io.NopCloser(bytes.NewReader(b)), int64(len(b)), nil
 }
 
-func (m *memory) Remove(_ context.Context, name string) error {
+func (m *memoryPlace) Remove(_ context.Context, name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fails("remove", name) {
-		return errAway
+		return errStoreDown
 	}
 	delete(m.files, name)
 	return nil
 }
 
-func (m *memory) List(context.Context) (all []File, err error) {
+func (m *memoryPlace) List(context.Context) (all []File, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fails("list", "") {
-		return nil, errAway
+		return nil, errStoreDown
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.files)) {
 		modified := time.Now()
@@ -87,7 +88,7 @@ func (m *memory) List(context.Context) (all []File, err error) {
 	return all, nil
 }
 
-func (m *memory) copy() map[string][]byte {
+func (m *memoryPlace) snapshot() map[string][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.files)

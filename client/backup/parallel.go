@@ -5,13 +5,14 @@ import (
 	"sync"
 )
 
-// each calls f for 0 to n-1, a few at a time, until one fails: the first failure ends the others.
-func each(ctx context.Context, atOnce, n int, f func(ctx context.Context, i int) error) error {
+// forEachParallel calls f for each i in [0, n), in at most concurrency goroutines. The first error
+// cancels the other calls and is returned.
+func forEachParallel(ctx context.Context, concurrency, n int, f func(ctx context.Context, i int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan int)
 	var wg sync.WaitGroup
-	for range min(atOnce, n) {
+	for range min(concurrency, n) {
 		wg.Go(func() {
 			for i := range next {
 				if err := f(ctx, i); err != nil {
@@ -36,7 +37,7 @@ feed:
 	return nil
 }
 
-// dedupe drops what has been there before.
+// dedupe returns names without duplicates, in the original order.
 func dedupe(names []string) (once []string) {
 	seen := map[string]bool{}
 	for _, n := range names {

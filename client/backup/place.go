@@ -41,15 +41,18 @@ type File struct {
 	Modified time.Time
 }
 
-// guarded places keep others out while a backup is written to them. They wait for this machine alone, however long that takes.
-type guarded interface {
-	// begin prepares the place. What it returns ends that; complete says that there is a backup now.
-	begin() (end func(complete bool) error, err error)
-	// there says whether there is such a place: without one, a missing manifest is not what is wrong.
-	there() error
+// lockablePlace is a Place on this machine that can be locked against other backups. Waiting for it
+// never counts as a stall.
+type lockablePlace interface {
+	// lock prepares and locks the location. The returned function unlocks it; complete reports
+	// whether the location now holds a backup.
+	lock() (end func(complete bool) error, err error)
+	// checkExists returns an error if the location does not exist, which is more helpful than an
+	// error about a missing manifest.
+	checkExists() error
 }
 
-// placeOf is where Options and RestoreOptions say that the backup is.
+// placeOf returns p, or the directory dir if p is nil.
 func placeOf(dir string, p Place) Place {
 	if p != nil {
 		return p
@@ -57,16 +60,16 @@ func placeOf(dir string, p Place) Place {
 	return Folder(dir)
 }
 
-// readManifest reads and checks the manifest.
+// readManifest reads and validates the manifest.
 func readManifest(ctx context.Context, p Place) (*Manifest, error) {
-	b, err := manifestBytes(ctx, p)
+	b, err := readManifestBytes(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	return decodeManifest(b)
 }
 
-func manifestBytes(ctx context.Context, p Place) ([]byte, error) {
+func readManifestBytes(ctx context.Context, p Place) ([]byte, error) {
 	f, _, err := p.Get(ctx, manifestName)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -33,9 +33,9 @@ func (m *Manifest) checkPoints() error {
 	for i := range m.Points {
 		p := &m.Points[i]
 		if i > 0 && p.Ended.Before(m.Points[i-1].Ended) {
-			return damaged(manifestName, "restore points are not sorted by time: %v is listed after %v", p.Ended, m.Points[i-1].Ended)
+			return corruptError(manifestName, "restore points are not sorted by time: %v is listed after %v", p.Ended, m.Points[i-1].Ended)
 		}
-		if err := checkTopics(p.Topics, false, m.checkCut); err != nil {
+		if err := checkTopics(p.Topics, false, m.checkPointPartition); err != nil {
 			return err
 		}
 		if err := p.Access.check(); err != nil {
@@ -44,27 +44,29 @@ func (m *Manifest) checkPoints() error {
 	}
 	for _, u := range m.Unused {
 		if !segmentPattern.MatchString(u.File) {
-			return damaged(manifestName, "%.100q is not a valid segment file name", u.File)
+			return corruptError(manifestName, "%.100q is not a valid segment file name", u.File)
 		}
 	}
 	return nil
 }
 
-// checkCut wants all records of a point's partition to be there.
-func (m *Manifest) checkCut(p *Partition, t *Topic) error {
-	of, ok := m.topicOf(t.ID)
+// checkPointPartition verifies that the backup has all records in the offset range of a restore
+// point's partition.
+func (m *Manifest) checkPointPartition(p *Partition, t *Topic) error {
+	of, ok := m.topicByID(t.ID)
 	if !ok || int(p.Partition) >= len(of.Partitions) {
-		return damaged(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
+		return corruptError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
 	}
 	all := &of.Partitions[p.Partition]
-	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.unbrokenTo(p.End) > p.Start) || len(p.Segments) > 0 {
-		return damaged(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
+	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.contiguousStart(p.End) > p.Start) || len(p.Segments) > 0 {
+		return corruptError(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
 	return p.checkPositions(t)
 }
 
-// unbrokenTo is the first offset from which on all records up to end are there; end if the one before it is not.
-func (p *Partition) unbrokenTo(end int64) int64 {
+// contiguousStart returns the lowest offset from which the segments cover every record below end.
+// It returns end if the record before end is missing.
+func (p *Partition) contiguousStart(end int64) int64 {
 	first := end
 	for _, s := range slices.Backward(p.Segments) {
 		switch {
@@ -78,8 +80,9 @@ func (p *Partition) unbrokenTo(end int64) int64 {
 	return first
 }
 
-// cut returns the part of a partition's segments that has a point's records.
-func (p *Partition) cut(start, end int64) Partition {
+// slice returns p restricted to the offsets [start, end), with the segments that overlap that
+// range.
+func (p *Partition) slice(start, end int64) Partition {
 	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed}
 	for _, s := range p.Segments {
 		if s.End > start && s.Start < end {
@@ -96,10 +99,10 @@ func (m *Manifest) At(p *Point) *Manifest {
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		t.Partitions = slices.Clone(t.Partitions)
-		of, _ := m.topicOf(t.ID) // checkCut has seen it
+		of, _ := m.topicByID(t.ID) // checkPointPartition has verified that the topic exists
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
-			part := of.Partitions[j].cut(was.Start, was.End)
+			part := of.Partitions[j].slice(was.Start, was.End)
 			part.Positions = was.Positions
 			*was = part
 		}
@@ -116,18 +119,19 @@ func (m *Manifest) Latest() *Manifest {
 	return m.At(&m.Points[len(m.Points)-1])
 }
 
-// addPoint notes the state that m has now, of these topics, and lets go of all but the last few.
+// addPoint adds a restore point with the given topics. If keep is positive, it drops all but the
+// last keep points.
 func (m *Manifest) addPoint(topics []Topic, keep int) {
 	m.Points = append(slices.Clone(m.Points), Point{Began: m.Began, Ended: m.Ended, Topics: topics, Access: m.Access})
 	m.Access = nil
 	if keep > 0 && len(m.Points) > keep {
 		m.Points = m.Points[len(m.Points)-keep:]
 	}
-	m.shed()
+	m.pruneSegments()
 }
 
-// firstPoint makes a point of what a backup without any has.
-func (m *Manifest) firstPoint(old *Manifest) {
+// addFirstPoint turns the state of old, a backup without restore points, into the first point of m.
+func (m *Manifest) addFirstPoint(old *Manifest) {
 	topics := slices.Clone(old.Topics)
 	for i := range topics {
 		topics[i].Partitions = slices.Clone(topics[i].Partitions)
@@ -139,13 +143,13 @@ func (m *Manifest) firstPoint(old *Manifest) {
 	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
 }
 
-// shed lets go of the segments that no point needs.
-func (m *Manifest) shed() {
-	needed := map[place]int64{} // the first offset that some point has
+// pruneSegments moves the segments that no restore point needs to m.Unused.
+func (m *Manifest) pruneSegments() {
+	needed := map[topicPartition]int64{} // lowest start offset in any point
 	for _, p := range m.Points {
 		for i := range p.Topics {
 			for _, part := range p.Topics[i].Partitions {
-				at := place{p.Topics[i].ID, part.Partition}
+				at := topicPartition{p.Topics[i].ID, part.Partition}
 				if first, ok := needed[at]; !ok || part.Start < first {
 					needed[at] = part.Start
 				}
@@ -153,10 +157,10 @@ func (m *Manifest) shed() {
 		}
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool {
-		_, ok := needed[place{t.ID, 0}]
+		_, ok := needed[topicPartition{t.ID, 0}]
 		if !ok {
 			for i := range t.Partitions {
-				m.drop(t.Partitions[i].Segments)
+				m.markUnused(t.Partitions[i].Segments)
 			}
 		}
 		return !ok
@@ -164,12 +168,12 @@ func (m *Manifest) shed() {
 	for i := range m.Topics {
 		for j := range m.Topics[i].Partitions {
 			p := &m.Topics[i].Partitions[j]
-			first := needed[place{m.Topics[i].ID, p.Partition}]
+			first := needed[topicPartition{m.Topics[i].ID, p.Partition}]
 			keep := slices.IndexFunc(p.Segments, func(s Segment) bool { return s.End > first })
 			if keep < 0 {
 				keep = len(p.Segments)
 			}
-			m.drop(p.Segments[:keep])
+			m.markUnused(p.Segments[:keep])
 			if p.Segments = p.Segments[keep:]; len(p.Segments) > 0 {
 				p.Start = p.Segments[0].Start
 			} else {
@@ -179,7 +183,7 @@ func (m *Manifest) shed() {
 	}
 }
 
-func (m *Manifest) drop(segments []Segment) {
+func (m *Manifest) markUnused(segments []Segment) {
 	for _, s := range segments {
 		m.Unused = append(m.Unused, Unused{File: s.File, Since: m.Ended})
 	}

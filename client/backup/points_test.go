@@ -13,26 +13,26 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// keep makes a backup that keeps some points.
-func (r *rig) keep(p Place, n int) *Result {
+// backupKeeping runs a backup that keeps n restore points.
+func (r *fixture) backupKeeping(p Place, n int) *Result {
 	r.Helper()
-	res, err := r.tryKeep(p, n)
+	res, err := r.tryBackupKeeping(p, n)
 	r.must(err)
 	return res
 }
 
-func (r *rig) tryKeep(p Place, n int) (*Result, error) {
+func (r *fixture) tryBackupKeeping(p Place, n int) (*Result, error) {
 	return Backup(r.ctx(), r.client, Options{Place: p, Keep: n, Timeout: 10 * time.Second})
 }
 
-func (r *rig) restoreFrom(p Place, until time.Time) (restored []Restored, notes []string) {
+func (r *fixture) restoreFrom(p Place, until time.Time) (restored []Restored, notes []string) {
 	r.Helper()
 	restored, err := Restore(r.ctx(), r.client, RestoreOptions{Place: p, Until: until, Timeout: 10 * time.Second, Note: func(n string) { notes = append(notes, n) }})
 	r.must(err)
 	return restored, notes
 }
 
-func sound(t *testing.T, p Place) *Manifest {
+func mustVerifyPlace(t *testing.T, p Place) *Manifest {
 	t.Helper()
 	m, problems, err := VerifyIn(t.Context(), p, nil)
 	if err != nil || len(problems) > 0 {
@@ -41,17 +41,17 @@ func sound(t *testing.T, p Place) *Manifest {
 	return m
 }
 
-func TestTheLastPointsAreKeptAndTheirSpaceGrowsOnlyWithWhatIsNew(t *testing.T) {
-	r, p := filled(t), newMemory()
+func TestPointsKeepLatestAndShareSegments(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
 	for i := range 5 {
 		r.append("a", 0, 10)
-		before := len(p.copy())
-		res := r.keep(p, 3)
-		if i > 0 && (res.Added[1].Records != 10 || len(p.copy()) != before+1) {
-			t.Fatalf("run %d: %+v, %d files became %d", i, res.Added, before, len(p.copy()))
+		before := len(p.snapshot())
+		res := r.backupKeeping(p, 3)
+		if i > 0 && (res.Added[1].Records != 10 || len(p.snapshot()) != before+1) {
+			t.Fatalf("run %d: %+v, %d files became %d", i, res.Added, before, len(p.snapshot()))
 		}
 	}
-	m := sound(t, p)
+	m := mustVerifyPlace(t, p)
 	var ends []int64
 	for _, point := range m.Points {
 		ends = append(ends, point.Topics[0].Partitions[0].End)
@@ -66,118 +66,118 @@ func TestTheLastPointsAreKeptAndTheirSpaceGrowsOnlyWithWhatIsNew(t *testing.T) {
 	}
 }
 
-func TestWhatNoPointNeedsGoesADayLater(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestPointsDeleteUnusedAfterADay(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
 	r.append("a", 0, 5)
 	r.append("b", 0, 5)
-	r.keep(p, 2)
-	first := slices.Collect(maps.Keys(p.copy()))
+	r.backupKeeping(p, 2)
+	first := slices.Collect(maps.Keys(p.snapshot()))
 	r.append("a", 0, 5)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
-	r.keep(p, 2)
-	r.keep(p, 2) // the first point is gone, and what only it had
-	m := sound(t, p)
+	r.backupKeeping(p, 2)
+	r.backupKeeping(p, 2) // drops the first point and the segments that only it needs
+	m := mustVerifyPlace(t, p)
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
 		t.Fatalf("%+v, unused: %+v", m.Topics, m.Unused)
 	}
 	for _, name := range first {
-		if p.copy()[name] == nil {
+		if p.snapshot()[name] == nil {
 			t.Errorf("%s is gone, and somebody may be reading it", name)
 		}
 	}
-	stay, gone := expired(m.Unused, m.Ended.Add(unusedFor-time.Second))
+	stay, gone := splitExpired(m.Unused, m.Ended.Add(unusedGracePeriod-time.Second))
 	if len(stay) != 2 || len(gone) != 0 {
 		t.Errorf("%v stay, %v go", stay, gone)
 	}
-	if stay, gone = expired(m.Unused, m.Ended.Add(unusedFor)); len(stay) != 0 || len(gone) != 2 {
+	if stay, gone = splitExpired(m.Unused, m.Ended.Add(unusedGracePeriod)); len(stay) != 0 || len(gone) != 2 {
 		t.Errorf("%v stay, %v go", stay, gone)
 	}
-	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFor)
+	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedGracePeriod)
 	b, err := m.encode()
 	r.must(err)
 	p.files[manifestName] = b
-	r.keep(p, 2)
-	if m := sound(t, p); len(m.Unused) != 1 {
+	r.backupKeeping(p, 2)
+	if m := mustVerifyPlace(t, p); len(m.Unused) != 1 {
 		t.Errorf("unused: %+v", m.Unused)
 	}
-	if n := len(p.copy()); n != 3 { // the manifest, the segment, and the one that is not used any more
+	if n := len(p.snapshot()); n != 3 { // the manifest, one segment in use and one unused
 		t.Errorf("%d files", n)
 	}
 }
 
-func TestPointsGoOnThroughWhatWouldEndAPlainIncrement(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestPointsAllowGapsAndRecreation(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
 	r.append("a", 0, 5)
 	r.append("b", 0, 3)
-	r.keep(p, KeepAll)
+	r.backupKeeping(p, KeepAll)
 	r.append("a", 0, 5, 5, 5)
-	r.cluster.Truncate("a", 0) // 5 were copied, and 5 are lost
+	r.cluster.Truncate("a", 0) // of the two deleted batches, only the first was backed up
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
 	r.cluster.CreateTopic("b", 2)
 	r.append("b", 1, 4)
-	r.keep(p, KeepAll)
-	m := sound(t, p)
+	r.backupKeeping(p, KeepAll)
+	m := mustVerifyPlace(t, p)
 	if last := m.Latest(); len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
 		t.Errorf("the last point: %+v", last.Topics)
 	}
 	if first := m.At(&m.Points[0]); first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
 		t.Errorf("the first point: %+v", first.Topics)
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantSame("a", 0, r, "a")
 	to.wantSame("b", 1, r, "b")
 }
 
-func TestATopicThatGetsMorePartitionsIsCopiedWithThem(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestPointsIncludeAddedPartitions(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.append("a", 0, 5)
-	r.keep(p, 5)
+	r.backupKeeping(p, 5)
 	_, _, err := r.client.AddPartitions(r.ctx(), "a", 3)
 	r.must(err)
 	r.append("a", 2, 7)
-	r.keep(p, 5)
-	m := sound(t, p)
+	r.backupKeeping(p, 5)
+	m := mustVerifyPlace(t, p)
 	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 || len(m.Latest().Topics[0].Partitions) != 3 {
 		t.Errorf("%+v", m.Points)
 	}
 }
 
-func TestAFolderWithABackupOfAnyKindGetsPoints(t *testing.T) {
-	r := filled(t)
-	dir := fresh(t)
+func TestPointsAddedToPlainBackup(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
 	r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 2, Offset: 4}))
-	_, err := r.add(dir)
+	_, err := r.backupIncremental(dir)
 	r.must(err)
 	r.append("b", 0, 5)
-	r.keep(Folder(dir), 4)
-	m := verified(t, dir)
+	r.backupKeeping(Folder(dir), 4)
+	m := mustVerify(t, dir)
 	first := m.At(&m.Points[0])
 	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 || fmt.Sprint(first.ConsumerGroups()) != "[g]" {
 		t.Errorf("%+v", m.Points)
 	}
-	if _, err := r.add(dir); err != nil { // who says --incremental gets one more
+	if _, err := r.backupIncremental(dir); err != nil { // an incremental backup adds another point
 		t.Error(err)
 	}
-	if m := verified(t, dir); len(m.Points) != 3 {
+	if m := mustVerify(t, dir); len(m.Points) != 3 {
 		t.Errorf("%d points", len(m.Points))
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restore(dir)
 	to.wantSame("a", 0, r, "a")
 	to.wantSame("b", 0, r, "b")
 }
 
-func TestABackupThatFailsLeavesThePlaceAsItWas(t *testing.T) {
-	r := filled(t)
+func TestBackupFailureLeavesPlaceIntact(t *testing.T) {
+	r := newFilledFixture(t)
 	for name, away := range map[string]func(op, name string) bool{
 		"a segment":    func(op, name string) bool { return op == "put" && strings.HasPrefix(name, "topic-2/") },
 		"the manifest": func(op, name string) bool { return op == "put" && name == manifestName },
@@ -192,66 +192,67 @@ func TestABackupThatFailsLeavesThePlaceAsItWas(t *testing.T) {
 		}(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newMemory()
-			r.keep(p, 3)
+			p := newMemoryPlace()
+			r.backupKeeping(p, 3)
 			r.append("a", 0, 1)
 			r.append("b", 0, 1)
-			before := p.copy()
-			p.away = away
-			_, err := r.tryKeep(p, 3)
-			if !errors.Is(err, errAway) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
+			before := p.snapshot()
+			p.failWhen = away
+			_, err := r.tryBackupKeeping(p, 3)
+			if !errors.Is(err, errStoreDown) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
 				t.Errorf("%v", err)
 			}
-			if p.away = nil; !reflect.DeepEqual(before, p.copy()) {
-				t.Errorf("%v became %v", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.copy())))
+			if p.failWhen = nil; !reflect.DeepEqual(before, p.snapshot()) {
+				t.Errorf("%v became %v", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.snapshot())))
 			}
-			r.keep(p, 3)
-			sound(t, p)
+			r.backupKeeping(p, 3)
+			mustVerifyPlace(t, p)
 		})
 	}
 }
 
-func TestAManifestThatMayBeThereKeepsItsSegments(t *testing.T) {
-	r, p := filled(t), newMemory()
-	r.keep(p, 3)
+func TestUncertainCommitKeepsSegments(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
+	r.backupKeeping(p, 3)
 	r.append("a", 0, 1)
-	p.away = func(op, name string) bool {
-		p.lost = op == "put" && name == manifestName
+	p.failWhen = func(op, name string) bool {
+		p.losePutResponse = op == "put" && name == manifestName
 		return false
 	}
-	_, err := r.tryKeep(p, 3)
-	wantError(t, err, errAway, "the new manifest may not have been stored durably")
-	p.away, p.lost = nil, false
-	if m := sound(t, p); len(m.Points) != 2 {
+	_, err := r.tryBackupKeeping(p, 3)
+	wantError(t, err, errStoreDown, "the new manifest may not have been stored durably")
+	p.failWhen, p.losePutResponse = nil, false
+	if m := mustVerifyPlace(t, p); len(m.Points) != 2 {
 		t.Errorf("%d points", len(m.Points))
 	}
 }
 
 // In a store without locks, the files of a killed first backup are removed once they are a day old.
 func TestBackupClearsOldLeftovers(t *testing.T) {
-	r, p := filled(t), newMemory()
+	r, p := newFilledFixture(t), newMemoryPlace()
 	p.files[unfinishedName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
-	p.age = func(string) time.Duration { return unusedFor + time.Minute }
-	r.keep(p, 3)
-	if m := sound(t, p); len(m.Points) != 1 || len(p.copy()) != 1+3 { // a/0, a/2, b/0
-		t.Errorf("%v", slices.Sorted(maps.Keys(p.copy())))
+	p.age = func(string) time.Duration { return unusedGracePeriod + time.Minute }
+	r.backupKeeping(p, 3)
+	// The manifest, and segments of a/0, a/2 and b/0.
+	if m := mustVerifyPlace(t, p); len(m.Points) != 1 || len(p.snapshot()) != 1+3 {
+		t.Errorf("%v", slices.Sorted(maps.Keys(p.snapshot())))
 	}
-	p = newMemory()
+	p = newMemoryPlace()
 	p.files[unfinishedName], p.files["letter"] = nil, []byte("dear")
-	_, err := r.tryKeep(p, 3)
+	_, err := r.tryBackupKeeping(p, 3)
 	wantError(t, err, ErrNotEmpty, `"letter"`)
-	if len(p.copy()) != 2 {
+	if len(p.snapshot()) != 2 {
 		t.Error("something was removed")
 	}
 }
 
-func TestTwoBackupsAtOnceInAStoreWithoutLocksLoseNothing(t *testing.T) {
-	r, p := filled(t), newMemory()
-	r.keep(p, 3)
+func TestBackupDetectsConcurrentChange(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
+	r.backupKeeping(p, 3)
 	r.append("a", 0, 1)
 	other := false
-	p.away = func(op, name string) bool {
+	p.failWhen = func(op, name string) bool {
 		if op == "put" && strings.HasPrefix(name, "topic-1/") && !other {
 			other = true
 			m, err := decodeManifest(p.files[manifestName])
@@ -263,36 +264,36 @@ func TestTwoBackupsAtOnceInAStoreWithoutLocksLoseNothing(t *testing.T) {
 		}
 		return false
 	}
-	_, err := r.tryKeep(p, 3)
+	_, err := r.tryBackupKeeping(p, 3)
 	wantError(t, err, ErrChanged)
-	sound(t, p)
+	mustVerifyPlace(t, p)
 }
 
-func TestManySmallSegmentsAreJoined(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestMergeCombinesSmallSegments(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
-	const runs = 3*joinedMin + 2
+	const runs = 3*mergeSegmentsMin + 2
 	for range runs {
 		r.append("a", 0, 3)
-		r.keep(p, 2)
+		r.backupKeeping(p, 2)
 	}
-	m := sound(t, p)
-	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*joinedMin || len(m.Unused) < joinedMin {
+	m := mustVerifyPlace(t, p)
+	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*mergeSegmentsMin || len(m.Unused) < mergeSegmentsMin {
 		t.Errorf("%d segments after %d runs, %d unused", n, runs, len(m.Unused))
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantSame("a", 0, r, "a")
 }
 
-func TestHowManySegmentsAreJoined(t *testing.T) {
+func TestMergeableCount(t *testing.T) {
 	for sizes, want := range map[string]int{
-		strings.Repeat("1 ", joinedMin-1):       0,
-		strings.Repeat("1 ", joinedMin):         joinedMin,
-		"99 " + strings.Repeat("1 ", joinedMin): joinedMin,
-		"16 " + strings.Repeat("1 ", joinedMin): joinedMin + 1,
-		strings.Repeat("2 ", joinedMin) + "1 ":  0, // they wait for more
-		strings.Repeat("67108864 ", joinedMin):  0, // four are a full one
+		strings.Repeat("1 ", mergeSegmentsMin-1):       0,
+		strings.Repeat("1 ", mergeSegmentsMin):         mergeSegmentsMin,
+		"99 " + strings.Repeat("1 ", mergeSegmentsMin): mergeSegmentsMin,
+		"16 " + strings.Repeat("1 ", mergeSegmentsMin): mergeSegmentsMin + 1,
+		strings.Repeat("2 ", mergeSegmentsMin) + "1 ":  0, // the last one is too small yet
+		strings.Repeat("67108864 ", mergeSegmentsMin):  0, // four of these fill a segment
 	} {
 		var segments []Segment
 		for i, size := range strings.Fields(sizes) {
@@ -302,45 +303,45 @@ func TestHowManySegmentsAreJoined(t *testing.T) {
 			}
 			segments = append(segments, Segment{Start: int64(i), End: int64(i + 1), Bytes: n})
 		}
-		if got := joinable(segments); got != want {
+		if got := mergeableCount(segments); got != want {
 			t.Errorf("of %s%d are joined, not %d", sizes, got, want)
 		}
 	}
 }
 
-func TestADamagedSegmentIsToldAndNotJoined(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestMergeSkipsCorruptSegment(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
-	for range joinedMin {
+	for range mergeSegmentsMin {
 		r.append("a", 0, 3)
-		r.keep(p, 2)
+		r.backupKeeping(p, 2)
 	}
-	for name, b := range p.files { // whichever comes first: the order does not matter
+	for name, b := range p.files { // corrupt any one segment; the order does not matter
 		if strings.HasPrefix(name, "topic-1/") {
 			b[len(b)-1] ^= 1
 			break
 		}
 	}
-	if res := r.keep(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
+	if res := r.backupKeeping(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
 		t.Errorf("%q", res.Notes)
 	}
 }
 
-func TestConsumersOfAPointGoOnWhereTheyWereThen(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestPointsKeepTheirOwnOffsets(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.append("a", 0, 10)
 	for _, at := range []int64{3, 8} {
 		r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: at}))
-		r.keep(p, 5)
+		r.backupKeeping(p, 5)
 	}
-	m := sound(t, p)
+	m := mustVerifyPlace(t, p)
 	for i, want := range []int64{3, 8} {
 		if got := m.At(&m.Points[i]).Topics[0].Partitions[0].Positions; len(got) != 1 || got[0].Offset != want {
 			t.Errorf("point %d: %+v", i, got)
 		}
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	g, err := to.client.DescribeConsumerGroup(to.ctx(), "g")
 	to.must(err)
@@ -349,49 +350,49 @@ func TestConsumersOfAPointGoOnWhereTheyWereThen(t *testing.T) {
 	}
 }
 
-func TestAnotherClusterIsRefusedHere(t *testing.T) {
-	r, p := filled(t), newMemory()
-	r.keep(p, 3)
+func TestPointsRejectOtherCluster(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
+	r.backupKeeping(p, 3)
 	r.cluster.SetID("another")
 	r.connect()
-	_, err := r.tryKeep(p, 3)
+	_, err := r.tryBackupKeeping(p, 3)
 	wantError(t, err, ErrOtherCluster, "s3://memory")
 }
 
-func TestWhatKilledRunsLeftGoesWhenNobodyCanBeWritingIt(t *testing.T) {
-	r, p := filled(t), newMemory()
-	r.keep(p, 3)
+func TestBackupRemovesOnlyOldOrphans(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
+	r.backupKeeping(p, 3)
 	old, young := segmentName(1, 0, 400, "0123abcd"), segmentName(1, 0, 400, "4567abcd")
 	p.files[old], p.files[young], p.files["letter"] = []byte("x"), []byte("x"), []byte("x")
 	p.age = func(name string) time.Duration {
 		if name == young {
 			return time.Hour
 		}
-		return 2 * unusedFor
+		return 2 * unusedGracePeriod
 	}
 	r.append("a", 0, 1)
-	r.keep(p, 3)
-	sound(t, p)
-	if now := p.copy(); now[old] != nil || now[young] == nil || now["letter"] == nil {
+	r.backupKeeping(p, 3)
+	mustVerifyPlace(t, p)
+	if now := p.snapshot(); now[old] != nil || now[young] == nil || now["letter"] == nil {
 		t.Errorf("%v", slices.Sorted(maps.Keys(now)))
 	}
 }
 
-func TestAClusterThatHasLostRecordsIsNotCopiedOverThem(t *testing.T) {
-	r, p := newRig(t), newMemory()
+func TestBackupRejectsShorterPartition(t *testing.T) {
+	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.append("a", 0, 5)
-	r.keep(p, 3)
-	before := p.copy()
+	r.backupKeeping(p, 3)
+	before := p.snapshot()
 	m, err := decodeManifest(p.files[manifestName])
 	r.must(err)
 	all := &m.Topics[0].Partitions[0]
 	all.End, all.Segments = 9, append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256})
 	p.files[manifestName], err = m.encode()
 	r.must(err)
-	_, err = r.tryKeep(p, 3)
+	_, err = r.tryBackupKeeping(p, 3)
 	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
-	if len(p.copy()) != len(before) {
+	if len(p.snapshot()) != len(before) {
 		t.Error("it has left something")
 	}
 }

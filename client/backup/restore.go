@@ -15,7 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// minInsync is how many replicas must have a record before it is acknowledged, in Kafka's words.
+// minInsync is the Kafka topic config for how many replicas must have a record before it is
+// acknowledged.
 const minInsync = "min.insync.replicas"
 
 // RestoreOptions configures [Restore].
@@ -90,18 +91,19 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	if err != nil {
 		return nil, err
 	}
-	r := &restore{archive: a, client: c, options: o}
+	r := &restoreRun{archive: a, client: c, options: o}
 	if r.options.Note == nil {
 		r.options.Note = func(string) {}
 	}
-	if err := r.goBack(ctx); err != nil {
+	if err := r.selectState(ctx); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	return r.run(ctx)
 }
 
-// goBack has the manifest say what is to be restored.
-func (r *restore) goBack(ctx context.Context) error {
+// selectState replaces r.manifest with the state to restore: the latest one, or the one at
+// RestoreOptions.Until.
+func (r *restoreRun) selectState(ctx context.Context) error {
 	if r.options.Until.IsZero() {
 		r.manifest = r.manifest.Latest()
 		return nil
@@ -116,74 +118,76 @@ func (r *restore) goBack(ctx context.Context) error {
 	return err
 }
 
-// restore is one call of Restore.
-type restore struct {
+// restoreRun holds the state of one call to Restore.
+type restoreRun struct {
 	*archive
 	client  *client.Client
 	options RestoreOptions
 }
 
-func (r *restore) run(ctx context.Context) ([]Restored, error) {
-	topics, err := r.manifest.choose(r.options.Topics)
+func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
+	topics, err := r.manifest.selectTopics(r.options.Topics)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.mayRestore(topics); err != nil {
+	if err := r.checkRename(topics); err != nil {
 		return nil, err
 	}
-	if err := r.keepsOffsets(ctx, topics); err != nil {
+	if err := r.checkFirstOffsetsSupported(ctx, topics); err != nil {
 		return nil, err
 	}
-	found, err := r.survey(ctx, topics)
+	found, err := r.verifyTopics(ctx, topics)
 	if err != nil {
 		return nil, err
 	}
 	if len(found.problems) > 0 {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", errors.Join(found.problems...))
 	}
-	ctx, stop := r.progress.watch(ctx, r.options.Timeout)
+	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
-	restored, err := r.create(ctx, topics)
+	restored, err := r.createTopics(ctx, topics)
 	if err != nil {
 		return restored, causeOf(ctx, err)
 	}
-	if err := r.fill(ctx, restored, found.largest); err != nil {
+	if err := r.appendMissing(ctx, restored, found.largest); err != nil {
 		return restored, causeOf(ctx, err)
 	}
-	if err := r.resume(ctx, restored); err != nil {
+	if err := r.restoreOffsets(ctx, restored); err != nil {
 		return restored, causeOf(ctx, err)
 	}
-	return restored, causeOf(ctx, r.admit(ctx))
+	return restored, causeOf(ctx, r.restoreAccess(ctx))
 }
 
-// mayRestore says what is in the way before anything is read.
-func (r *restore) mayRestore(topics []*Topic) error {
+// checkRename validates RestoreOptions.As before any data is read.
+func (r *restoreRun) checkRename(topics []*Topic) error {
 	if as := r.options.As; as != "" {
 		switch {
 		case len(topics) != 1:
-			return fmt.Errorf("restore: restoring under a new name requires exactly one topic, but %d are selected; choose one of %s", len(topics), some(r.manifest.names()))
-		case !validName(as):
+			return fmt.Errorf("restore: restoring under a new name requires exactly one topic, but %d are selected; choose one of %s", len(topics), formatList(r.manifest.topicNames()))
+		case !validTopicName(as):
 			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -", as)
 		}
 	}
 	return nil
 }
 
-// keepsOffsets refuses what nodes of the first release would do: let all partitions begin at 0, and say nothing. They say no version of
-// the cluster either. Others say for themselves whether they can.
-func (r *restore) keepsOffsets(ctx context.Context, topics []*Topic) error {
+// checkFirstOffsetsSupported fails if the restore needs start offsets above 0 and the cluster
+// reports no version. Such a cluster runs the first release, which would silently start every
+// partition at 0. Later releases reject unsupported start offsets themselves.
+func (r *restoreRun) checkFirstOffsetsSupported(ctx context.Context, topics []*Topic) error {
 	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.firstOffsets(t) != nil }) {
 		return nil
 	}
 	version, err := r.clusterVersion(ctx)
 	if err == nil && version == 0 {
-		err = r.offsetsLost(topics)
+		err = r.firstOffsetsError(topics)
 	}
 	return err
 }
 
-// offsetsLost says of which partitions the offsets can't be kept.
-func (r *restore) offsetsLost(topics []*Topic) error {
+// firstOffsetsError returns an ErrOffsets error that lists the partitions that start above offset
+// 0.
+func (r *restoreRun) firstOffsetsError(topics []*Topic) error {
 	var late []string
 	for _, t := range topics {
 		for i := range t.Partitions {
@@ -193,22 +197,22 @@ func (r *restore) offsetsLost(topics []*Topic) error {
 		}
 	}
 	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, or use --renumber to renumber the records from offset 0",
-		ErrOffsets, some(late), consumersSince)
+		ErrOffsets, formatList(late), consumersMinVersion)
 }
 
-// shift is by how much the offsets of a partition get smaller.
-func (r *restore) shift(p *Partition) int64 {
+// offsetShift returns the amount to subtract from the offsets of a partition.
+func (r *restoreRun) offsetShift(p *Partition) int64 {
 	if r.options.Renumber {
 		return p.Start
 	}
 	return 0
 }
 
-// firstOffsets are those that t gets; nil = 0 for all.
-func (r *restore) firstOffsets(t *Topic) (all []int64) {
+// firstOffsets returns the start offsets for the restored partitions of t, or nil if all are 0.
+func (r *restoreRun) firstOffsets(t *Topic) (all []int64) {
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		all = append(all, p.Start-r.shift(p))
+		all = append(all, p.Start-r.offsetShift(p))
 	}
 	if slices.Max(all) == 0 {
 		return nil
@@ -216,27 +220,29 @@ func (r *restore) firstOffsets(t *Topic) (all []int64) {
 	return all
 }
 
-func (r *restore) nameOf(t *Topic) string {
+func (r *restoreRun) targetName(t *Topic) string {
 	if r.options.As != "" {
 		return r.options.As
 	}
 	return t.Name
 }
 
-// requestID is the same whenever this topic of this backup is restored under this name.
-func (r *restore) requestID(t *Topic) (id [client.RequestIDBytes]byte) {
-	text := fmt.Appendf(nil, "multiraftd restore\x00%s\x00%s\x00", r.manifest.ID, r.nameOf(t))
+// requestID returns a CreateTopic request ID that is the same for every restore of this topic from
+// this backup under the same name.
+func (r *restoreRun) requestID(t *Topic) (id [client.RequestIDBytes]byte) {
+	text := fmt.Appendf(nil, "multiraftd restore\x00%s\x00%s\x00", r.manifest.ID, r.targetName(t))
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(text, t.ID))
 	copy(id[:], sum[:])
 	return id
 }
 
-// create creates the topics, or finds those that an earlier restore of this backup has created: first those whose names
-// are taken, and then those that do not begin at 0, so that what is refused ends it before there is anything new.
-func (r *restore) create(ctx context.Context, topics []*Topic) ([]Restored, error) {
-	ask, cancel := withTimeout(ctx, r.options.Timeout)
+// createTopics creates the topics, or finds the ones that an earlier restore of this backup
+// created. It starts with the topics most likely to be rejected, so that a failure leaves nothing
+// new behind: first those whose names exist, then those with start offsets above 0.
+func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Restored, error) {
+	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	existing, err := r.client.ListTopics(ask)
+	existing, err := r.client.ListTopics(callCtx)
 	if err != nil {
 		return nil, err
 	}
@@ -245,29 +251,30 @@ func (r *restore) create(ctx context.Context, topics []*Topic) ([]Restored, erro
 		taken[t.GetName()] = true
 	}
 	order := slices.Clone(topics)
-	rank := func(t *Topic) int { return 2*btoi(taken[r.nameOf(t)]) + btoi(r.firstOffsets(t) != nil) }
+	rank := func(t *Topic) int { return 2*btoi(taken[r.targetName(t)]) + btoi(r.firstOffsets(t) != nil) }
 	slices.SortStableFunc(order, func(a, b *Topic) int { return rank(b) - rank(a) })
-	r.progress.begin("creating topics", 0, 0)
+	r.progress.startPhase("creating topics", 0, 0)
 	var restored []Restored
 	var refused []error
 	for _, t := range order {
-		if len(refused) > 0 && !taken[r.nameOf(t)] {
+		if len(refused) > 0 && !taken[r.targetName(t)] {
 			break
 		}
-		id, err := r.createOne(ctx, t)
+		id, err := r.createTopic(ctx, t)
 		if err != nil {
 			refused = append(refused, err)
-			if !unanswered(err) || taken[r.nameOf(t)] { // what was there may be another's
+			// Do not list a topic that was rejected, or whose name another client may own.
+			if !mayHaveSucceeded(err) || taken[r.targetName(t)] {
 				continue
 			}
 		}
-		restored = append(restored, Restored{Topic: t, As: r.nameOf(t), ID: id})
+		restored = append(restored, Restored{Topic: t, As: r.targetName(t), ID: id})
 	}
 	return restored, errors.Join(refused...)
 }
 
-func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
-	ask, cancel := withTimeout(ctx, r.options.Timeout)
+func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) {
+	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 	replicas := t.Replicas
 	if r.options.Replicas > 0 {
@@ -276,22 +283,22 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
 		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
 	}
-	topic := client.NewTopic{Name: r.nameOf(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.settings(t, replicas),
+	topic := client.NewTopic{Name: r.targetName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.settings(t, replicas),
 		Retention:    client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes},
 		FirstOffsets: r.firstOffsets(t)}
-	// Whether its partitions have leaders already shows when they are appended to.
-	id, _, err := r.client.CreateTopicOf(ask, r.requestID(t), topic)
+	// Ignore whether the partitions have leaders yet; the Producer waits for them.
+	id, _, err := r.client.CreateTopicOf(callCtx, r.requestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {
-		err = r.hasSettings(ask, topic.Name)
+		err = r.checkHasSettings(callCtx, topic.Name)
 	}
-	r.progress.moves.Add(1)
+	r.progress.steps.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
 		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. To resume an earlier restore instead, run it again, with --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
 	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
-		return 0, fmt.Errorf("%w: %w", r.offsetsLost([]*Topic{t}), err)
+		return 0, fmt.Errorf("%w: %w", r.firstOffsetsError([]*Topic{t}), err)
 	case errors.Is(err, client.TopicExists):
 		return 0, fmt.Errorf("restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME", err, t.Name)
 	case errors.Is(err, client.NotEnoughNodes):
@@ -302,9 +309,10 @@ func (r *restore) createOne(ctx context.Context, t *Topic) (uint64, error) {
 	return id, nil
 }
 
-// settings are those that t gets. With fewer replicas than it had, more of them may have been asked for than a majority; that all
-// appends wait for a majority holds without it.
-func (r *restore) settings(t *Topic, replicas uint32) map[string]string {
+// settings returns the topic configs for the restored t. It drops min.insync.replicas if a lower
+// replication factor makes it exceed a majority. Appends wait for a majority even without that
+// config.
+func (r *restoreRun) settings(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
 		return nil
 	}
@@ -315,8 +323,9 @@ func (r *restore) settings(t *Topic, replicas uint32) map[string]string {
 	return set
 }
 
-// hasSettings refuses a topic without any: nodes of the first release pass over them, and say nothing.
-func (r *restore) hasSettings(ctx context.Context, name string) error {
+// checkHasSettings returns an error if the created topic has no configs, because nodes of the first
+// release silently ignore them.
+func (r *restoreRun) checkHasSettings(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {
 		err = fmt.Errorf("topic %s was created without its topic configs, because a node runs a build that does not support them: %w", name, client.UpgradeIncomplete)
@@ -324,8 +333,8 @@ func (r *restore) hasSettings(ctx context.Context, name string) error {
 	return err
 }
 
-// unanswered says that a call may have had its effect though it failed.
-func unanswered(err error) bool {
+// mayHaveSucceeded reports whether a call that failed with err may have taken effect anyway.
+func mayHaveSucceeded(err error) bool {
 	return slices.ContainsFunc([]error{context.Canceled, context.DeadlineExceeded, client.OutcomeUnknown, client.ErrUnreachable},
 		func(e error) bool { return errors.Is(err, e) })
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-func TestEverythingComesBackToTheOffset(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	age, size := 168*time.Hour, int64(10<<30)
 	_, _, err := from.client.AlterTopic(from.ctx(), "a", client.RetentionChange{Age: &age, Bytes: &size})
 	from.must(err)
@@ -39,14 +39,16 @@ func TestEverythingComesBackToTheOffset(t *testing.T) {
 	}
 }
 
-func TestARestoreStoresNothingTwiceWhateverFails(t *testing.T) {
+func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
-	from, to := newRig(t), newRig(t)
+	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 2)
-	for p := range 2 { // 20 batches, none of which is joined with the next: as many calls at least, every other of which fails
+	// The 20 batches are too large to be merged, so there are at least 20 appends. Every second
+	// call fails.
+	for p := range 2 {
 		from.append("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
 	}
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	calls, failed := 0, 0
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
@@ -65,17 +67,17 @@ func TestARestoreStoresNothingTwiceWhateverFails(t *testing.T) {
 	to.wantSame("a", 1, from, "a")
 }
 
-func TestARestoreThatWasCutShortGoesOnWithTheSameCall(t *testing.T) {
+func TestRestoreResumesAfterFailure(t *testing.T) {
 	t.Parallel()
-	from, to := newRig(t), newRig(t)
+	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 2)
 	from.append("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
 	from.append("a", 1, 7, 2500, 2500, 2500)
-	from.cluster.Truncate("a", 1) // it begins at offset 7
+	from.cluster.Truncate("a", 1) // the partition now starts at offset 7
 	from.commit("g", "a", 1, 4000)
 	from.cluster.CreateTopic("b", 1)
 	from.append("b", 0, 10)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	stored := 0
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
@@ -112,11 +114,11 @@ func TestARestoreThatWasCutShortGoesOnWithTheSameCall(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedRestoreSaysWhyItEnded(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestoreReportsCancelCause(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir, "b")
-	r, restored := to.begin(dir, "b")
+	r, restored := to.startRestore(dir, "b")
 	ctx, cancel := context.WithCancelCause(to.ctx())
 	why := errors.New("interrupt signal received")
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
@@ -126,12 +128,12 @@ func TestAnInterruptedRestoreSaysWhyItEnded(t *testing.T) {
 		cancel(why)
 		return clienttest.SwallowedReply
 	})
-	wantError(t, r.fill(ctx, restored, nil), why)
+	wantError(t, r.appendMissing(ctx, restored, nil), why)
 }
 
-func TestATopicWhoseCreationWasCutShortIsNamed(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestoreListsMaybeCreatedTopic(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	ctx, cancel := context.WithCancel(to.ctx())
 	to.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -147,16 +149,16 @@ func TestATopicWhoseCreationWasCutShortIsNamed(t *testing.T) {
 	}
 }
 
-func TestARestoreGoesOnInTheMiddleOfABatchAndBehindARetiredStart(t *testing.T) {
-	from := newRig(t)
+func TestRestoreResumesMidBatch(t *testing.T) {
+	from := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.append("a", 0, 5, 5, 5, 5)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	want := from.records("a", 0)
 	for name, tt := range map[string]struct {
-		batches []int // what an earlier restore has appended
-		retired int   // of these
+		batches []int // sizes of the batches that an earlier restore appended
+		retired int   // how many of those batches retention has deleted
 	}{
 		"nothing":            {nil, 0},
 		"part.of.a.batch":    {[]int{7}, 0},
@@ -164,8 +166,8 @@ func TestARestoreGoesOnInTheMiddleOfABatchAndBehindARetiredStart(t *testing.T) {
 		"all.of.it.retired":  {[]int{3, 5, 7}, 3},
 		"the.end.is.retired": {[]int{20}, 1},
 	} {
-		to := newRig(t)
-		r, restored := to.begin(dir, name)
+		to := newFixture(t)
+		r, restored := to.startRestore(dir, name)
 		n := 0
 		for _, size := range tt.batches {
 			to.appendRecords(name, want[n:n+size])
@@ -174,12 +176,12 @@ func TestARestoreGoesOnInTheMiddleOfABatchAndBehindARetiredStart(t *testing.T) {
 		for range tt.retired {
 			to.cluster.Truncate(name, 0)
 		}
-		to.must(r.fill(to.ctx(), restored, nil))
+		to.must(r.appendMissing(to.ctx(), restored, nil))
 		if restored[0].Records != int64(20-n) || restored[0].WereThere != int64(n) {
 			t.Errorf("%s: %+v", name, restored[0])
 		}
 		for _, got := range to.records(name, 0) {
-			if !same(&got, &want[got.Offset]) {
+			if !sameRecord(&got, &want[got.Offset]) {
 				t.Errorf("%s: %+v, want %+v", name, got, want[got.Offset])
 			}
 		}
@@ -190,8 +192,8 @@ func TestARestoreGoesOnInTheMiddleOfABatchAndBehindARetiredStart(t *testing.T) {
 	}
 }
 
-// appendRecords stores records as one batch.
-func (r *rig) appendRecords(topic string, rs []client.Record) {
+// appendRecords stores records in partition 0 as one batch.
+func (r *fixture) appendRecords(topic string, rs []client.Record) {
 	r.Helper()
 	p, err := r.client.NewProducer(r.ctx(), topic, client.ProducerConfig{})
 	r.must(err)
@@ -202,9 +204,9 @@ func (r *rig) appendRecords(topic string, rs []client.Record) {
 	r.must(p.Close(r.ctx()))
 }
 
-func TestTopicsOfOthersAreLeftAlone(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestoreLeavesOtherTopicsAlone(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	to.cluster.CreateTopic("b", 1)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
@@ -225,45 +227,46 @@ func TestTopicsOfOthersAreLeftAlone(t *testing.T) {
 	}
 }
 
-func TestATopicThatHoldsSomethingElseByNowIsNotAppendedTo(t *testing.T) {
-	from := filled(t)
-	dir := fresh(t)
+func TestRestoreRejectsForeignRecords(t *testing.T) {
+	from := newFilledFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir, "b")
 	want := from.records("b", 0)
-	for says, held := range map[string][]client.Record{
+	for wantText, held := range map[string][]client.Record{
 		"offset 15 is past the end of the backup": append(want[:len(want):len(want)], client.Record{}),
 		"offset 0 differs from the backup":        {{Value: []byte("mine")}},
 		"offset 3 differs from the backup":        append(want[:3:3], client.Record{}),
 		"offset 1 differs from the backup":        append(want[:1:1], want[2:]...),
 	} {
-		to := newRig(t)
-		r, restored := to.begin(dir, "b")
+		to := newFixture(t)
+		r, restored := to.startRestore(dir, "b")
 		to.appendRecords("b", held)
-		wantError(t, r.fill(to.ctx(), restored, nil), ErrForeign, says)
+		wantError(t, r.appendMissing(to.ctx(), restored, nil), ErrForeign, wantText)
 		if n := len(to.records("b", 0)); n != len(held) {
-			t.Errorf("%s: %d records were appended", says, n-len(held))
+			t.Errorf("%s: %d records were appended", wantText, n-len(held))
 		}
 	}
 }
 
-// begin creates a topic of a backup as a restore does, under a name, and stops there.
-func (r *rig) begin(dir, name string) (*restore, []Restored) {
+// startRestore creates the backup's only topic under the given name, as Restore does, but appends
+// no records.
+func (r *fixture) startRestore(dir, name string) (*restoreRun, []Restored) {
 	r.Helper()
 	a, err := openArchive(r.ctx(), Folder(dir), nil)
 	r.must(err)
-	begun := &restore{archive: a, client: r.client, options: RestoreOptions{As: name}}
-	topics, err := a.manifest.choose(nil)
+	begun := &restoreRun{archive: a, client: r.client, options: RestoreOptions{As: name}}
+	topics, err := a.manifest.selectTopics(nil)
 	r.must(err)
-	restored, err := begun.create(r.ctx(), topics)
+	restored, err := begun.createTopics(r.ctx(), topics)
 	r.must(err)
 	return begun, restored
 }
 
-func TestSomebodyElsesAppendsAreNoticedByTheOffsets(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+func TestRestoreDetectsOtherProducer(t *testing.T) {
+	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.append("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	intruder, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: []byte("intruder")}})
 	to.must(err)
@@ -292,28 +295,28 @@ func TestSomebodyElsesAppendsAreNoticedByTheOffsets(t *testing.T) {
 	wantError(t, err, ErrForeign, "stop other producers")
 }
 
-func TestWhatComesBehindTheLastRecordIsNoticed(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+func TestRestoreDetectsTrailingRecords(t *testing.T) {
+	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.append("a", 0, 10)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
-	r, restored := to.begin(dir, "a")
-	to.must(r.fill(to.ctx(), restored, nil))
-	late := newLedger(&restored[0], &Progress{})
-	late.begin(0, 10, 0)
-	to.must(r.nothingBehind(to.ctx(), late))
+	r, restored := to.startRestore(dir, "a")
+	to.must(r.appendMissing(to.ctx(), restored, nil))
+	late := newAckTracker(&restored[0], &Progress{})
+	late.startPartition(0, 10, 0)
+	to.must(r.checkEndOffsets(to.ctx(), late))
 	to.append("a", 0, 1)
-	wantError(t, r.nothingBehind(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")
+	wantError(t, r.checkEndOffsets(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")
 }
 
-func TestOffsetsThatAnEarlierClusterCannotKeepAreRefusedUnlessToldOtherwise(t *testing.T) {
-	from, to := filled(t), newRig(t)
+func TestRestoreOldClusterNeedsRenumber(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
 	to.cluster.SetPlainOnly(true)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
-	from.cluster.Truncate("a", 2) // down to nothing
-	dir := fresh(t)
+	from.cluster.Truncate("a", 2) // leaves the partition empty
+	dir := newBackupDir(t)
 	from.backup(dir)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, ErrOffsets, "a/0 begins at offset 2, a/2 begins at offset 40", "--renumber")
@@ -323,8 +326,8 @@ func TestOffsetsThatAnEarlierClusterCannotKeepAreRefusedUnlessToldOtherwise(t *t
 		t.Errorf("%d topics were created", len(topics))
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
-	to.must(err)  // nothing was retired in it
-	for range 2 { // the second time it finds all there
+	to.must(err)  // topic b starts at offset 0
+	for range 2 { // the second restore finds all records in place
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
 		to.must(err)
 		if r := restored[len(restored)-1]; r.As != "a" && restored[0].As != "a" {
@@ -341,15 +344,15 @@ func TestOffsetsThatAnEarlierClusterCannotKeepAreRefusedUnlessToldOtherwise(t *t
 		t.Fatalf("%d records, want %d", len(got), len(want))
 	}
 	for i := range got {
-		if got[i].Offset != int64(i) || want[i].Offset != int64(i)+2 || !same(&got[i], &want[i]) {
+		if got[i].Offset != int64(i) || want[i].Offset != int64(i)+2 || !sameRecord(&got[i], &want[i]) {
 			t.Errorf("%+v became %+v", want[i], got[i])
 		}
 	}
 }
 
-func TestWhatTheClusterCannotTakeIsSaidBeforeAnythingIsAppended(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir, "b")
 	to.cluster.SetRecordBytesMax(4)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
@@ -357,22 +360,22 @@ func TestWhatTheClusterCannotTakeIsSaidBeforeAnythingIsAppended(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	to.cluster.SetRecordBytesMax(4 << 20)
-	to.restore(dir) // goes on in the same topic
+	to.restore(dir) // resumes in the same topic
 	to.wantSame("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})
 	wantError(t, err, client.NotEnoughNodes, "--replicas")
 }
 
-func TestNamesAreChecked(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+func TestRestoreValidatesTopicNames(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
-	for says, o := range map[string]RestoreOptions{
+	for wantText, o := range map[string]RestoreOptions{
 		"topic c is not in the backup; the backup contains these topics: a, b": {Dir: dir, Topics: []string{"c"}},
 		"new name requires exactly one topic":                                  {Dir: dir, As: "x"},
 		"is not a valid topic name":                                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
 	} {
-		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}

@@ -18,45 +18,47 @@ import (
 
 const (
 	bufferBytes = 1 << 20
-	// batchBytesMax is the largest batch that is read: as much as a partition takes.
+	// batchBytesMax is the size of the largest batch that is read. No partition accepts a larger
+	// one.
 	batchBytesMax = 64 << 20
-	// frameBytes is the part of a batch that tells its length, which is counted from there on.
+	// frameBytes is the size of a batch's base offset and length fields. The length counts the
+	// bytes after them.
 	frameBytes = 12
 )
 
-// source reads the batches of one partition, segment after segment. It checks what it reads against the manifest;
-// the checksum of a segment only when its end has been reached.
-type source struct {
+// partitionReader reads the backed-up batches of one partition, segment by segment, and checks them
+// against the manifest. It verifies a segment's checksum only on reaching the segment's end.
+type partitionReader struct {
 	place     Place
 	topic     *Topic
 	partition *Partition
 	progress  *Progress
 
-	segment int // the next one to open
+	segment int // index of the next segment to open
 	open    *segmentReader
-	next    int64 // the offset after what was read
+	next    int64 // offset after the last batch returned
 }
 
-func (a *archive) source(t *Topic, p *Partition) *source {
-	return &source{place: a.place, topic: t, partition: p, progress: a.progress, next: p.Start}
+func (a *archive) newPartitionReader(t *Topic, p *Partition) *partitionReader {
+	return &partitionReader{place: a.place, topic: t, partition: p, progress: a.progress, next: p.Start}
 }
 
-// batch returns the next batch, which is the caller's own, io.EOF behind the last one. Of a segment that has more records than the
-// partition, at a point in time, it returns those of the partition.
-func (s *source) batch(ctx context.Context) ([]byte, recordbatch.Info, error) {
+// nextBatch returns the next batch, which the caller owns, or io.EOF at the end. It omits records
+// outside the partition's offset range, which a segment can hold when reading a restore point.
+func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.Info, error) {
 	for {
 		if s.open == nil {
 			if s.segment == len(s.partition.Segments) {
 				return nil, recordbatch.Info{}, io.EOF
 			}
-			s.segment++ // also when it can't be opened: whoever goes on, goes on behind it
+			s.segment++ // advance first, so that the next call skips a segment that fails to open
 			open, err := openSegment(ctx, s.place, &s.partition.Segments[s.segment-1])
 			if err != nil {
 				return nil, recordbatch.Info{}, err
 			}
 			s.open = open
 		}
-		b, info, err := s.open.batch()
+		b, info, err := s.open.nextBatch()
 		if errors.Is(err, io.EOF) {
 			if err := s.close(); err != nil {
 				return nil, recordbatch.Info{}, err
@@ -68,7 +70,7 @@ func (s *source) batch(ctx context.Context) ([]byte, recordbatch.Info, error) {
 			if info.BaseOffset+int64(info.Count) <= s.partition.Start || info.BaseOffset >= s.partition.End {
 				continue
 			}
-			if b, info, err = between(b, s.partition.Start, s.partition.End); err == nil {
+			if b, info, err = trimBatch(b, s.partition.Start, s.partition.End); err == nil {
 				s.next = info.BaseOffset + int64(info.Count)
 			}
 		}
@@ -76,13 +78,13 @@ func (s *source) batch(ctx context.Context) ([]byte, recordbatch.Info, error) {
 	}
 }
 
-// between returns what a batch has from one offset on, and before another.
-func between(batch []byte, start, end int64) ([]byte, recordbatch.Info, error) {
+// trimBatch returns the records of batch with offsets in [start, end), as a batch.
+func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error) {
 	info, err := recordbatch.ParseHeader(batch)
 	if err != nil || info.BaseOffset >= start && info.BaseOffset+int64(info.Count) <= end {
 		return batch, info, err
 	}
-	records, err := decode(batch)
+	records, err := decodeBatch(batch)
 	if err != nil {
 		return nil, recordbatch.Info{}, err
 	}
@@ -95,7 +97,7 @@ func between(batch []byte, start, end int64) ([]byte, recordbatch.Info, error) {
 	return batch, info, err
 }
 
-func (s *source) close() error {
+func (s *partitionReader) close() error {
 	if s.open == nil {
 		return nil
 	}
@@ -104,47 +106,48 @@ func (s *source) close() error {
 	return err
 }
 
-// segmentReader reads one segment.
+// segmentReader reads one segment file and verifies its checksum.
 type segmentReader struct {
-	decoder
+	segmentDecoder
 	file   io.Closer
 	sum    hash.Hash
 	sha256 string
 }
 
-// openSegment opens a file of the size that the manifest says.
+// openSegment opens a segment file and checks its size against the manifest.
 func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, error) {
 	f, size, err := p.Get(ctx, seg.File)
 	switch {
 	case errors.Is(err, ErrDamaged):
 		return nil, err
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, damaged(seg.File, "the file is missing")
+		return nil, corruptError(seg.File, "the file is missing")
 	case err != nil:
 		return nil, fmt.Errorf("backup: %w", err)
 	case size != seg.Bytes:
-		return nil, errors.Join(damaged(seg.File, "the file has %d bytes, but the manifest specifies %d", size, seg.Bytes), f.Close())
+		return nil, errors.Join(corruptError(seg.File, "the file has %d bytes, but the manifest specifies %d", size, seg.Bytes), f.Close())
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, sum: sum, sha256: seg.SHA256}
-	r.decoder = decoder{in: bufio.NewReaderSize(io.TeeReader(f, sum), bufferBytes), name: seg.File, left: seg.Bytes, next: seg.Start, end: seg.End}
+	r.segmentDecoder = segmentDecoder{in: bufio.NewReaderSize(io.TeeReader(f, sum), bufferBytes), name: seg.File, remaining: seg.Bytes, next: seg.Start, end: seg.End}
 	return r, nil
 }
 
-// batch returns the next batch; io.EOF when all are there and the checksum is right.
-func (r *segmentReader) batch() ([]byte, recordbatch.Info, error) {
-	b, info, err := r.decoder.batch()
+// nextBatch returns the next batch, or io.EOF if the segment is complete and its checksum matches.
+func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
+	b, info, err := r.segmentDecoder.nextBatch()
 	if !errors.Is(err, io.EOF) {
 		return b, info, err
 	}
 	if got := hex.EncodeToString(r.sum.Sum(nil)); got != r.sha256 {
-		return nil, info, damaged(r.name, "the file's sha256 is %s, but the manifest specifies %s", got, r.sha256)
+		return nil, info, corruptError(r.name, "the file's sha256 is %s, but the manifest specifies %s", got, r.sha256)
 	}
 	return nil, info, io.EOF
 }
 
-// decode returns the records of a batch, compressed or not: partitionsAtOnce of them are unpacked at once, to some megabytes each.
-func decode(b []byte) ([]recordbatch.Record, error) {
+// decodeBatch returns the records of a batch, decompressing it if necessary. Up to
+// partitionConcurrency calls run at a time, and each can use several megabytes.
+func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 	info, err := recordbatch.ParseHeader(b)
 	if err == nil && info.Compression != 0 {
 		b, err = recordbatch.Inflate(b)
@@ -155,52 +158,52 @@ func decode(b []byte) ([]recordbatch.Record, error) {
 	return recordbatch.Decode(b)
 }
 
-// decoder takes batches off a segment.
-type decoder struct {
+// segmentDecoder splits the bytes of a segment into batches and checks their offsets.
+type segmentDecoder struct {
 	in        *bufio.Reader
-	name      string // for errors
-	at        int64  // bytes taken
-	left      int64  // bytes that must be there
-	next, end int64  // offsets
+	name      string // file name for error messages
+	pos       int64  // bytes consumed
+	remaining int64  // bytes remaining, according to the manifest
+	next, end int64  // next expected offset, and the segment's end offset
 }
 
-// batch returns the next batch. Memory is bounded by what is left of the file.
-func (d *decoder) batch() ([]byte, recordbatch.Info, error) {
-	if d.left == 0 {
+// nextBatch returns the next batch. It never allocates more than the remaining size of the file.
+func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
+	if d.remaining == 0 {
 		if d.next != d.end {
-			return nil, recordbatch.Info{}, damaged(d.name, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.next, d.end)
+			return nil, recordbatch.Info{}, corruptError(d.name, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.next, d.end)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
-	frame, err := d.in.Peek(int(min(frameBytes, d.left)))
+	frame, err := d.in.Peek(int(min(frameBytes, d.remaining)))
 	if err != nil {
-		return nil, recordbatch.Info{}, d.unread(err)
+		return nil, recordbatch.Info{}, d.readError(err)
 	}
 	if len(frame) < frameBytes {
-		return nil, recordbatch.Info{}, damaged(d.name, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.at, d.left)
+		return nil, recordbatch.Info{}, corruptError(d.name, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.pos, d.remaining)
 	}
 	size := frameBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
-	if size < recordbatch.HeaderBytes || size > min(d.left, batchBytesMax) {
-		return nil, recordbatch.Info{}, damaged(d.name, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.at, size, d.left)
+	if size < recordbatch.HeaderBytes || size > min(d.remaining, batchBytesMax) {
+		return nil, recordbatch.Info{}, corruptError(d.name, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.pos, size, d.remaining)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.in, b); err != nil {
-		return nil, recordbatch.Info{}, d.unread(err)
+		return nil, recordbatch.Info{}, d.readError(err)
 	}
 	info, err := recordbatch.Check(b)
 	if err != nil {
-		return nil, recordbatch.Info{}, damaged(d.name, "invalid batch at byte %d, record offset %d: %v", d.at, d.next, err)
+		return nil, recordbatch.Info{}, corruptError(d.name, "invalid batch at byte %d, record offset %d: %v", d.pos, d.next, err)
 	}
 	if info.BaseOffset != d.next || int64(info.Count) > d.end-d.next {
-		return nil, recordbatch.Info{}, damaged(d.name, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.at, info.Count, info.BaseOffset, d.next, d.end-1)
+		return nil, recordbatch.Info{}, corruptError(d.name, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.pos, info.Count, info.BaseOffset, d.next, d.end-1)
 	}
-	d.at, d.left, d.next = d.at+size, d.left-size, d.next+int64(info.Count)
+	d.pos, d.remaining, d.next = d.pos+size, d.remaining-size, d.next+int64(info.Count)
 	return b, info, nil
 }
 
-func (d *decoder) unread(err error) error {
+func (d *segmentDecoder) readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return damaged(d.name, "the file is truncated: cannot read all of its last %d bytes", d.left)
+		return corruptError(d.name, "the file is truncated: cannot read all of its last %d bytes", d.remaining)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// set creates a topic with settings.
-func (r *rig) set(name string, settings map[string]string) {
+// createWithSettings creates a topic with the given topic configs.
+func (r *fixture) createWithSettings(name string, settings map[string]string) {
 	r.Helper()
 	var id [client.RequestIDBytes]byte
 	_, err := rand.Read(id[:])
@@ -21,7 +21,7 @@ func (r *rig) set(name string, settings map[string]string) {
 	r.must(err)
 }
 
-func (r *rig) settingsOf(name string) map[string]string {
+func (r *fixture) settingsOf(name string) map[string]string {
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), name, false)
 	r.must(err)
@@ -32,12 +32,12 @@ func (r *rig) settingsOf(name string) map[string]string {
 	return set
 }
 
-func TestTopicsKeepTheirSettings(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+func TestRestoreKeepsTopicConfigs(t *testing.T) {
+	from, to := newFixture(t), newFixture(t)
 	want := map[string]string{"min.insync.replicas": "2", "segment.ms": "1000", "cleanup.policy": "delete"}
-	from.set("a", want)
+	from.createWithSettings("a", want)
 	from.append("a", 0, 5)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	if m := from.backup(dir).Manifest; m.Version != 2 {
 		t.Errorf("version %d", m.Version)
 	}
@@ -45,7 +45,7 @@ func TestTopicsKeepTheirSettings(t *testing.T) {
 	if got := to.settingsOf("a"); !maps.Equal(got, want) {
 		t.Errorf("%v", got)
 	}
-	// One replica is a majority: to ask for two would be refused.
+	// With one replica the cluster would reject min.insync.replicas=2, so Restore drops it.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "b", Replicas: 1, Timeout: 10 * time.Second})
 	to.must(err)
 	delete(want, "min.insync.replicas")
@@ -54,11 +54,11 @@ func TestTopicsKeepTheirSettings(t *testing.T) {
 	}
 }
 
-func TestAClusterThatTakesNoSettingsIsNamedAndCanDoWithout(t *testing.T) {
-	from, to := newRig(t), newRig(t)
-	from.set("a", map[string]string{"segment.ms": "1000"})
+func TestRestoreOldClusterNeedsNoSettings(t *testing.T) {
+	from, to := newFixture(t), newFixture(t)
+	from.createWithSettings("a", map[string]string{"segment.ms": "1000"})
 	from.append("a", 0, 5)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
 	to.cluster.SetPlainOnly(true)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
@@ -68,12 +68,12 @@ func TestAClusterThatTakesNoSettingsIsNamedAndCanDoWithout(t *testing.T) {
 	to.wantSame("a", 0, from, "a")
 }
 
-// What earlier builds write, and all that they know.
-func TestABackupWithoutSettingsAndCompressionIsOfVersion1(t *testing.T) {
-	from, to := filled(t), newRig(t)
-	dir := fresh(t)
+// Version 1 is the only format that earlier builds can read.
+func TestPlainBackupUsesVersion1(t *testing.T) {
+	from, to := newFilledFixture(t), newFixture(t)
+	dir := newBackupDir(t)
 	from.backup(dir)
-	manifest := tree(t, dir)["/"+manifestName]
+	manifest := readTree(t, dir)["/"+manifestName]
 	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") || strings.Contains(manifest, "compressed") {
 		t.Errorf("%s", manifest)
 	}
@@ -83,28 +83,28 @@ func TestABackupWithoutSettingsAndCompressionIsOfVersion1(t *testing.T) {
 	}
 }
 
-func TestCompressedBatchesAreCopiedAsTheyAreAndRestoredWhereverTheyGo(t *testing.T) {
-	from := newRig(t)
+func TestCompressedBatchesRoundTrip(t *testing.T) {
+	from := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.append("a", 0, 3)
 	p, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{Compression: client.Zstd, BatchBytes: 4000})
 	from.must(err)
-	for _, r := range someRecords(1000, 0) {
+	for _, r := range variedRecords(1000, 0) {
 		_, err := p.Append(from.ctx(), 0, r)
 		from.must(err)
 	}
 	from.must(p.Close(from.ctx()))
 	packed := from.cluster.Compressed("a", 0)
-	from.cluster.DeleteRecords("a", 0, 1) // in the first batch
-	dir := fresh(t)
+	from.cluster.DeleteRecords("a", 0, 1) // moves the log start offset into the first batch
+	dir := newBackupDir(t)
 	from.backup(dir)
-	if m := verified(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
+	if m := mustVerify(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
 		t.Errorf("%d batches are compressed: %+v", packed, m)
 	}
 	for _, plainOnly := range []bool{false, true} {
-		to := newRig(t)
+		to := newFixture(t)
 		to.cluster.SetPlainOnly(plainOnly)
-		for range 2 { // the second time it compares all
+		for range 2 { // the second restore only compares the records
 			_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 			to.must(err)
 		}
@@ -113,7 +113,7 @@ func TestCompressedBatchesAreCopiedAsTheyAreAndRestoredWhereverTheyGo(t *testing
 			t.Fatalf("%d records, want %d", len(got), len(want))
 		}
 		for i := range got {
-			if !same(&got[i], &want[i]) {
+			if !sameRecord(&got[i], &want[i]) {
 				t.Fatalf("%+v became %+v", want[i], got[i])
 			}
 		}
@@ -123,7 +123,7 @@ func TestCompressedBatchesAreCopiedAsTheyAreAndRestoredWhereverTheyGo(t *testing
 	}
 }
 
-func TestARecordThatIsTooLargeIsFoundInACompressedBatch(t *testing.T) {
+func TestLargestRecordDecompresses(t *testing.T) {
 	b, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, 100_000)}})
 	if err == nil {
 		b, err = recordbatch.Compress(b, recordbatch.Gzip)

@@ -15,64 +15,68 @@ import (
 )
 
 const (
-	// unfinishedName is a file that is there while the first backup of a place is made: what else is there then may be removed.
+	// unfinishedName is a marker file that exists while a location's first backup is written. It
+	// shows that the other backup files there are incomplete and may be removed.
 	unfinishedName = "unfinished"
-	// undoTimeout bounds how long removing what was written may take, when all else has ended.
-	undoTimeout = 10 * time.Second
-	// unusedFor is how long a file stays that no manifest names any more: somebody may be reading it.
-	unusedFor = 24 * time.Hour
+	// cleanupTimeout limits the cleanup after a failed or canceled backup.
+	cleanupTimeout = 10 * time.Second
+	// unusedGracePeriod is how long an unused file is kept, because a reader of an older manifest
+	// may still need it.
+	unusedGracePeriod = 24 * time.Hour
 )
 
-// target is a place that a backup is being written to, or added to. It is safe for concurrent use.
+// target is the Place that a backup is being written to. It is safe for concurrent use.
 type target struct {
 	Place
-	path     string // for people
-	progress *Progress
-	old      []byte // the manifest that was there; nil = none
-	files    []File // that were there
-	ending   string // of the names of segments; "" = as earlier builds name them
-	guard    func(complete bool) error
+	path        string // name of the location for messages
+	progress    *Progress
+	oldManifest []byte // the existing manifest file; nil if there is none
+	files       []File // the files that existed before this run
+	suffix      string // makes segment names unique; "" for the names that earlier builds use
+	unlock      func(complete bool) error
 
 	mu      sync.Mutex
-	created []string // by this run, in order
+	created []string // files created by this run, in order
 }
 
-// openTarget takes an empty place, or with add one that holds a backup: old is its manifest.
+// openTarget opens an empty location or, if add is true, one that may hold a backup. old is the
+// manifest of that backup, or nil.
 func openTarget(ctx context.Context, p Place, add bool, progress *Progress) (t *target, old *Manifest, err error) {
-	t = &target{Place: p, path: p.String(), progress: progress, guard: func(bool) error { return nil }}
-	if g, ok := p.(guarded); ok {
-		if t.guard, err = g.begin(); err != nil {
+	t = &target{Place: p, path: p.String(), progress: progress, unlock: func(bool) error { return nil }}
+	if g, ok := p.(lockablePlace); ok {
+		if t.unlock, err = g.lock(); err != nil {
 			return nil, nil, fmt.Errorf("backup: %s: %w", t.path, err)
 		}
 	}
 	err = t.write(func() (err error) {
-		if old, err = t.older(ctx, add); err == nil && old == nil {
-			if t.exclusive() || len(t.files) == 0 { // otherwise it marks the files of another run
-				t.note(unfinishedName)
+		if old, err = t.loadExisting(ctx, add); err == nil && old == nil {
+			// Otherwise keep the marker on failure, because it covers the files of another run.
+			if t.exclusive() || len(t.files) == 0 {
+				t.trackCreated(unfinishedName)
 			}
 			err = t.Put(ctx, unfinishedName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
 		}
 		return err
 	})
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("backup: %s: %w", t.path, err), t.guard(false))
+		return nil, nil, errors.Join(fmt.Errorf("backup: %s: %w", t.path, err), t.unlock(false))
 	}
 	return t, old, nil
 }
 
-// older is the manifest of the backup that is there; nil in an empty place.
-func (t *target) older(ctx context.Context, add bool) (old *Manifest, err error) {
+// loadExisting returns the manifest of the existing backup, or nil if the location has none.
+func (t *target) loadExisting(ctx context.Context, add bool) (old *Manifest, err error) {
 	files, err := t.List(ctx)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
 	t.files = files
-	if t.old, err = manifestBytes(ctx, t.Place); err == nil {
-		old, err = decodeManifest(t.old)
+	if t.oldManifest, err = readManifestBytes(ctx, t.Place); err == nil {
+		old, err = decodeManifest(t.oldManifest)
 	}
 	switch {
 	case errors.Is(err, ErrNoManifest) && slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedName }):
-		return nil, t.clear(ctx, files)
+		return nil, t.clearUnfinished(ctx, files)
 	case add:
 		return old, err
 	case err == nil:
@@ -83,22 +87,23 @@ func (t *target) older(ctx context.Context, add bool) (old *Manifest, err error)
 	return nil, errors.Join(ErrNotEmpty, err)
 }
 
-// exclusive reports whether the place keeps other runs out while this one writes.
+// exclusive reports whether the location is locked against other runs.
 func (t *target) exclusive() bool {
-	_, ok := t.Place.(guarded)
+	_, ok := t.Place.(lockablePlace)
 	return ok
 }
 
-// clear removes the files of a first backup that was killed, and rejects a place with any other
-// files. Without a lock that backup may still be running, so its files stay until they are strays.
-func (t *target) clear(ctx context.Context, files []File) error {
+// clearUnfinished removes the files of an interrupted first backup, and rejects a location with any
+// other files. Without a lock that backup may still be running, so its files stay until they become
+// orphans.
+func (t *target) clearUnfinished(ctx context.Context, files []File) error {
 	for _, f := range files {
-		if !ours(f.Name) {
+		if !isBackupFile(f.Name) {
 			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location", ErrNotEmpty, f.Name)
 		}
 	}
 	for _, f := range files {
-		if t.exclusive() && f.Name != unfinishedName { // it goes last
+		if t.exclusive() && f.Name != unfinishedName { // the marker is removed last
 			if err := t.Remove(ctx, f.Name); err != nil {
 				return err
 			}
@@ -107,14 +112,15 @@ func (t *target) clear(ctx context.Context, files []File) error {
 	return nil
 }
 
-// ours says whether a file has a name that only backups give.
-func ours(name string) bool {
-	name = strings.TrimSuffix(name, partialEnding)
+// isBackupFile reports whether name is the name of a file that a backup writes.
+func isBackupFile(name string) bool {
+	name = strings.TrimSuffix(name, partialSuffix)
 	return name == unfinishedName || name == manifestName || segmentPattern.MatchString(name)
 }
 
-// strays are files that killed runs have left, and that nobody can be writing any more.
-func (t *target) strays(m *Manifest) (all []string) {
+// orphans returns the files that interrupted runs left behind and that are too old to be still in
+// use.
+func (t *target) orphans(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
@@ -127,57 +133,60 @@ func (t *target) strays(m *Manifest) (all []string) {
 		known[u.File] = true
 	}
 	for _, f := range t.files {
-		if ours(f.Name) && !known[f.Name] && (f.Name == unfinishedName || m.Ended.Sub(f.Modified) >= unusedFor) {
+		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedName || m.Ended.Sub(f.Modified) >= unusedGracePeriod) {
 			all = append(all, f.Name)
 		}
 	}
 	return all
 }
 
-// apart has segments named so that no other run gives one the same name.
-func (t *target) apart() error {
-	id := make([]byte, endingBytes)
+// useUniqueNames chooses a random suffix for segment names, so that they cannot collide with those
+// of another run.
+func (t *target) useUniqueNames() error {
+	id := make([]byte, suffixBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	t.ending = hex.EncodeToString(id)
+	t.suffix = hex.EncodeToString(id)
 	return nil
 }
 
-// write runs f, which waits for the place.
+// write runs f, which writes to the location, and lets the watchdog know what f is waiting for.
 func (t *target) write(f func() error) error {
 	if t.exclusive() {
 		return t.progress.onDisk(f)
 	}
-	return t.progress.atStore(f)
+	return t.progress.onObjectStore(f)
 }
 
-// note remembers that this run has created a file.
-func (t *target) note(name string) {
+// trackCreated records that this run created a file.
+func (t *target) trackCreated(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.created = append(t.created, name)
 }
 
-// discard removes what this run has created.
+// discard removes all files that this run created.
 func (t *target) discard(ctx context.Context) error {
-	return t.removeThose(ctx, func(string) bool { return true })
+	return t.removeCreated(ctx, func(string) bool { return true })
 }
 
-// leave removes what this run has created of a topic, but for what the backup has of it.
-func (t *target) leave(ctx context.Context, topic *Topic) error {
+// discardTopic removes the files that this run created for a topic, except those that its manifest
+// entry lists.
+func (t *target) discardTopic(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
 		for _, s := range topic.Partitions[i].Segments {
 			has[s.File] = true
 		}
 	}
-	return t.removeThose(ctx, func(name string) bool { return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name] })
+	return t.removeCreated(ctx, func(name string) bool { return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name] })
 }
 
-// removeThose removes what this run has created, the last first, whether ctx has ended or not.
-func (t *target) removeThose(ctx context.Context, which func(name string) bool) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+// removeCreated removes the matching files that this run created, newest first, even if ctx has
+// ended.
+func (t *target) removeCreated(ctx context.Context, which func(name string) bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -191,7 +200,8 @@ func (t *target) removeThose(ctx context.Context, which func(name string) bool) 
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// commit makes m the manifest. installed says that it is in its place, or may be: then nothing that it names may be removed any more.
+// commit stores m as the manifest. installed reports whether m was or may have been stored, in
+// which case the files that it lists must not be removed.
 func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err error) {
 	if err := m.check(); err != nil {
 		return false, fmt.Errorf("the new manifest failed validation: %w", err)
@@ -200,64 +210,66 @@ func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err e
 	if err != nil {
 		return false, err
 	}
-	if err := t.unchanged(ctx); err != nil {
+	if err := t.checkUnchanged(ctx); err != nil {
 		return false, err
 	}
 	if s, ok := t.Place.(Swapper); ok {
-		err = s.Swap(ctx, manifestName, t.old, b)
+		err = s.Swap(ctx, manifestName, t.oldManifest, b)
 	} else {
 		err = t.Put(ctx, manifestName, bytes.NewReader(b))
 	}
 	if err != nil {
-		return t.mayHave(ctx, b), err
+		return t.mayHaveStored(ctx, b), err
 	}
 	return true, nil
 }
 
-// unchanged says whether the manifest is still the one that this run adds to.
-func (t *target) unchanged(ctx context.Context) error {
-	now, err := manifestBytes(ctx, t.Place)
+// checkUnchanged returns ErrChanged if the stored manifest has changed since this run started.
+func (t *target) checkUnchanged(ctx context.Context) error {
+	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		now, err = nil, nil
 	}
-	if err == nil && !bytes.Equal(now, t.old) {
+	if err == nil && !bytes.Equal(now, t.oldManifest) {
 		err = ErrChanged
 	}
 	return err
 }
 
-// mayHave reports whether b may have been stored although storing it has failed. Another run may
-// already have built on it, so any manifest that names a segment of this run counts.
-func (t *target) mayHave(ctx context.Context, b []byte) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+// mayHaveStored reports whether manifest b may have been stored although the write failed. Another
+// run may already have built on it, so any manifest that lists a segment of this run counts.
+func (t *target) mayHaveStored(ctx context.Context, b []byte) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	now, err := manifestBytes(ctx, t.Place)
+	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		return false
 	}
-	return err != nil || bytes.Equal(now, b) || t.ending != "" && bytes.Contains(now, []byte("-"+t.ending+segmentEnding))
+	return err != nil || bytes.Equal(now, b) || t.suffix != "" && bytes.Contains(now, []byte("-"+t.suffix+segmentExtension))
 }
 
-// upload is a file that is being written.
+// upload is a file that is being streamed to Place.Put.
 type upload struct {
 	*io.PipeWriter
-	ended chan error
+	result chan error
 }
 
 func (t *target) create(ctx context.Context, name string) *upload {
 	from, to := io.Pipe()
 	u := &upload{to, make(chan error, 1)}
-	t.note(name)
+	t.trackCreated(name)
 	go func() {
 		err := t.Put(ctx, name, from)
-		from.CloseWithError(errors.Join(err, io.ErrClosedPipe)) // who writes on hears why
-		u.ended <- err
+		// Make further writes fail with the cause.
+		from.CloseWithError(errors.Join(err, io.ErrClosedPipe))
+		u.result <- err
 	}()
 	return u
 }
 
-// finish waits until the file is there for good; with a reason why not, it is given up.
-func (u *upload) finish(why error) error {
-	u.CloseWithError(why)
-	return <-u.ended
+// finish ends the upload and waits until the file is durable. A non-nil cause aborts the upload
+// instead.
+func (u *upload) finish(cause error) error {
+	u.CloseWithError(cause)
+	return <-u.result
 }

@@ -15,12 +15,16 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// storedAt is the second in which a leader stored a batch; false where an earlier build made the segment, or a node of one was asked.
+// storedAt returns the time, to the second, at which the leader stored a batch. It returns false if
+// the segment was written by, or read from, an earlier build.
 func storedAt(i recordbatch.Info) (time.Time, bool) { return client.StoredAt(i.LeaderEpoch) }
 
-// until returns the backup with what the cluster had stored before a moment. Topics and their settings, users and rules are those of the
-// last point before it, with what was new by the next one: so what was deleted or changed later on is as it was. Consumer groups go on where
-// they were at that next point, which is with the first record that they have not read, or with the first that will come.
+// until returns a manifest with the records that the cluster stored before t.
+//
+// Topics, topic configs, users and ACLs come from the last restore point before t, which undoes
+// later deletions and changes. Newer topics and records come from the next point. So do the
+// committed offsets, clamped to the restored records: a consumer group resumes at its first unread
+// record or at the end.
 func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes []string, err error) {
 	m := a.manifest
 	before, after := (*Manifest)(nil), m
@@ -37,69 +41,72 @@ func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes
 	} else if m.Ended.Before(t) {
 		before, after = m, nil
 	}
-	if after == nil { // all that is there was stored before
+	if after == nil { // the whole backup is older than t
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
-	u := &cutting{archive: a, at: t, unsure: map[string]bool{}}
-	view, err = u.between(ctx, before, after)
-	if len(u.unsure) > 0 {
-		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", some(sortedKeys(u.unsure))))
+	u := &timeCutter{archive: a, at: t, untimedTopics: map[string]bool{}}
+	view, err = u.combinePoints(ctx, before, after)
+	if len(u.untimedTopics) > 0 {
+		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatList(sortedKeys(u.untimedTopics))))
 	}
 	return view, notes, err
 }
 
-// cutting finds where partitions end at a moment.
-type cutting struct {
+// timeCutter finds the offset at which each partition ended at a given time.
+type timeCutter struct {
 	*archive
 	at time.Time
 
-	mu     sync.Mutex
-	unsure map[string]bool // topics of which the records' own times were taken
+	mu            sync.Mutex
+	untimedTopics map[string]bool // topics without log times, for which record timestamps were used
 }
 
-// between joins the points before and after the moment; before may be nil.
-func (u *cutting) between(ctx context.Context, before, after *Manifest) (*Manifest, error) {
+// combinePoints combines the restore points before and after u.at and cuts the result at that time.
+// before may be nil.
+func (u *timeCutter) combinePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
 	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.at, Access: base.Access, Topics: slices.Clone(after.Topics)}
 	known := map[uint64]bool{}
 	if before != nil {
 		for _, t := range before.Topics {
 			known[t.ID] = true
-			i, ok := view.search(t.ID)
+			i, ok := view.topicIndex(t.ID)
 			if !ok {
 				view.Topics = slices.Insert(view.Topics, i, t)
 				continue
 			}
-			t.Partitions = u.joined(&t, &view.Topics[i])
-			view.Topics[i] = t // with its settings
+			t.Partitions = u.combinePartitions(&t, &view.Topics[i])
+			view.Topics[i] = t // keep the configs of the earlier point
 		}
 	}
 	if err := u.cutAll(ctx, view); err != nil {
 		return nil, err
 	}
-	// What was made after the moment has nothing from before it.
+	// Drop new topics without records before the time, which were presumably created after it.
 	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool { return before != nil && !known[t.ID] && t.Records() == 0 })
-	view.Topics = oneOfEachName(view.Topics)
+	view.Topics = dedupeByName(view.Topics)
 	return view, nil
 }
 
-// joined returns a topic's partitions with all that both points have, as long as nothing is missing between them.
-func (u *cutting) joined(before, after *Topic) []Partition {
+// combinePartitions returns the partitions of after, extended back to their start offsets in before
+// where the backup has no gap in between.
+func (u *timeCutter) combinePartitions(before, after *Topic) []Partition {
 	all := slices.Clone(after.Partitions)
-	of, ok := u.manifest.topicOf(before.ID)
+	of, ok := u.manifest.topicByID(before.ID)
 	for i := range min(len(before.Partitions), len(all)) {
 		was, is := &before.Partitions[i], &all[i]
-		if ok && was.Start < is.Start && of.Partitions[i].unbrokenTo(is.End) <= was.Start {
+		if ok && was.Start < is.Start && of.Partitions[i].contiguousStart(is.End) <= was.Start {
 			positions := is.Positions
-			*is = of.Partitions[i].cut(was.Start, is.End)
+			*is = of.Partitions[i].slice(was.Start, is.End)
 			is.Positions = positions
 		}
 	}
 	return all
 }
 
-// oneOfEachName leaves, of topics that had the same name one after the other, the last one that has records.
-func oneOfEachName(topics []Topic) []Topic {
+// dedupeByName keeps one topic per name. Of a topic that was re-created, it keeps the latest one
+// that has records.
+func dedupeByName(topics []Topic) []Topic {
 	last := map[string]uint64{}
 	for i := range topics {
 		if t := &topics[i]; last[t.Name] == 0 || t.Records() > 0 {
@@ -109,29 +116,29 @@ func oneOfEachName(topics []Topic) []Topic {
 	return slices.DeleteFunc(topics, func(t Topic) bool { return last[t.Name] != t.ID })
 }
 
-func (u *cutting) cutAll(ctx context.Context, view *Manifest) error {
-	type one struct {
+func (u *timeCutter) cutAll(ctx context.Context, view *Manifest) error {
+	type job struct {
 		topic *Topic
 		part  *Partition
 	}
-	var todo []one
+	var todo []job
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		t.Partitions = slices.Clone(t.Partitions)
 		for j := range t.Partitions {
-			todo = append(todo, one{t, &t.Partitions[j]})
+			todo = append(todo, job{t, &t.Partitions[j]})
 		}
 	}
-	u.progress.begin("finding the offset to restore each partition up to", 0, len(todo))
-	return each(ctx, partitionsAtOnce, len(todo), func(ctx context.Context, i int) error {
+	u.progress.startPhase("finding the offset to restore each partition up to", 0, len(todo))
+	return forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.partitionDone()
 		p := todo[i].part
-		end, err := u.endOf(ctx, todo[i].topic, p)
+		end, err := u.cutOffset(ctx, todo[i].topic, p)
 		if err != nil {
 			return err
 		}
 		positions := slices.Clone(p.Positions)
-		*p = p.cut(p.Start, end)
+		*p = p.slice(p.Start, end)
 		for j := range positions {
 			positions[j].Offset = min(positions[j].Offset, end)
 		}
@@ -140,15 +147,16 @@ func (u *cutting) cutAll(ctx context.Context, view *Manifest) error {
 	})
 }
 
-// endOf returns the offset of the first record that was stored at the moment or later. Leaders store in the order of time: so the first batches
-// of segments tell in which one to look.
-func (u *cutting) endOf(ctx context.Context, t *Topic, p *Partition) (int64, error) {
+// cutOffset returns the offset of the first record that was stored at or after u.at. Leaders store
+// batches in time order, so a binary search over the first batch of each segment finds the segment
+// to scan.
+func (u *timeCutter) cutOffset(ctx context.Context, t *Topic, p *Partition) (int64, error) {
 	var failed error
 	first := func(i int) (time.Time, bool) {
 		s := *p
 		s.Segments = p.Segments[i : i+1]
-		src := u.source(t, &s)
-		_, info, err := src.batch(ctx)
+		src := u.newPartitionReader(t, &s)
+		_, info, err := src.nextBatch(ctx)
 		failed = errors.Join(failed, err, src.close())
 		return storedAt(info)
 	}
@@ -158,7 +166,7 @@ func (u *cutting) endOf(ctx context.Context, t *Topic, p *Partition) (int64, err
 	if failed != nil {
 		return 0, failed
 	}
-	look := *p // in what may have both
+	look := *p // narrowed below to the segments that may contain the offset
 	if late > timed {
 		look.Segments = p.Segments[late-1 : late]
 	} else {
@@ -174,11 +182,11 @@ func (u *cutting) endOf(ctx context.Context, t *Topic, p *Partition) (int64, err
 	return p.End, nil
 }
 
-// scan reads a partition up to the first record from the moment on.
-func (u *cutting) scan(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
-	src := u.source(t, p)
+// scan reads a partition until it finds the first record at or after u.at, and returns its offset.
+func (u *timeCutter) scan(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
+	src := u.newPartitionReader(t, p)
 	for {
-		b, info, err := src.batch(ctx)
+		b, info, err := src.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			return 0, false, nil
 		}
@@ -187,7 +195,7 @@ func (u *cutting) scan(ctx context.Context, t *Topic, p *Partition) (end int64, 
 		}
 		if at, ok := storedAt(info); ok {
 			found, end = !at.Before(u.at), info.BaseOffset
-		} else if end, found, err = u.byOwnTime(t, b); err != nil {
+		} else if end, found, err = u.findByTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}
 		if found {
@@ -196,14 +204,15 @@ func (u *cutting) scan(ctx context.Context, t *Topic, p *Partition) (end int64, 
 	}
 }
 
-// byOwnTime looks for a record whose client says that it is of the moment or later.
-func (u *cutting) byOwnTime(t *Topic, batch []byte) (end int64, found bool, err error) {
+// findByTimestamp returns the offset of the first record in batch whose producer timestamp is at or
+// after u.at.
+func (u *timeCutter) findByTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
 	u.mu.Lock()
-	u.unsure[t.Name] = true
+	u.untimedTopics[t.Name] = true
 	u.mu.Unlock()
-	records, err := decode(batch)
+	records, err := decodeBatch(batch)
 	if err != nil {
-		return 0, false, damaged(t.Name, "%v", err)
+		return 0, false, corruptError(t.Name, "%v", err)
 	}
 	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.at.UnixMilli() })
 	if i < 0 {

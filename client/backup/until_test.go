@@ -10,28 +10,28 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-var morning = time.Date(2024, 12, 24, 9, 0, 0, 0, time.UTC)
+var baseTime = time.Date(2024, 12, 24, 9, 0, 0, 0, time.UTC)
 
-// at has the leaders' clocks show some minutes after nine.
-func (r *rig) at(minutes float64) time.Time {
-	t := morning.Add(time.Duration(minutes * float64(time.Minute)))
+// setClock sets the leaders' clock to the given number of minutes after baseTime.
+func (r *fixture) setClock(minutes float64) time.Time {
+	t := baseTime.Add(time.Duration(minutes * float64(time.Minute)))
 	r.cluster.SetTime(t)
 	return t
 }
 
-func TestARestoreStopsBeforeTheMistake(t *testing.T) {
-	from := newRig(t)
+func TestUntilStopsAtRequestedTime(t *testing.T) {
+	from := newFixture(t)
 	from.cluster.CreateTopic("a", 2)
 	for minute := range 60 {
-		from.at(float64(minute))
+		from.setClock(float64(minute))
 		from.append("a", 0, 3)
 		from.append("a", 1, minute%3+1)
 	}
-	p := newMemory()
+	p := newMemoryPlace()
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
 	for until, want := range map[string]int{"09:30:00": 90, "09:30:01": 93, "09:00:00": 0, "09:59:00": 177, "23:00:00": 180} {
-		to := newRig(t)
+		to := newFixture(t)
 		clock, err := time.Parse("15:04:05", until)
 		to.must(err)
 		_, notes := to.restoreFrom(p, time.Date(2024, 12, 24, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC))
@@ -44,44 +44,45 @@ func TestARestoreStopsBeforeTheMistake(t *testing.T) {
 	}
 }
 
-func TestATopicThatWasDeletedByMistakeComesBack(t *testing.T) {
-	from, p := newRig(t), newMemory()
+func TestUntilRestoresDeletedTopic(t *testing.T) {
+	from, p := newFixture(t), newMemoryPlace()
 	from.cluster.CreateTopic("a", 1)
 	from.cluster.CreateTopic("b", 1)
-	from.at(0)
+	from.setClock(0)
 	from.append("a", 0, 5)
 	from.append("b", 0, 5)
-	from.keep(p, 10)
-	from.at(30)
+	from.backupKeeping(p, 10)
+	from.setClock(30)
 	from.append("a", 0, 1)
 	from.cluster.DeleteTopic("b")
-	from.cluster.CreateTopic("b", 1) // and made again, as programs do
-	from.at(40)
+	from.cluster.CreateTopic("b", 1) // re-create the topic, as an application might
+	from.setClock(40)
 	from.append("b", 0, 2)
 	from.cluster.CreateTopic("c", 1)
-	from.keep(p, 10)
-	dated(t, p, 0, 60)
-	to := newRig(t)
-	to.restoreFrom(p, morning.Add(20*time.Minute))
+	from.backupKeeping(p, 10)
+	setPointTimes(t, p, 0, 60)
+	to := newFixture(t)
+	to.restoreFrom(p, baseTime.Add(20*time.Minute))
 	if a, b := len(to.records("a", 0)), len(to.records("b", 0)); a != 5 || b != 5 || fmt.Sprint(to.cluster.Topics()) != "[a b]" {
 		t.Errorf("a has %d records, b %d; topics: %v", a, b, to.cluster.Topics())
 	}
-	to = newRig(t)
-	to.restoreFrom(p, morning.Add(45*time.Minute))
+	to = newFixture(t)
+	to.restoreFrom(p, baseTime.Add(45*time.Minute))
 	if a, b := len(to.records("a", 0)), len(to.records("b", 0)); a != 6 || b != 2 {
 		t.Errorf("later on a has %d records, b %d", a, b)
 	}
 }
 
-// dated has the points of a backup be of some minutes after nine: they have the time of this machine.
-func dated(t *testing.T, p *memory, minutesAfter ...int) {
+// setPointTimes sets the time of each restore point to the given minutes after baseTime. Backup
+// itself uses the real clock.
+func setPointTimes(t *testing.T, p *memoryPlace, minutesAfter ...int) {
 	t.Helper()
 	m, err := decodeManifest(p.files[manifestName])
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, minutes := range minutesAfter {
-		at := morning.Add(time.Duration(minutes) * time.Minute)
+		at := baseTime.Add(time.Duration(minutes) * time.Minute)
 		m.Points[i].Began, m.Points[i].Ended = at, at
 	}
 	if p.files[manifestName], err = m.encode(); err != nil {
@@ -89,38 +90,38 @@ func dated(t *testing.T, p *memory, minutesAfter ...int) {
 	}
 }
 
-func TestWhereNobodyKnowsWhenRecordsWereStoredTheirOwnTimeIsTaken(t *testing.T) {
-	from, p := newRig(t), newMemory() // its leaders tell no times
+func TestUntilFallsBackToTimestamps(t *testing.T) {
+	from, p := newFixture(t), newMemoryPlace() // without SetTime, nodes report no log times
 	from.cluster.CreateTopic("a", 1)
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})
 	from.must(err)
 	for minute := range 10 {
-		_, err := producer.Append(from.ctx(), 0, client.Record{Value: []byte("x"), TimestampMillis: morning.Add(time.Duration(minute) * time.Minute).UnixMilli()})
+		_, err := producer.Append(from.ctx(), 0, client.Record{Value: []byte("x"), TimestampMillis: baseTime.Add(time.Duration(minute) * time.Minute).UnixMilli()})
 		from.must(err)
 	}
 	from.must(producer.Close(from.ctx()))
 	_, err = Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
-	to := newRig(t)
-	_, notes := to.restoreFrom(p, morning.Add(4*time.Minute))
+	to := newFixture(t)
+	_, notes := to.restoreFrom(p, baseTime.Add(4*time.Minute))
 	if n := len(to.records("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
 		t.Errorf("%d records, %q", n, notes)
 	}
 }
 
-func TestConsumersAreSetBackToTheEndOfWhatIsRestored(t *testing.T) {
-	from, p := newRig(t), newMemory()
+func TestUntilClampsCommittedOffsets(t *testing.T) {
+	from, p := newFixture(t), newMemoryPlace()
 	from.cluster.CreateTopic("a", 1)
-	from.at(0)
+	from.setClock(0)
 	from.append("a", 0, 5)
-	from.at(10)
+	from.setClock(10)
 	from.append("a", 0, 5)
 	from.must(from.client.CommitOffsets(from.ctx(), "far", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 9}))
 	from.must(from.client.CommitOffsets(from.ctx(), "near", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 2}))
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
-	to := newRig(t)
-	to.restoreFrom(p, morning.Add(5*time.Minute))
+	to := newFixture(t)
+	to.restoreFrom(p, baseTime.Add(5*time.Minute))
 	for group, want := range map[string]int64{"far": 5, "near": 2} {
 		g, err := to.client.DescribeConsumerGroup(to.ctx(), group)
 		to.must(err)
@@ -130,10 +131,10 @@ func TestConsumersAreSetBackToTheEndOfWhatIsRestored(t *testing.T) {
 	}
 }
 
-func TestATimeAfterTheLastBackupIsSaid(t *testing.T) {
-	r, p := filled(t), newMemory()
-	r.keep(p, 3)
-	to := newRig(t)
+func TestUntilAfterLastBackupWarns(t *testing.T) {
+	r, p := newFilledFixture(t), newMemoryPlace()
+	r.backupKeeping(p, 3)
+	to := newFixture(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
 	if len(notes) != 1 || !strings.Contains(notes[0], "records written after that backup cannot be restored") {
 		t.Errorf("%q", notes)

@@ -8,10 +8,10 @@ import (
 	"sync"
 )
 
-// problemsMax is how many faults of a backup are told.
+// problemsMax limits how many defects of a backup are reported.
 const problemsMax = 100
 
-// archive is a backup that is read.
+// archive is a backup that has been opened for reading.
 type archive struct {
 	place    Place
 	manifest *Manifest
@@ -22,8 +22,8 @@ func openArchive(ctx context.Context, p Place, progress *Progress) (*archive, er
 	if progress == nil {
 		progress = &Progress{}
 	}
-	if g, ok := p.(guarded); ok {
-		if err := g.there(); err != nil {
+	if g, ok := p.(lockablePlace); ok {
+		if err := g.checkExists(); err != nil {
 			return nil, fmt.Errorf("backup: %w", err)
 		}
 	}
@@ -62,40 +62,41 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 	if err != nil {
 		return nil, nil, err
 	}
-	topics, err := a.manifest.choose(nil)
+	topics, err := a.manifest.selectTopics(nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err := a.survey(ctx, topics)
+	s, err := a.verifyTopics(ctx, topics)
 	if err == nil {
 		problems = s.problems
 	}
 	return a.manifest, problems, err
 }
 
-// survey is what reading a backup has found.
-type survey struct {
+// verifyResult is the result of reading and checking a backup's segments.
+type verifyResult struct {
 	problems []error
-	// largest is, by topic id, the size of the largest record in bytes of key, value and headers.
+	// largest maps each topic ID to the size of its largest record, counting key, value and
+	// headers.
 	largest map[uint64]int
 }
 
-// survey reads topics to their end.
-func (a *archive) survey(ctx context.Context, topics []*Topic) (survey, error) {
-	s := survey{largest: map[uint64]int{}}
-	var todo []*source
+// verifyTopics reads and checks all segments of the given topics.
+func (a *archive) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
+	s := verifyResult{largest: map[uint64]int{}}
+	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
 		total += t.Bytes()
 		for i := range t.Partitions {
-			todo = append(todo, a.source(t, &t.Partitions[i]))
+			todo = append(todo, a.newPartitionReader(t, &t.Partitions[i]))
 		}
 	}
-	a.progress.begin("checking", total, len(todo))
+	a.progress.startPhase("checking", total, len(todo))
 	var mu sync.Mutex
-	err := each(ctx, partitionsAtOnce, len(todo), func(ctx context.Context, i int) error {
+	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
 		src := todo[i]
-		largest, problems, err := a.readThrough(ctx, src)
+		largest, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
 		s.largest[src.topic.ID] = max(s.largest[src.topic.ID], largest)
@@ -106,13 +107,14 @@ func (a *archive) survey(ctx context.Context, topics []*Topic) (survey, error) {
 	return s, err
 }
 
-// readThrough reads a partition. A segment that is damaged is left, and the next one read.
-func (a *archive) readThrough(ctx context.Context, src *source) (largest int, problems []error, err error) {
+// verifyPartition reads and checks one partition. After a corrupt segment it continues with the
+// next one.
+func (a *archive) verifyPartition(ctx context.Context, src *partitionReader) (largest int, problems []error, err error) {
 	for {
 		if ctx.Err() != nil {
 			return largest, problems, errors.Join(context.Cause(ctx), src.close())
 		}
-		b, info, err := src.batch(ctx)
+		b, info, err := src.nextBatch(ctx)
 		switch {
 		case errors.Is(err, io.EOF):
 			return largest, problems, nil
@@ -127,16 +129,16 @@ func (a *archive) readThrough(ctx context.Context, src *source) (largest int, pr
 		}
 		size, err := largestRecord(b)
 		if err != nil {
-			problems = append(problems, damaged(src.open.name, "invalid batch at offset %d: %v", info.BaseOffset, err))
+			problems = append(problems, corruptError(src.open.name, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 		largest = max(largest, size)
 		a.progress.add(int64(info.Count), 0)
 	}
 }
 
-// largestRecord looks into a batch.
+// largestRecord returns the size of the largest record in a batch.
 func largestRecord(b []byte) (largest int, err error) {
-	records, err := decode(b)
+	records, err := decodeBatch(b)
 	for i := range records {
 		largest = max(largest, records[i].Bytes())
 	}

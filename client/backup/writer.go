@@ -12,21 +12,21 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// segmentBytesMax is where a segment ends, unless one batch is larger.
+// segmentBytesMax limits the size of a segment, unless a single batch is larger.
 const segmentBytesMax = 256 << 20
 
-var errDropped = errors.New("the segment upload was canceled")
+var errAborted = errors.New("the segment upload was canceled")
 
 // partitionWriter writes the segments of one partition.
 type partitionWriter struct {
 	target    *target
 	topic     uint64
 	partition uint32
-	done      []Segment
+	finished  []Segment
 
-	compressed bool // some batch is
+	compressed bool // whether any batch is compressed
 
-	segment Segment // being written, while open is not nil
+	segment Segment // the segment being written, if open is not nil
 	open    *upload
 	out     *bufio.Writer
 	sum     hash.Hash
@@ -36,7 +36,8 @@ func newPartitionWriter(t *target, topic uint64, partition uint32) *partitionWri
 	return &partitionWriter{target: t, topic: topic, partition: partition, out: bufio.NewWriterSize(nil, bufferBytes), sum: sha256.New()}
 }
 
-// add appends a batch that follows what is there.
+// add appends a batch. It starts a new segment if the current one is full or the offsets have a
+// gap.
 func (w *partitionWriter) add(ctx context.Context, batch []byte, info recordbatch.Info) error {
 	return w.target.write(func() error {
 		if w.open != nil && (w.segment.Bytes+int64(len(batch)) > segmentBytesMax || w.segment.End != info.BaseOffset) {
@@ -45,7 +46,7 @@ func (w *partitionWriter) add(ctx context.Context, batch []byte, info recordbatc
 			}
 		}
 		if w.open == nil {
-			w.begin(ctx, info.BaseOffset)
+			w.startSegment(ctx, info.BaseOffset)
 		}
 		if _, err := w.out.Write(batch); err != nil {
 			return err
@@ -57,14 +58,14 @@ func (w *partitionWriter) add(ctx context.Context, batch []byte, info recordbatc
 	})
 }
 
-func (w *partitionWriter) begin(ctx context.Context, start int64) {
-	name := segmentName(w.topic, w.partition, start, w.target.ending)
+func (w *partitionWriter) startSegment(ctx context.Context, start int64) {
+	name := segmentName(w.topic, w.partition, start, w.target.suffix)
 	w.open, w.segment = w.target.create(ctx, name), Segment{File: name, Start: start}
 	w.sum.Reset()
 	w.out.Reset(io.MultiWriter(w.open, w.sum))
 }
 
-// finish makes everything durable.
+// finish completes the current segment, so that all added batches are durable.
 func (w *partitionWriter) finish() error {
 	if w.open == nil {
 		return nil
@@ -74,7 +75,8 @@ func (w *partitionWriter) finish() error {
 
 func (w *partitionWriter) finishSegment() error {
 	err := w.out.Flush()
-	if ended := w.open.finish(err); ended != nil { // err, if there is one, comes of that
+	// The upload's error is the cause of any flush error.
+	if ended := w.open.finish(err); ended != nil {
 		err = ended
 	}
 	w.open = nil
@@ -82,25 +84,25 @@ func (w *partitionWriter) finishSegment() error {
 		return err
 	}
 	w.segment.SHA256 = hex.EncodeToString(w.sum.Sum(nil))
-	w.done = append(w.done, w.segment)
+	w.finished = append(w.finished, w.segment)
 	return nil
 }
 
-// drop gives up what is being written.
-func (w *partitionWriter) drop() {
+// abort cancels the upload of the current segment.
+func (w *partitionWriter) abort() {
 	if w.open != nil {
-		_ = w.open.finish(errDropped) // that is what it fails with
+		_ = w.open.finish(errAborted) // the upload is expected to fail with errAborted
 		w.open = nil
 	}
 }
 
-// erase removes what was written, for another try.
+// erase removes all segments that w has written, so that the copy can be retried.
 func (w *partitionWriter) erase(ctx context.Context) error {
-	w.drop()
+	w.abort()
 	var errs []error
-	for _, s := range w.done {
+	for _, s := range w.finished {
 		errs = append(errs, w.target.Remove(context.WithoutCancel(ctx), s.File))
 	}
-	w.done, w.segment, w.compressed = nil, Segment{}, false
+	w.finished, w.segment, w.compressed = nil, Segment{}, false
 	return errors.Join(errs...)
 }

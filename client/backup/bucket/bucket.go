@@ -21,12 +21,14 @@ import (
 )
 
 const (
-	// partBytes is the size of a part of an upload, of which there may be 10,000. An upload holds two of them in memory.
+	// partBytes is the part size of a multipart upload, which can have 10,000 parts. An upload
+	// holds two parts in memory.
 	partBytes = 8 << 20
-	// dialTimeout and answerTimeout bound how long a store may take to say anything.
-	dialTimeout   = 10 * time.Second
-	answerTimeout = time.Minute
-	// triesMax is how often a request is made that gets no answer, or one that says "later".
+	// dialTimeout limits connecting to the object store, and responseTimeout the wait for a
+	// response header.
+	dialTimeout     = 10 * time.Second
+	responseTimeout = time.Minute
+	// triesMax limits the attempts for a request that gets no response or a retriable error.
 	triesMax = 5
 
 	regionDefault = "us-east-1"
@@ -55,7 +57,7 @@ func IsURL(s string) bool { return len(s) >= 3 && strings.EqualFold(s[:3], "s3:"
 type Bucket struct {
 	core     minio.Core
 	name     string
-	prefix   string // of the objects' names; "" or with a slash at the end
+	prefix   string // key prefix; empty or ending in a slash
 	endpoint string
 }
 
@@ -71,12 +73,12 @@ func Open(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := c.keys()
+	keys, err := c.loadKeys()
 	if err != nil {
 		return nil, err
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
-		ResponseHeaderTimeout: answerTimeout, IdleConnTimeout: answerTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}
+		ResponseHeaderTimeout: responseTimeout, IdleConnTimeout: responseTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}
 	client, err := minio.New(endpoint.Host, &minio.Options{Creds: credentials.NewStaticV4(keys.id, keys.secret, keys.token), Secure: endpoint.Scheme == "https", Region: region, Transport: transport, MaxRetries: triesMax})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
@@ -84,7 +86,7 @@ func Open(c Config) (*Bucket, error) {
 	return &Bucket{core: minio.Core{Client: client}, name: name, prefix: path, endpoint: endpoint.String()}, nil
 }
 
-// parseURL takes s3://BUCKET/PATH apart.
+// parseURL splits s3://BUCKET/PATH into the bucket name and the key prefix.
 func parseURL(s string) (bucket, prefix string, err error) {
 	rest, ok := s, len(s) >= 5 && strings.EqualFold(s[:5], "s3://")
 	if ok {
@@ -98,7 +100,7 @@ func parseURL(s string) (bucket, prefix string, err error) {
 	for part := range strings.SplitSeq(path, "/") {
 		switch part {
 		case "":
-			continue // slashes at the end, or two of them
+			continue // ignore trailing and repeated slashes
 		case ".", "..":
 			return "", "", fmt.Errorf("invalid backup location %q: the path must not contain %q", s, part)
 		}
@@ -125,13 +127,13 @@ func (b *Bucket) String() string {
 
 // Put uploads a file. It implements [backup.Place].
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
-	var first bytes.Buffer // most segments are small
+	var first bytes.Buffer // most segments are small enough for a single request
 	n, err := io.CopyN(&first, content, partBytes)
 	switch {
-	case errors.Is(err, io.EOF): // that is all
-		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, Progress: moving{ctx}})
+	case errors.Is(err, io.EOF): // the content fits in one part
+		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, Progress: progressReader{ctx}})
 	case err == nil:
-		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: partBytes, Progress: moving{ctx}})
+		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: partBytes, Progress: progressReader{ctx}})
 	}
 	return b.explain(err)
 }
@@ -139,7 +141,7 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 // Swap implements [backup.Swapper] with a conditional write. It falls back to an unconditional
 // write if the object store reports that conditional writes are not implemented.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
-	options := minio.PutObjectOptions{DisableMultipart: true, Progress: moving{ctx}}
+	options := minio.PutObjectOptions{DisableMultipart: true, Progress: progressReader{ctx}}
 	if old == nil {
 		options.SetMatchETagExcept("*")
 	} else if etag, err := b.etagOf(ctx, name, old); err != nil {
@@ -170,10 +172,11 @@ func (b *Bucket) etagOf(ctx context.Context, name string, want []byte) (string, 
 	return info.ETag, err
 }
 
-// moving hears what has been sent.
-type moving struct{ ctx context.Context }
+// progressReader reports upload progress to the backup's watchdog. minio calls Read with the bytes
+// that it has sent.
+type progressReader struct{ ctx context.Context }
 
-func (m moving) Read(p []byte) (int, error) {
+func (m progressReader) Read(p []byte) (int, error) {
 	backup.Moving(m.ctx)
 	return len(p), nil
 }
@@ -205,35 +208,36 @@ func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 			return nil, b.explain(o.Err)
 		}
 		backup.Moving(ctx)
-		if name := strings.TrimPrefix(o.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") { // some stores list folders
+		// Some object stores also list directories.
+		if name := strings.TrimPrefix(o.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") {
 			all = append(all, backup.File{Name: name, Modified: o.LastModified})
 		}
 	}
 	return all, ctx.Err()
 }
 
-// download is an object that is being read. When the store breaks off, it goes on where that was.
+// download reads an object. If the connection breaks, it resumes at the current position.
 type download struct {
 	ctx    context.Context
 	bucket *Bucket
 	object string
 	etag   string
-	at     int64
+	pos    int64
 	size   int64
 	body   io.ReadCloser
-	tries  int // since there was something to read
+	tries  int // reconnects since data was last received
 }
 
 func (d *download) Read(p []byte) (int, error) {
 	for {
 		n, err := d.body.Read(p)
-		if d.at += int64(n); n > 0 {
+		if d.pos += int64(n); n > 0 {
 			d.tries = 0
-			if d.at < d.size {
+			if d.pos < d.size {
 				return n, nil
 			}
 		}
-		if err == nil || d.at >= d.size || d.ctx.Err() != nil || d.tries == triesMax {
+		if err == nil || d.pos >= d.size || d.ctx.Err() != nil || d.tries == triesMax {
 			return n, err
 		}
 		d.tries++
@@ -245,12 +249,13 @@ func (d *download) Read(p []byte) (int, error) {
 
 func (d *download) reopen() error {
 	var o minio.GetObjectOptions
-	if err := errors.Join(o.SetRange(d.at, d.size-1), o.SetMatchETag(d.etag), d.body.Close()); err != nil {
+	if err := errors.Join(o.SetRange(d.pos, d.size-1), o.SetMatchETag(d.etag), d.body.Close()); err != nil {
 		return err
 	}
 	body, _, _, err := d.bucket.core.GetObject(d.ctx, d.bucket.name, d.object, o)
 	if err != nil {
-		d.body = io.NopCloser(strings.NewReader("")) // for Close
+		// So that Close does not close the old body again.
+		d.body = io.NopCloser(strings.NewReader(""))
 		return d.bucket.explain(err)
 	}
 	d.body = body

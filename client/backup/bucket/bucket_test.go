@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 )
 
-// open returns a place at a store that answers with handler.
-func open(t *testing.T, handler http.HandlerFunc) *Bucket {
+// openTestBucket returns a Bucket whose object store is a test server that runs handler.
+func openTestBucket(t *testing.T, handler http.HandlerFunc) *Bucket {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -28,7 +28,7 @@ func open(t *testing.T, handler http.HandlerFunc) *Bucket {
 	return b
 }
 
-func TestAPlaceIsNamedAsPeopleTypeIt(t *testing.T) {
+func TestParseURL(t *testing.T) {
 	for url, want := range map[string]string{
 		"s3://logs": "logs ", "s3://logs/": "logs ", "S3://logs/a/b": "logs a/b/", "s3://logs//a/b//": "logs a/b/", "s3://logs/ä b": "logs ä b/",
 	} {
@@ -43,7 +43,7 @@ func TestAPlaceIsNamedAsPeopleTypeIt(t *testing.T) {
 	}
 }
 
-func TestAnEndpointIsAnAddressWithItsScheme(t *testing.T) {
+func TestParseEndpointRequiresScheme(t *testing.T) {
 	for _, url := range []string{"localhost:8333", "127.0.0.1", "ftp://x", "http://", "https://host/path", "http://a b"} {
 		if _, err := parseEndpoint(url); err == nil || !strings.Contains(err.Error(), "https://HOST") {
 			t.Errorf("%q: %v", url, err)
@@ -54,16 +54,16 @@ func TestAnEndpointIsAnAddressWithItsScheme(t *testing.T) {
 	}
 }
 
-func TestCredentialsComeFromTheConfigurationOrAFile(t *testing.T) {
+func TestCredentialsFromConfigOrFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	text := "\ufeff# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\nAWS_ACCESS_KEY_ID=other\naws_secret_access_key = s\naws_session_token = t\ncredential_process = /bin/false x\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
-		config Config
-		want   keys
-		says   string
+		config   Config
+		want     keys
+		wantText string
 	}{
 		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file}, keys{"a", "b", "c"}, ""},
 		{Config{CredentialsFile: file}, keys{"AK", "a+b/c=", ""}, ""},
@@ -73,8 +73,8 @@ func TestCredentialsComeFromTheConfigurationOrAFile(t *testing.T) {
 		{Config{AccessKey: "a"}, keys{}, "is set; set both"},
 		{Config{}, keys{}, "set AWS_ACCESS_KEY_ID"},
 	} {
-		got, err := tt.config.keys()
-		if got != tt.want || (err == nil) != (tt.says == "") || err != nil && !strings.Contains(err.Error(), tt.says) {
+		got, err := tt.config.loadKeys()
+		if got != tt.want || (err == nil) != (tt.wantText == "") || err != nil && !strings.Contains(err.Error(), tt.wantText) {
 			t.Errorf("%+v: %+v, %v", tt.config, got, err)
 		}
 	}
@@ -91,12 +91,12 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-func TestWhatAStoreRefusesIsSaidWithWhatHelps(t *testing.T) {
+func TestStoreErrorsIncludeAdvice(t *testing.T) {
 	for code, want := range map[string]string{
 		"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
 		"RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
 	} {
-		b := open(t, func(w http.ResponseWriter, _ *http.Request) {
+		b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/xml")
 			w.WriteHeader(http.StatusForbidden)
 			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message><Region>eu-central-1</Region></Error>", code)
@@ -111,10 +111,10 @@ func TestWhatAStoreRefusesIsSaidWithWhatHelps(t *testing.T) {
 	}
 }
 
-func TestAReadGoesOnWhereTheStoreBrokeOff(t *testing.T) {
+func TestGetResumesBrokenDownload(t *testing.T) {
 	content := strings.Repeat("0123456789", 10_000)
 	var requests atomic.Int32
-	b := open(t, func(w http.ResponseWriter, r *http.Request) {
+	b := openTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		from := 0
 		if requests.Add(1) > 1 {
 			if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err != nil || r.Header.Get("If-Match") != `"tag"` {
@@ -128,7 +128,8 @@ func TestAReadGoesOnWhereTheStoreBrokeOff(t *testing.T) {
 			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, len(content)-1, len(content)))
 			w.WriteHeader(http.StatusPartialContent)
 		}
-		_, _ = io.WriteString(w, content[from:min(from+40_000, len(content))]) // less than it said: the connection breaks
+		// Send less than Content-Length, which breaks the connection.
+		_, _ = io.WriteString(w, content[from:min(from+40_000, len(content))])
 	})
 	r, size, err := b.Get(t.Context(), "x")
 	if err != nil || size != int64(len(content)) {
@@ -140,8 +141,8 @@ func TestAReadGoesOnWhereTheStoreBrokeOff(t *testing.T) {
 	}
 }
 
-func TestAnObjectThatIsNotThereIsNoFile(t *testing.T) {
-	b := open(t, func(w http.ResponseWriter, _ *http.Request) {
+func TestMissingObjectIsErrNotExist(t *testing.T) {
+	b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 		_, _ = io.WriteString(w, "<Error><Code>NoSuchKey</Code></Error>")
 	})
@@ -156,7 +157,7 @@ func TestAnObjectThatIsNotThereIsNoFile(t *testing.T) {
 func TestSwapIsConditional(t *testing.T) {
 	for name, c := range map[string]struct {
 		old       []byte
-		status    int // of the conditional write
+		status    int // HTTP status of the conditional write
 		want      error
 		wantWrite string
 	}{
@@ -167,7 +168,7 @@ func TestSwapIsConditional(t *testing.T) {
 		"not implemented": {nil, http.StatusNotImplemented, nil, "|*;|;"},
 	} {
 		writes := make(chan string, triesMax+1)
-		b := open(t, func(w http.ResponseWriter, r *http.Request) {
+		b := openTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("ETag", `"v1"`)
 			w.Header().Set("Last-Modified", "Thu, 24 Dec 2026 07:00:00 GMT")
 			if r.Method == http.MethodGet {

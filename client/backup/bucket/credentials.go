@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// profileDefault is the part of a file with credentials that counts where nobody names one.
+// profileDefault is the section of a credentials file that is used if Config.Profile is empty.
 const profileDefault = "default"
 
-// keys are credentials.
+// keys holds an access key ID, a secret key and an optional session token.
 type keys struct{ id, secret, token string }
 
-func (c *Config) keys() (keys, error) {
+func (c *Config) loadKeys() (keys, error) {
 	switch {
 	case c.AccessKey != "" && c.SecretKey != "":
 		return keys{c.AccessKey, c.SecretKey, c.SessionToken}, nil
@@ -35,8 +35,8 @@ func (c *Config) keys() (keys, error) {
 	return k, nil
 }
 
-// parseKeys reads a file such as ~/.aws/credentials: name = value, under [profile]. What else is in it, such as programs that give out
-// credentials, is not for here.
+// parseKeys reads the "name = value" lines under [profile] in a file such as ~/.aws/credentials. It
+// ignores all other settings, such as credential_process.
 func parseKeys(file, profile string) (k keys) {
 	within := false
 	for line := range strings.Lines(strings.TrimPrefix(file, "\ufeff")) {

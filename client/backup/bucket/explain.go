@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// explain says what is wrong, and what helps.
+// explain wraps an error from the object store with its likely cause and a suggested fix.
 func (b *Bucket) explain(err error) error {
 	if err == nil {
 		return nil
@@ -19,7 +19,7 @@ func (b *Bucket) explain(err error) error {
 	var unreachable *url.Error
 	var dial *net.OpError
 	if errors.As(err, &unreachable) {
-		err = unreachable.Err // without the address, which follows
+		err = unreachable.Err // drop the URL; the message below names the endpoint
 	}
 	if unreachable != nil || errors.As(err, &dial) {
 		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL", b.endpoint, err)
@@ -28,7 +28,7 @@ func (b *Bucket) explain(err error) error {
 	if !errors.As(err, &r) {
 		return err
 	}
-	if what := b.meaning(&r); what != "" {
+	if what := b.advice(&r); what != "" {
 		return fmt.Errorf("%s (%s: %w)", what, r.Code, err)
 	}
 	if r.Code == "NoSuchKey" || r.StatusCode == http.StatusNotFound {
@@ -37,8 +37,8 @@ func (b *Bucket) explain(err error) error {
 	return fmt.Errorf("the object store at %s returned an error: %w (%s)", b.endpoint, err, r.Code)
 }
 
-// meaning is what people can do something about.
-func (b *Bucket) meaning(r *minio.ErrorResponse) string {
+// advice returns a description and a fix for an S3 error that the user can resolve, or "".
+func (b *Bucket) advice(r *minio.ErrorResponse) string {
 	switch r.Code {
 	case "NoSuchBucket":
 		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one", b.name, b.endpoint)

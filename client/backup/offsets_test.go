@@ -12,16 +12,16 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// commit has a consumer group come to an offset, and note something.
-func (r *rig) commit(group, topic string, partition uint32, offset int64) {
+// commit commits an offset for a consumer group, with the metadata "by GROUP".
+func (r *fixture) commit(group, topic string, partition uint32, offset int64) {
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), topic, false)
 	r.must(err)
 	r.must(r.client.CommitOffsets(r.ctx(), group, &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: partition, Offset: offset, Metadata: "by " + group}))
 }
 
-// committed lists what a group has, as topic/partition=offset note.
-func (r *rig) committed(group string) (all []string) {
+// committed lists the committed offsets of a consumer group as "topic/partition=offset metadata".
+func (r *fixture) committed(group string) (all []string) {
 	r.Helper()
 	g, err := r.client.DescribeConsumerGroup(r.ctx(), group)
 	r.must(err)
@@ -31,7 +31,7 @@ func (r *rig) committed(group string) (all []string) {
 	return all
 }
 
-func (r *rig) wantCommitted(group string, want ...string) {
+func (r *fixture) wantCommitted(group string, want ...string) {
 	r.Helper()
 	for i := range want {
 		want[i] += " by " + group
@@ -41,30 +41,30 @@ func (r *rig) wantCommitted(group string, want ...string) {
 	}
 }
 
-// begun is a backup whose first records had gone, with two groups that had begun to read.
-func begun(t *testing.T) (from *rig, dir string) {
-	from = filled(t)
+// backupWithOffsets makes a backup of a cluster with truncated partitions and two consumer groups.
+func backupWithOffsets(t *testing.T) (from *fixture, dir string) {
+	from = newFilledFixture(t)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
-	from.cluster.Truncate("a", 2) // down to nothing
+	from.cluster.Truncate("a", 2) // leaves the partition empty
 	from.commit("g", "a", 0, 100)
 	from.commit("g", "a", 2, 40)
 	from.commit("g", "b", 0, 3)
 	from.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Positions: []*multiraftv1.ConsumerPosition{
 		{Topic: "b", TopicId: 2, Committed: new(int64(15)), CommittedTimeMs: 5, Metadata: "by h"}}})
-	dir = fresh(t)
+	dir = newBackupDir(t)
 	from.backup(dir)
 	return from, dir
 }
 
-func TestConsumersGoOnWhereTheyWereAtTheSameOffsets(t *testing.T) {
-	from, dir := begun(t)
-	m := verified(t, dir)
+func TestOffsetsAreRestored(t *testing.T) {
+	from, dir := backupWithOffsets(t)
+	m := mustVerify(t, dir)
 	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) || m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
 		t.Errorf("%+v", m)
 	}
-	to := newRig(t)
-	for range 2 { // the second time all is as the first one has left it
+	to := newFixture(t)
+	for range 2 { // the second restore must change nothing
 		for _, r := range to.restore(dir) {
 			if slices.ContainsFunc(r.Groups, func(g RestoredGroup) bool { return g.Left != "" }) || len(r.Groups) == 0 || len(r.Renumbered) > 0 {
 				t.Errorf("%+v", r)
@@ -83,9 +83,9 @@ func TestConsumersGoOnWhereTheyWereAtTheSameOffsets(t *testing.T) {
 	}
 }
 
-func TestTopicsMayBeRestoredOneAfterTheOtherWithTheirConsumers(t *testing.T) {
-	_, dir := begun(t)
-	to := newRig(t)
+func TestOffsetsRestoredTopicByTopic(t *testing.T) {
+	_, dir := backupWithOffsets(t)
+	to := newFixture(t)
 	for _, o := range []RestoreOptions{{Topics: []string{"b"}}, {Topics: []string{"a"}, As: "old"}} {
 		o.Dir = dir
 		_, err := Restore(to.ctx(), to.client, o)
@@ -94,9 +94,9 @@ func TestTopicsMayBeRestoredOneAfterTheOtherWithTheirConsumers(t *testing.T) {
 	to.wantCommitted("g", "b/0=3", "old/0=100", "old/2=40")
 }
 
-func TestConsumersThatHaveComeToSomethingElseStayWhereTheyAre(t *testing.T) {
-	_, dir := begun(t)
-	to := newRig(t)
+func TestOffsetsOfGroupsInUseAreKept(t *testing.T) {
+	_, dir := backupWithOffsets(t)
+	to := newFixture(t)
 	to.cluster.CreateTopic("other", 1)
 	to.commit("g", "other", 0, 0)
 	to.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}}})
@@ -113,15 +113,15 @@ func TestConsumersThatHaveComeToSomethingElseStayWhereTheyAre(t *testing.T) {
 	to.wantCommitted("h")
 }
 
-func TestConsumersAreLeftOutWhereNobodyWantsThemOrTheClusterHasNone(t *testing.T) {
-	from, dir := begun(t)
-	to := newRig(t)
+func TestOffsetsSkippedIfOffOrUnsupported(t *testing.T) {
+	from, dir := backupWithOffsets(t)
+	to := newFixture(t)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, NoConsumers: true})
 	to.must(err)
 	_, err = to.client.DescribeConsumerGroup(to.ctx(), "g")
 	wantError(t, err, client.UnknownConsumerGroup)
 
-	earlier := newRig(t)
+	earlier := newFixture(t)
 	earlier.cluster.SetPlainOnly(true)
 	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 	earlier.must(err)
@@ -129,53 +129,53 @@ func TestConsumersAreLeftOutWhereNobodyWantsThemOrTheClusterHasNone(t *testing.T
 		t.Errorf("%+v", restored[0])
 	}
 	from.cluster.SetPlainOnly(true)
-	res, err := Backup(from.ctx(), from.client, Options{Dir: fresh(t)})
+	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t)})
 	from.must(err)
 	if res.Manifest.Version != 1 || len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "require cluster version 4") {
 		t.Errorf("%d, %q", res.Manifest.Version, res.Notes)
 	}
 	from.cluster.SetPlainOnly(false)
-	res, err = Backup(from.ctx(), from.client, Options{Dir: fresh(t), NoConsumers: true})
+	res, err = Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
 	from.must(err)
 	if res.Manifest.Version != 1 || len(res.Notes) != 0 {
 		t.Errorf("%d, %q", res.Manifest.Version, res.Notes)
 	}
 }
 
-func TestConsumersOfARenumberedPartitionGoOnWithTheSameRecord(t *testing.T) {
-	_, dir := begun(t)
-	to := newRig(t)
+func TestOffsetsShiftWithRenumber(t *testing.T) {
+	_, dir := backupWithOffsets(t)
+	to := newFixture(t)
 	for range 2 {
 		_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
 		to.must(err)
 		to.wantCommitted("g", "a/0=98", "a/2=0", "b/0=3")
 	}
-	// What was begun with other offsets can't go on with these.
+	// A renumbered restore cannot be continued with the original offsets.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, but offset 2 was requested")
 }
 
-func TestWhoHasCommittedWhatIsNotInTheBackupGoesOnWithinIt(t *testing.T) {
-	r := filled(t)
+func TestOffsetsClampedToBackupRange(t *testing.T) {
+	r := newFilledFixture(t)
 	r.cluster.Truncate("a", 0)
 	r.commit("ahead", "a", 0, 1000)
 	r.commit("behind", "a", 0, 0)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	res := r.backup(dir)
 	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") || !strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
 		t.Errorf("%q", res.Notes)
 	}
-	to := newRig(t)
+	to := newFixture(t)
 	to.restore(dir)
 	to.wantCommitted("ahead", "a/0=313")
 	to.wantCommitted("behind", "a/0=1")
 }
 
-func TestAnIncrementRenewsHowFarConsumersHaveCome(t *testing.T) {
-	r := filled(t)
+func TestOffsetsUpdatedByIncremental(t *testing.T) {
+	r := newFilledFixture(t)
 	r.commit("g", "a", 0, 5)
 	r.commit("g", "b", 0, 5)
-	dir := fresh(t)
+	dir := newBackupDir(t)
 	r.backup(dir)
 	r.append("a", 0, 10)
 	r.append("b", 0, 10)
@@ -187,12 +187,13 @@ func TestAnIncrementRenewsHowFarConsumersHaveCome(t *testing.T) {
 	if len(res.Notes) != 0 {
 		t.Errorf("%q", res.Notes)
 	}
-	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} { // b was not chosen at first; then a is gone, and stays in the backup
-		m := verified(t, dir)
+	// The first incremental backup skipped b. The second updates b and keeps a, which was deleted.
+	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
+		m := mustVerify(t, dir)
 		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {
 			t.Errorf("%+v, %+v, want %+v", a, b, want)
 		}
-		_, err = r.add(dir)
+		_, err = r.backupIncremental(dir)
 		r.must(err)
 	}
 }

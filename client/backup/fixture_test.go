@@ -20,27 +20,27 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is a cluster, a client of it, and a test.
-type rig struct {
+// fixture bundles a test with an in-memory cluster and a client for it.
+type fixture struct {
 	*testing.T
 	cluster *clienttest.Cluster
 	client  *client.Client
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	cluster, err := clienttest.Start(3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	r := &rig{T: t, cluster: cluster}
+	r := &fixture{T: t, cluster: cluster}
 	r.connect()
 	return r
 }
 
-// connect gives the rig a new client.
-func (r *rig) connect() {
+// connect replaces the fixture's client with a new one.
+func (r *fixture) connect() {
 	r.Helper()
 	c, err := client.Open(client.Config{Addrs: r.cluster.Addrs()})
 	r.must(err)
@@ -48,21 +48,22 @@ func (r *rig) connect() {
 	r.Cleanup(func() { r.must(c.Close()) })
 }
 
-func (r *rig) ctx() context.Context {
+func (r *fixture) ctx() context.Context {
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	r.Cleanup(cancel)
 	return ctx
 }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.Helper()
 	if err != nil {
 		r.Fatal(err)
 	}
 }
 
-// someRecords are n of all kinds: absent, empty and binary keys and values, headers, and times of all sorts.
-func someRecords(n, seed int) (rs []client.Record) {
+// variedRecords returns n records with nil, empty and binary keys and values, with headers, and
+// with unusual timestamps.
+func variedRecords(n, seed int) (rs []client.Record) {
 	for i := range n {
 		x := seed + i
 		rs = append(rs, []client.Record{
@@ -76,13 +77,13 @@ func someRecords(n, seed int) (rs []client.Record) {
 	return rs
 }
 
-// append stores batches of these sizes in a partition, each as it is.
-func (r *rig) append(topic string, partition int, sizes ...int) {
+// append stores one batch per size in a partition, with that number of records.
+func (r *fixture) append(topic string, partition int, sizes ...int) {
 	r.Helper()
 	p, err := r.client.NewProducer(r.ctx(), topic, client.ProducerConfig{})
 	r.must(err)
 	for i, n := range sizes {
-		b, err := recordbatch.Encode(nil, recordbatch.None, someRecords(n, 100*i))
+		b, err := recordbatch.Encode(nil, recordbatch.None, variedRecords(n, 100*i))
 		r.must(err)
 		_, err = p.AppendBatch(r.ctx(), partition, b)
 		r.must(err)
@@ -90,9 +91,10 @@ func (r *rig) append(topic string, partition int, sizes ...int) {
 	r.must(p.Close(r.ctx()))
 }
 
-// filled is a rig with two topics: "a", three partitions of which one is empty, and "b", with one.
-func filled(t *testing.T) *rig {
-	r := newRig(t)
+// newFilledFixture returns a fixture with two topics: "a" with three partitions, one of them empty,
+// and "b" with one partition.
+func newFilledFixture(t *testing.T) *fixture {
+	r := newFixture(t)
 	r.cluster.CreateTopic("a", 3)
 	r.cluster.CreateTopic("b", 1)
 	r.append("a", 0, 1, 1, 1, 7, 1, 300, 2)
@@ -101,27 +103,27 @@ func filled(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) backup(dir string, topics ...string) *Result {
+func (r *fixture) backup(dir string, topics ...string) *Result {
 	r.Helper()
 	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: topics, Timeout: 10 * time.Second})
 	r.must(err)
 	return res
 }
 
-func (r *rig) add(dir string) (*Result, error) {
+func (r *fixture) backupIncremental(dir string) (*Result, error) {
 	r.Helper()
 	return Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Timeout: 10 * time.Second})
 }
 
-func (r *rig) restore(dir string) []Restored {
+func (r *fixture) restore(dir string) []Restored {
 	r.Helper()
 	restored, err := Restore(r.ctx(), r.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
 	r.must(err)
 	return restored
 }
 
-// verified wants a backup without a fault.
-func verified(t *testing.T, dir string) *Manifest {
+// mustVerify fails the test unless the backup in dir is intact, and returns its manifest.
+func mustVerify(t *testing.T, dir string) *Manifest {
 	t.Helper()
 	m, problems, err := Verify(t.Context(), dir, nil)
 	if err != nil || len(problems) > 0 {
@@ -130,15 +132,16 @@ func verified(t *testing.T, dir string) *Manifest {
 	return m
 }
 
-func (r *rig) records(topic string, partition int) []recordbatch.Record {
+func (r *fixture) records(topic string, partition int) []recordbatch.Record {
 	r.Helper()
 	rs, err := r.cluster.Records(topic, partition)
 	r.must(err)
 	return rs
 }
 
-// wantSame wants a partition to hold what another one does, to the offset.
-func (r *rig) wantSame(topic string, partition int, as *rig, name string) {
+// wantSame checks that a partition has the same records and offsets as the partition of topic name
+// in the fixture as.
+func (r *fixture) wantSame(topic string, partition int, as *fixture, name string) {
 	r.Helper()
 	got, want := r.records(topic, partition), as.records(name, partition)
 	if len(want) == 0 && len(got) == 0 {
@@ -154,30 +157,30 @@ func (r *rig) wantSame(topic string, partition int, as *rig, name string) {
 	}
 }
 
-func wantError(t *testing.T, err, want error, says ...string) {
+func wantError(t *testing.T, err, want error, wantText ...string) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Fatalf("the error is %v, want %v", err, want)
 	}
-	for _, s := range says {
+	for _, s := range wantText {
 		if !strings.Contains(err.Error(), s) {
 			t.Errorf("the error does not say %q: %v", s, err)
 		}
 	}
 }
 
-// fresh is the name of a folder that is not there.
-func fresh(t *testing.T) string { return filepath.Join(t.TempDir(), "backup") }
+// newBackupDir returns the path of a directory that does not exist yet.
+func newBackupDir(t *testing.T) string { return filepath.Join(t.TempDir(), "backup") }
 
-func wantGone(t *testing.T, path string) {
+func wantNotExist(t *testing.T, path string) {
 	t.Helper()
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s: %v, it should not be there", path, err)
 	}
 }
 
-// tree is every file below a folder, with what is in it.
-func tree(t *testing.T, dir string) map[string]string {
+// readTree returns the contents of all files below dir, by path.
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {

@@ -1,0 +1,338 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// corruptor modifies the files of a backup to corrupt it.
+type corruptor struct {
+	*testing.T
+	dir string
+}
+
+func newCorruptor(t *testing.T, r *fixture) *corruptor {
+	v := &corruptor{t, newBackupDir(t)}
+	r.backup(v.dir)
+	return v
+}
+
+func (v *corruptor) path(name string) string { return filepath.Join(v.dir, name) }
+
+func (v *corruptor) must(err error) {
+	v.Helper()
+	if err != nil {
+		v.Fatal(err)
+	}
+}
+
+// editSegment changes the segment file of partition a/0.
+func (v *corruptor) editSegment(change func(b []byte) []byte) {
+	v.Helper()
+	b, err := os.ReadFile(v.path(segmentA0))
+	v.must(err)
+	v.must(os.WriteFile(v.path(segmentA0), change(b), 0o600))
+}
+
+// forgeSegment changes the segment of a/0 and updates its size and checksum in the manifest, so
+// that only the batches themselves reveal the change.
+func (v *corruptor) forgeSegment(change func(b []byte) []byte) {
+	v.Helper()
+	v.editSegment(change)
+	b, err := os.ReadFile(v.path(segmentA0))
+	v.must(err)
+	v.editManifest(func(m *Manifest) {
+		sum := sha256.Sum256(b)
+		s := &m.Topics[0].Partitions[0].Segments[0]
+		s.Bytes, s.SHA256 = int64(len(b)), hex.EncodeToString(sum[:])
+	})
+}
+
+// editManifest changes the manifest and recomputes its checksum.
+func (v *corruptor) editManifest(change func(m *Manifest)) {
+	v.Helper()
+	m, err := Load(v.dir)
+	v.must(err)
+	change(m)
+	b, err := m.encode()
+	v.must(err)
+	v.must(os.WriteFile(v.path(manifestName), b, 0o600))
+}
+
+// setPositions sets the committed offsets of partition a/0 in the manifest.
+func (v *corruptor) setPositions(all ...Position) {
+	v.Helper()
+	v.editManifest(func(m *Manifest) { m.Version, m.Topics[0].Partitions[0].Positions = 3, all })
+}
+
+// editManifestBytes changes the manifest file without recomputing its checksum.
+func (v *corruptor) editManifestBytes(change func(b []byte) []byte) {
+	v.Helper()
+	b, err := os.ReadFile(v.path(manifestName))
+	v.must(err)
+	v.must(os.WriteFile(v.path(manifestName), change(b), 0o600))
+}
+
+const (
+	segmentA0 = "topic-1/00000-00000000000000000000.batches"
+	segmentB0 = "topic-2/00000-00000000000000000000.batches"
+)
+
+func flipBit(at int) func(b []byte) []byte {
+	return func(b []byte) []byte { b[at] ^= 1; return b }
+}
+
+func dropLastBytes(n int) func(b []byte) []byte { return func(b []byte) []byte { return b[:len(b)-n] } }
+
+// reseal recomputes the checksum of the first batch in b.
+func reseal(b []byte) []byte {
+	size := 12 + int(binary.BigEndian.Uint32(b[8:]))
+	info, err := recordbatch.ParseHeader(b[:size])
+	if err == nil {
+		recordbatch.SetProducer(b[:size], recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence})
+	}
+	return b
+}
+
+// segmentCorruptions maps part of an expected error message to a way of corrupting a segment.
+// Trailing spaces keep the keys distinct.
+func segmentCorruptions(t *testing.T) map[string]func(v *corruptor) {
+	outside := filepath.Join(t.TempDir(), "outside")
+	if err := os.WriteFile(outside, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return map[string]func(v *corruptor){
+		segmentA0 + ": the file is missing":   func(v *corruptor) { v.must(os.Remove(v.path(segmentA0))) },
+		segmentA0 + ": the file has ":         func(v *corruptor) { v.editSegment(dropLastBytes(1)) },
+		"but the manifest specifies 203288":   func(v *corruptor) { v.editSegment(func(b []byte) []byte { return append(b, 0) }) },
+		"at byte 0: invalid batch length of ": func(v *corruptor) { v.editSegment(flipBit(8)) },
+		"records from offset 1":               func(v *corruptor) { v.editSegment(flipBit(7)) },
+		"record batch: malformed: magic":      func(v *corruptor) { v.editSegment(flipBit(16)) },
+		"record batch: checksum":              func(v *corruptor) { v.editSegment(flipBit(17)) },
+		"offset 0: record batch: checksum":    func(v *corruptor) { v.editSegment(flipBit(62)) },
+		// The leader epoch, which the CRC omits.
+		"the file's sha256 is ": func(v *corruptor) { v.editSegment(flipBit(12)) },
+		": not a regular file":  func(v *corruptor) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Mkdir(v.path(segmentA0), 0o700)) },
+		"not a regular file ": func(v *corruptor) {
+			v.must(os.Remove(v.path(segmentA0)))
+			v.must(os.Symlink(outside, v.path(segmentA0)))
+		},
+		"regular file ": func(v *corruptor) {
+			v.must(os.Remove(v.path(segmentA0)))
+			v.must(syscall.Mkfifo(v.path(segmentA0), 0o600))
+		},
+		"manifest specifies ": func(v *corruptor) {
+			v.editSegment(func([]byte) []byte { return []byte(readTree(v.T, v.dir)["/"+segmentB0]) })
+		},
+		// Deliberate changes, for which the manifest was updated to match.
+		"at byte 0: invalid batch length of 2147483659":                func(v *corruptor) { v.forgeSegment(put32(8, 1<<31-1)) },
+		"at byte 0: invalid batch length of -2147483636":               func(v *corruptor) { v.forgeSegment(put32(8, 1<<31)) },
+		"at byte 0: invalid batch length of 12 bytes":                  func(v *corruptor) { v.forgeSegment(put32(8, 0)) },
+		"at byte 0: the remaining 5 bytes":                             func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { return b[:5] }) },
+		"malformed: record count":                                      func(v *corruptor) { v.forgeSegment(put32(57, 1<<31-1)) },
+		"malformed: attributes":                                        func(v *corruptor) { v.forgeSegment(flipBit(21)) },
+		"malformed: producer id":                                       func(v *corruptor) { v.forgeSegment(put32(43, 1<<31)) },
+		"malformed: records: the size of record 0 does":                func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
+		"at byte 0 has unexpected offsets (1 records from offset 512)": func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { b[6] = 2; return b }) },
+	}
+}
+
+// manifestCorruptions maps part of an expected error message to a way of corrupting the manifest.
+func manifestCorruptions() map[string]func(v *corruptor) {
+	return map[string]func(v *corruptor){
+		manifestName + ": the manifest's checksum":      func(v *corruptor) { v.editManifestBytes(replace(`"replicas": 3`, `"replicas": 1`)) },
+		manifestName + ": the manifest's checksum does": func(v *corruptor) { v.editManifestBytes(replace(`"checksum": "`, `"checksum": "0`)) },
+		manifestName + ": the file was edited":          func(v *corruptor) { v.editManifestBytes(replace(`"version": 1`, `"version":  1`)) },
+		manifestName + ": the file was edited or":       func(v *corruptor) { v.editManifestBytes(replace(`"format"`, `"FORMAT"`)) },
+		manifestName + ": the file was edited or r":     func(v *corruptor) { v.editManifestBytes(replace(`"format"`, `"more": 1, "format"`)) },
+		manifestName + ": unexpected end":               func(v *corruptor) { v.editManifestBytes(dropLastBytes(100)) },
+		manifestName + ": unexpected end of":            func(v *corruptor) { v.editManifestBytes(func([]byte) []byte { return nil }) },
+		manifestName + ": the manifest declares format": func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Format = "tar" }) },
+		`backup_id ""`:                          func(v *corruptor) { v.editManifest(func(m *Manifest) { m.ID = "" }) },
+		`cluster_id ""`:                         func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Cluster = "" }) },
+		`"../../etc" is not a valid topic name`: func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" }) },
+		`".." is not a valid topic name`:        func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = ".." }) },
+		"topic b is listed twice":               func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = "b" }) },
+		"topic ID 1 follows topic ID 1":         func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
+		"topic ID 0 follows topic ID 0":         func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
+		"has 0 partitions":                      func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Partitions = nil }) },
+		"has 1001 partitions": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions = make([]Partition, 1001) })
+		},
+		"has a replication factor of 0":             func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
+		"has a negative retention":                  func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 }) },
+		"partition 2 where partition 1 is expected": func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[1].Partition = 2 }) },
+		"offsets -1 to -1": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) {
+				m.Topics[0].Partitions[1] = Partition{Partition: 1, Start: -1, End: -1, Segments: []Segment{}}
+			})
+		},
+		"offsets 0 to 999, but its segment files":                      func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
+		"0 to 0; expected a non-empty range that starts at offset 0":   func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).End = 0 }) },
+		"5 to 313; expected a non-empty range that starts at offset 0": func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).Start = 5 }) },
+		`"../../../etc/passwd" is not a valid`:                         func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).File = "../../../etc/passwd" }) },
+		`"/etc/passwd" is not a valid file name`:                       func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).File = "/etc/passwd" }) },
+		"invalid size (0 bytes)":                                       func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).Bytes = 0 }) },
+		`sha256 ("x")`:                                                 func(v *corruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).SHA256 = "x" }) },
+		"the manifest specifies 9223372036854775807": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).Bytes = 1<<63 - 1 })
+		},
+		"end at offset 313, but the manifest": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).End, m.Topics[0].Partitions[0].End = 999, 999 })
+		},
+		`consumer group "" has an invalid name`: func(v *corruptor) { v.setPositions(Position{}) },
+		"is too large (4097 bytes)":             func(v *corruptor) { v.setPositions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
+		`"g" is listed after "g"`:               func(v *corruptor) { v.setPositions(Position{Group: "g"}, Position{Group: "g"}) },
+		`"g" has committed offset 314`:          func(v *corruptor) { v.setPositions(Position{Group: "g", Offset: 314}) },
+		`"g" has committed offset -1`:           func(v *corruptor) { v.setPositions(Position{Group: "g", Offset: -1}) },
+		"version 1; expected format": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].Positions = []Position{{Group: "g"}} })
+		},
+		"should hold offsets 311 to 311": func(v *corruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).End, m.Topics[0].Partitions[0].End = 312, 312 })
+		},
+	}
+}
+
+func firstSegment(m *Manifest) *Segment { return &m.Topics[0].Partitions[0].Segments[0] }
+
+func put32(at int, n uint32) func(b []byte) []byte {
+	return func(b []byte) []byte { binary.BigEndian.PutUint32(b[at:], n); return b }
+}
+
+func replace(old, with string) func(b []byte) []byte {
+	return func(b []byte) []byte { return bytes.Replace(b, []byte(old), []byte(with), 1) }
+}
+
+func TestCorruptBackupIsNotRestored(t *testing.T) {
+	t.Parallel()
+	from, to := newFilledFixture(t), newFixture(t)
+	damages := segmentCorruptions(t)
+	maps.Copy(damages, manifestCorruptions())
+	for wantText, damage := range damages {
+		t.Run(wantText, func(t *testing.T) {
+			v := newCorruptor(t, from)
+			damage(v)
+			_, problems, err := Verify(t.Context(), v.dir, nil)
+			if err == nil && len(problems) == 1 {
+				err = problems[0]
+			} else if len(problems) > 0 {
+				t.Fatalf("%d problems, %v: %v", len(problems), err, problems)
+			}
+			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
+			_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: v.dir})
+			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
+		})
+	}
+	topics, err := to.client.ListTopics(to.ctx())
+	if err != nil || len(topics) > 0 {
+		t.Errorf("%d topics were created, %v", len(topics), err)
+	}
+}
+
+func TestVerifyListsEveryCorruptFile(t *testing.T) {
+	v := newCorruptor(t, newFilledFixture(t))
+	v.editSegment(flipBit(100))
+	v.must(os.Remove(v.path(segmentB0)))
+	_, problems, err := Verify(t.Context(), v.dir, nil)
+	if err != nil || len(problems) != 2 {
+		t.Errorf("%v, %v", problems, err)
+	}
+}
+
+// A bit flip is detected in every byte of a segment and of the manifest.
+func TestVerifyDetectsBitFlips(t *testing.T) {
+	t.Parallel()
+	r := newFixture(t)
+	r.cluster.CreateTopic("a", 1)
+	r.append("a", 0, 3, 2)
+	v := newCorruptor(t, r)
+	for _, name := range []string{segmentA0, manifestName} {
+		whole, err := os.ReadFile(v.path(name))
+		v.must(err)
+		for i := range whole {
+			changed := bytes.Clone(whole)
+			changed[i] ^= 1 << (i % 8)
+			v.must(os.WriteFile(v.path(name), changed, 0o600))
+			if _, problems, err := Verify(t.Context(), v.dir, nil); err == nil && len(problems) == 0 {
+				t.Errorf("%s: a flipped bit of byte %d passes", name, i)
+			}
+		}
+		v.must(os.WriteFile(v.path(name), whole, 0o600))
+	}
+	mustVerify(t, v.dir)
+}
+
+func TestMissingManifestIsReported(t *testing.T) {
+	r := newFilledFixture(t)
+	dir := newBackupDir(t)
+	r.backup(dir)
+	r.must(os.Rename(filepath.Join(dir, manifestName), filepath.Join(dir, partialName)))
+	_, _, err := Verify(t.Context(), dir, nil)
+	wantError(t, err, ErrNoManifest)
+	_, err = Restore(r.ctx(), r.client, RestoreOptions{Dir: dir})
+	wantError(t, err, ErrNoManifest)
+	_, err = Load(dir + "no")
+	wantError(t, err, os.ErrNotExist)
+}
+
+func TestLoadRejectsNewerFormat(t *testing.T) {
+	v := newCorruptor(t, newFilledFixture(t))
+	v.editManifest(func(m *Manifest) { m.Version = 7 })
+	_, err := Load(v.dir)
+	wantError(t, err, ErrNewer, "version 7")
+}
+
+// A topic directory or the manifest may be a symlink to a path outside the backup.
+func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
+	r := newFilledFixture(t)
+	v, other := newCorruptor(t, r), newCorruptor(t, r)
+	v.must(os.RemoveAll(v.path("topic-1")))
+	v.must(os.Symlink(other.path("topic-1"), v.path("topic-1")))
+	_, problems, err := Verify(t.Context(), v.dir, nil)
+	if err == nil && len(problems) == 0 || err != nil && !strings.Contains(err.Error(), "escapes") {
+		t.Errorf("%v, %v", problems, err)
+	}
+	v.must(os.Remove(v.path(manifestName)))
+	v.must(os.Symlink(other.path(manifestName), v.path(manifestName)))
+	_, err = Load(v.dir)
+	wantError(t, err, ErrDamaged, "not a regular file")
+	// A backup must not write through a symlink either.
+	v.must(os.Remove(v.path(manifestName)))
+	v.must(os.WriteFile(v.path(manifestName), []byte(readTree(t, other.dir)["/"+manifestName]), 0o600))
+	before := readTree(t, other.dir)
+	r.append("a", 0, 3)
+	if _, err := r.backupIncremental(v.dir); err == nil {
+		t.Error("an increment went through a link")
+	}
+	if now := readTree(t, other.dir); fmt.Sprint(now) != fmt.Sprint(before) {
+		t.Error("what the link leads to was changed")
+	}
+}
+
+func TestManifestSizeLimits(t *testing.T) {
+	b := []byte(`{"format":"multiraftd-backup","version":1,"topics":[` + strings.Repeat("{},", 1<<20) + "{}]}")
+	_, err := decodeManifest(b)
+	wantError(t, err, ErrDamaged, "too many JSON objects")
+	_, err = decodeManifest(make([]byte, manifestBytesMax+1))
+	wantError(t, err, ErrDamaged, "larger than the limit")
+	var empty Manifest
+	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "", " "); err != nil || len(smallest) < 3*objectBytesMin {
+		t.Errorf("three objects take %d bytes, %v", len(smallest), err)
+	}
+	if _, err := empty.encode(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,101 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// mergeSegmentsMin is the minimum number of small segments to merge. Each run adds a segment to
+// every partition with new records, so without merging an hourly backup would have about 9,000
+// segments per partition after a year.
+const mergeSegmentsMin = 16
+
+// mergeableCount returns how many of the last segments to merge, or 0. A segment is included only
+// if it is no larger than all later ones together. A record is therefore copied again only when its
+// segment at least doubles in size, until the segment is full.
+func mergeableCount(segments []Segment) int {
+	var bytes int64
+	n := 0
+	for i, s := range slices.Backward(segments) {
+		if n > 0 && (s.End != segments[i+1].Start || s.Bytes > bytes) || bytes+s.Bytes > segmentBytesMax {
+			break
+		}
+		bytes, n = bytes+s.Bytes, n+1
+	}
+	if n < mergeSegmentsMin {
+		return 0
+	}
+	return n
+}
+
+// mergeSegments merges the small segments of every partition that has many. Corrupt segments are
+// left unchanged and reported in a note.
+func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
+	if !b.hasPoints {
+		return nil
+	}
+	type job struct {
+		topic *Topic
+		part  *Partition
+	}
+	var todo []job
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		for j := range t.Partitions {
+			if mergeableCount(t.Partitions[j].Segments) > 0 {
+				todo = append(todo, job{t, &t.Partitions[j]})
+			}
+		}
+	}
+	b.progress.startPhase("merging small segments", 0, len(todo))
+	errs, joined := make([]error, len(todo)), make([][]Segment, len(todo))
+	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
+		defer b.progress.partitionDone()
+		joined[i], errs[i] = b.mergePartition(ctx, todo[i].topic, todo[i].part)
+		if errors.Is(errs[i], ErrDamaged) {
+			return nil
+		}
+		return errs[i]
+	})
+	if err != nil {
+		return fmt.Errorf("backup: %w", err)
+	}
+	for i, job := range todo {
+		if errs[i] != nil {
+			b.note("cannot merge the backup segment files of partition %s/%d: %v", job.topic.Name, job.part.Partition, errs[i])
+			continue
+		}
+		kept := len(job.part.Segments) - mergeableCount(job.part.Segments)
+		for _, s := range job.part.Segments[kept:] {
+			m.Unused = append(m.Unused, Unused{File: s.File, Since: m.Began})
+		}
+		job.part.Segments = append(slices.Clone(job.part.Segments[:kept]), joined[i]...)
+	}
+	return nil
+}
+
+// mergePartition copies the last segments of a partition into one new segment, or into several if
+// they exceed the size limit.
+func (b *backupRun) mergePartition(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
+	last := *p
+	last.Segments = p.Segments[len(p.Segments)-mergeableCount(p.Segments):]
+	last.Start, last.End = last.Segments[0].Start, last.Segments[len(last.Segments)-1].End
+	src := &partitionReader{place: b.target.Place, topic: t, partition: &last, progress: &Progress{}, next: last.Start}
+	w := newPartitionWriter(b.target, t.ID, p.Partition)
+	for {
+		batch, info, err := src.nextBatch(ctx)
+		if errors.Is(err, io.EOF) {
+			err := w.finish()
+			return w.finished, err
+		}
+		if err == nil {
+			err = w.add(ctx, batch, info)
+		}
+		if err != nil {
+			return nil, errors.Join(err, src.close(), w.erase(ctx))
+		}
+	}
+}

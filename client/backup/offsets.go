@@ -1,0 +1,142 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// consumersMinVersion is the first cluster version that supports consumer groups and start offsets
+// above 0.
+const consumersMinVersion = 4
+
+// Size limits of a consumer group name and of commit metadata, the same as the cluster's.
+const (
+	groupBytesMax          = 1024
+	commitMetadataBytesMax = 4096
+)
+
+func (p *Partition) checkPositions(t *Topic) error {
+	for i := range p.Positions {
+		switch at := &p.Positions[i]; {
+		case at.Group == "" || len(at.Group) > groupBytesMax || len(at.Metadata) > commitMetadataBytesMax:
+			return corruptError(manifestName, "partition %s/%d: consumer group %.80q has an invalid name, or the metadata of its committed offset is too large (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
+		case i > 0 && at.Group <= p.Positions[i-1].Group:
+			return corruptError(manifestName, "partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
+		case at.Offset < p.Start || at.Offset > p.End:
+			return corruptError(manifestName, "partition %s/%d: consumer group %.80q has committed offset %d, outside the backed-up offsets %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
+		}
+	}
+	return nil
+}
+
+// ConsumerGroups returns the sorted names of the consumer groups that have committed offsets in
+// m.Topics. For a backup with restore points, call it on the result of Latest or At.
+func (m *Manifest) ConsumerGroups() (names []string) {
+	for i := range m.Topics {
+		for _, p := range m.Topics[i].Partitions {
+			for _, at := range p.Positions {
+				names = append(names, at.Group)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// topicPartition identifies a partition by topic ID and partition number.
+type topicPartition struct {
+	topic     uint64
+	partition uint32
+}
+
+// committedOffsets holds the committed offsets of all consumer groups. They are read before any
+// partition is copied: the records below a committed offset already exist, so the copy includes
+// them. In the opposite order, a consumer group could commit an offset past the end of the backup.
+type committedOffsets struct {
+	byPartition map[topicPartition][]Position
+	// Descriptions of the offsets that were outside the copied range, for notes to the user.
+	pastEnd, beforeStart []string
+}
+
+// readOffsets reads the committed offsets of all consumer groups.
+func (b *backupRun) readOffsets(ctx context.Context) error {
+	if b.options.NoConsumers {
+		return nil
+	}
+	if b.clusterVersion < consumersMinVersion {
+		b.note("committed offsets were not backed up: consumer groups require cluster version %d or later", consumersMinVersion)
+		return nil
+	}
+	b.progress.startPhase("reading consumer groups", 0, 0)
+	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
+	defer cancel()
+	groups, err := b.client.ListConsumerGroups(callCtx)
+	if err != nil {
+		return fmt.Errorf("backup: %w; use --no-consumers to back up without committed offsets", err)
+	}
+	b.progress.steps.Add(1)
+	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
+	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
+		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
+		defer cancel()
+		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
+		b.progress.steps.Add(1)
+		if errors.Is(err, client.UnknownConsumerGroup) { // deleted since it was listed
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("backup: %w", err)
+	}
+	b.offsets.byPartition = map[topicPartition][]Position{}
+	for _, a := range responses {
+		b.offsets.add(a)
+	}
+	return nil
+}
+
+func (p *committedOffsets) add(group *multiraftv1.DescribeConsumerGroupResponse) {
+	for _, at := range group.GetPositions() {
+		if at.Committed != nil {
+			in := topicPartition{at.GetTopicId(), at.GetPartition()}
+			p.byPartition[in] = append(p.byPartition[in], Position{group.GetGroup(), at.GetCommitted(), at.GetCommittedTimeMs(), at.GetMetadata()})
+		}
+	}
+}
+
+// clampedTo returns the committed offsets in a partition, clamped to the copied range. An offset
+// past the end never existed. A consumer group before the start resumes at the first remaining
+// record, regardless of its offset reset policy.
+func (p *committedOffsets) clampedTo(t *Topic, copied *Partition) []Position {
+	all := p.byPartition[topicPartition{t.ID, copied.Partition}]
+	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })
+	for i := range all {
+		at := &all[i]
+		was := at.Offset
+		at.Offset = min(max(was, copied.Start), copied.End)
+		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", at.Group, t.Name, copied.Partition, was, at.Offset)
+		switch {
+		case was > at.Offset:
+			p.pastEnd = append(p.pastEnd, text)
+		case was < at.Offset:
+			p.beforeStart = append(p.beforeStart, text)
+		}
+	}
+	return all
+}
+
+func (b *backupRun) noteClampedOffsets() {
+	if moved := b.offsets.pastEnd; len(moved) > 0 {
+		b.note("these committed offsets were past the end of the backed-up records, so the backup stores the end offset instead: %s", formatList(moved))
+	}
+	if moved := b.offsets.beforeStart; len(moved) > 0 {
+		b.note("these committed offsets were before the first backed-up record, so the backup stores the start offset instead: %s", formatList(moved))
+	}
+}

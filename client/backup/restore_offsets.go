@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// offsetsPerCommitMax limits the size of one commit request, because each offset can carry long
+// metadata.
+const offsetsPerCommitMax = 500
+
+// RestoredGroup is the result of restoring one consumer group.
+type RestoredGroup struct {
+	Name string
+	Left string // why the consumer group was left unchanged; empty if its offsets were restored
+}
+
+// offsetRestorer commits the backed-up offsets of consumer groups after the records have been
+// restored.
+type offsetRestorer struct {
+	*restoreRun
+	restored []Restored
+	offsets  map[string][]*multiraftv1.OffsetToCommit // by consumer group
+}
+
+// restoreOffsets restores the committed offsets of consumer groups. It skips a consumer group that
+// has members or has committed different offsets.
+func (r *restoreRun) restoreOffsets(ctx context.Context, restored []Restored) error {
+	if r.options.NoConsumers {
+		return nil
+	}
+	s := &offsetRestorer{restoreRun: r, restored: restored, offsets: map[string][]*multiraftv1.OffsetToCommit{}}
+	for i := range restored {
+		s.collect(&restored[i])
+	}
+	groups := slices.Sorted(maps.Keys(s.offsets))
+	if len(groups) == 0 {
+		return nil
+	}
+	version, err := r.clusterVersion(ctx)
+	if err != nil {
+		return err
+	}
+	left := make([]string, len(groups))
+	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
+		if version < consumersMinVersion {
+			left[i] = fmt.Sprintf("this cluster does not support consumer groups until it is upgraded to cluster version %d or later", consumersMinVersion)
+			return nil
+		}
+		left[i], err = s.commit(ctx, groups[i])
+		r.progress.steps.Add(1)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	for i := range restored {
+		for j := range restored[i].Groups {
+			g := &restored[i].Groups[j]
+			at, _ := slices.BinarySearch(groups, g.Name)
+			g.Left = left[at]
+		}
+	}
+	return nil
+}
+
+func (r *restoreRun) clusterVersion(ctx context.Context) (uint32, error) {
+	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+	st, err := r.client.ClusterStatus(callCtx)
+	return st.GetVersion(), err
+}
+
+// collect gathers the offsets to commit in one restored topic, and lists their consumer groups in
+// to.Groups.
+func (s *offsetRestorer) collect(to *Restored) {
+	names := map[string]bool{}
+	for i := range to.Topic.Partitions {
+		part := &to.Topic.Partitions[i]
+		for _, at := range part.Positions {
+			names[at.Group] = true
+			s.offsets[at.Group] = append(s.offsets[at.Group], &multiraftv1.OffsetToCommit{TopicId: to.ID, Partition: part.Partition,
+				Offset: at.Offset - s.offsetShift(part), Metadata: at.Metadata})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		to.Groups = append(to.Groups, RestoredGroup{Name: name})
+	}
+}
+
+// commit commits the offsets of one consumer group. If it skips the consumer group, left is the
+// reason.
+func (s *offsetRestorer) commit(ctx context.Context, group string) (left string, err error) {
+	callCtx, cancel := withTimeout(ctx, s.options.Timeout)
+	defer cancel()
+	existing, err := s.client.DescribeConsumerGroup(callCtx, group)
+	switch {
+	case errors.Is(err, client.UnknownConsumerGroup):
+	case err != nil:
+		return "", err
+	case len(existing.GetMembers()) > 0:
+		return "the consumer group has active members", nil
+	case !s.matchesBackup(existing):
+		return "the consumer group already has committed offsets that differ from the backup", nil
+	}
+	for chunk := range slices.Chunk(s.offsets[group], offsetsPerCommitMax) {
+		err := s.client.CommitOffsets(callCtx, group, chunk...)
+		if errors.Is(err, client.ConsumerGroupInUse) {
+			return "the consumer group has active members", nil
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+// matchesBackup reports whether every offset that a consumer group has committed in the cluster
+// matches the backup. If so, an earlier restore committed them, possibly for other topics, and
+// committing again loses no progress.
+func (s *offsetRestorer) matchesBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
+	return !slices.ContainsFunc(existing.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
+		return p.Committed != nil && !s.backupHasOffset(existing.GetGroup(), p)
+	})
+}
+
+func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPosition) bool {
+	t, ok := s.manifest.topicByName(p.GetTopic())
+	if i := slices.IndexFunc(s.restored, func(r Restored) bool { return r.ID == p.GetTopicId() }); i >= 0 {
+		t, ok = s.restored[i].Topic, true
+	}
+	if !ok || int(p.GetPartition()) >= len(t.Partitions) {
+		return false
+	}
+	part := &t.Partitions[p.GetPartition()]
+	return slices.ContainsFunc(part.Positions, func(at Position) bool {
+		return at.Group == group && at.Offset-s.offsetShift(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
+	})
+}

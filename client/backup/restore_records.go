@@ -1,0 +1,261 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// mergedBatchBytesMax limits the size of a batch that is merged from smaller ones.
+const mergedBatchBytesMax = 256 << 10
+
+// appendMissing appends the records that the restored topics lack, one topic at a time.
+func (r *restoreRun) appendMissing(ctx context.Context, restored []Restored, largest map[uint64]int) error {
+	var total int64
+	partitions := 0
+	for i := range restored {
+		total += restored[i].Topic.Bytes()
+		partitions += len(restored[i].Topic.Partitions)
+	}
+	r.progress.startPhase("appending", total, partitions)
+	for i := range restored {
+		if err := r.appendTopic(ctx, &restored[i], largest[restored[i].Topic.ID]); err != nil {
+			return fmt.Errorf("cannot restore topic %s: %w", restored[i].As, err)
+		}
+	}
+	return nil
+}
+
+func (r *restoreRun) appendTopic(ctx context.Context, to *Restored, largest int) error {
+	tracker := newAckTracker(to, r.progress)
+	open, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+	p, err := r.client.NewProducer(open, to.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, OnAck: tracker.onAck})
+	if err != nil {
+		return err
+	}
+	err = func() error {
+		if p.TopicID() != to.ID {
+			return errors.New("the topic was deleted and re-created during the restore")
+		}
+		if n := p.RecordBytesMax(); largest > n {
+			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; restart the nodes with --record-bytes-max %d or more, then restore again", largest, n, largest)
+		}
+		ctx, fail := context.WithCancelCause(ctx)
+		defer fail(nil)
+		tracker.fail = fail
+		return forEachParallel(ctx, partitionConcurrency, len(to.Topic.Partitions), func(ctx context.Context, i int) error {
+			return r.appendPartition(ctx, p, tracker, to, &to.Topic.Partitions[i])
+		})
+	}()
+	// After a failure, do not wait for pending batches. The next restore checks what was stored.
+	closing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if err != nil {
+		cancel()
+	}
+	closed := p.Close(closing)
+	if ctx.Err() != nil { // any other error is a consequence of the cancellation
+		return context.Cause(ctx)
+	}
+	// Return only the first error, because the later ones repeat its cause.
+	for _, err := range []error{tracker.firstError(), err, closed} {
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(tracker.checkComplete(), r.checkEndOffsets(ctx, tracker))
+}
+
+// checkEndOffsets checks that no partition extends past the backup. A delayed append from an
+// interrupted restore, or another producer, may have added records after the last restored one.
+func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
+	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+	desc, err := r.client.Describe(callCtx, tracker.to.As, true)
+	if err != nil {
+		return err
+	}
+	for _, p := range desc.GetPartitions() {
+		// A high watermark of -1 means that the partition has no leader right now. That is
+		// acceptable, because every restored batch was acknowledged at its expected offset.
+		if end := tracker.ends[p.GetPartition()]; p.GetHighWatermark() > end {
+			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
+				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
+		}
+	}
+	return nil
+}
+
+// appendPartition verifies the existing records of a partition and appends the rest.
+func (r *restoreRun) appendPartition(ctx context.Context, p *client.Producer, tracker *ackTracker, to *Restored, part *Partition) error {
+	src := r.newPartitionReader(to.Topic, part)
+	err := func() error {
+		shift := r.offsetShift(part)
+		e := &existingRecords{restore: r, to: to, partition: part, src: src, shift: shift}
+		rest, err := e.compare(ctx)
+		if err != nil {
+			return err
+		}
+		tracker.startPartition(part.Partition, e.next, shift)
+		merger := &batchMerger{emit: func(b []byte) error {
+			_, err := p.AppendBatch(ctx, int(part.Partition), b)
+			return err
+		}}
+		if len(rest) > 0 {
+			b, err := recordbatch.Encode(nil, recordbatch.None, rest)
+			if err != nil {
+				return err
+			}
+			if err := merger.emit(b); err != nil {
+				return err
+			}
+		}
+		return merger.mergeAll(ctx, src)
+	}()
+	if err != nil {
+		return fmt.Errorf("partition %d: %w", part.Partition, errors.Join(err, src.close()))
+	}
+	return src.close()
+}
+
+// batchMerger merges consecutive small batches into larger ones. A compressed batch, or a batch
+// with no neighbor to merge with, is passed on unchanged.
+type batchMerger struct {
+	emit    func(batch []byte) error
+	waiting [][]byte
+	bytes   int
+}
+
+func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) error {
+	for {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		b, info, err := src.nextBatch(ctx)
+		if errors.Is(err, io.EOF) {
+			return merger.flush()
+		}
+		if err != nil {
+			return err
+		}
+		if info.Compression != 0 || merger.bytes+len(b) > mergedBatchBytesMax {
+			if err := merger.flush(); err != nil {
+				return err
+			}
+		}
+		merger.waiting, merger.bytes = append(merger.waiting, b), merger.bytes+len(b)
+		if info.Compression != 0 {
+			if err := merger.flush(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (merger *batchMerger) flush() error {
+	waiting := merger.waiting
+	merger.waiting, merger.bytes = nil, 0
+	switch len(waiting) {
+	case 0:
+		return nil
+	case 1:
+		return merger.emit(waiting[0])
+	}
+	var records []recordbatch.Record
+	for _, b := range waiting {
+		rs, err := recordbatch.Decode(b)
+		if err != nil {
+			return err
+		}
+		records = append(records, rs...)
+	}
+	joined, err := recordbatch.Encode(nil, recordbatch.None, records)
+	if err != nil {
+		return err
+	}
+	return merger.emit(joined)
+}
+
+// ackTracker checks that each restored batch is acknowledged at its expected offset, and counts the
+// records.
+type ackTracker struct {
+	to       *Restored
+	progress *Progress
+	fail     context.CancelCauseFunc
+
+	mu   sync.Mutex
+	next map[uint32]int64 // expected offset of each partition's next batch
+	ends map[uint32]int64
+	err  error
+}
+
+func newAckTracker(to *Restored, progress *Progress) *ackTracker {
+	return &ackTracker{to: to, progress: progress, fail: func(error) {}, next: map[uint32]int64{}, ends: map[uint32]int64{}}
+}
+
+// startPartition records the offset at which appending to a partition starts.
+func (tracker *ackTracker) startPartition(partition uint32, next, shift int64) {
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	part := &tracker.to.Topic.Partitions[partition]
+	tracker.next[partition], tracker.ends[partition] = next, part.End-shift
+	tracker.to.WereThere += next + shift - part.Start
+	if shift > 0 {
+		tracker.to.Renumbered = append(tracker.to.Renumbered, Renumbered{partition, shift})
+	}
+	if next == tracker.ends[partition] {
+		tracker.progress.partitionDone()
+	}
+}
+
+// onAck checks the result of one batch. The Producer calls it in offset order.
+func (tracker *ackTracker) onAck(a client.Ack) {
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	want := tracker.next[a.Partition]
+	switch {
+	case tracker.err != nil:
+		return
+	case a.Err != nil:
+		// Use %v instead of %w, so that the error does not match OutcomeUnknown. The next restore
+		// finds out whether the batch was stored.
+		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
+	case a.Receipt.Offset != want:
+		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
+			a.Partition, ErrForeign, want, a.Receipt.Offset)
+	}
+	if tracker.err != nil {
+		tracker.fail(tracker.err)
+		return
+	}
+	tracker.next[a.Partition] += int64(a.Records)
+	tracker.to.Records += int64(a.Records)
+	tracker.progress.add(int64(a.Records), 0)
+	if tracker.next[a.Partition] == tracker.ends[a.Partition] {
+		tracker.progress.partitionDone()
+	}
+}
+
+func (tracker *ackTracker) firstError() error {
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	return tracker.err
+}
+
+// checkComplete checks that every record of the backup has been acknowledged.
+func (tracker *ackTracker) checkComplete() error {
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	for p, end := range tracker.ends {
+		if tracker.next[p] != end {
+			return fmt.Errorf("the restored partition %d ends at offset %d, but should end at offset %d", p, tracker.next[p], end)
+		}
+	}
+	return nil
+}
