@@ -37,8 +37,9 @@ func Deny(user, operation, resource string) *multiraftv1.AccessRule {
 	return r
 }
 
-// keysOf are what the cluster keeps of a password, which itself stays here: for each mechanism by which Kafka's clients log in.
-func keysOf(password string) (all []*multiraftv1.PasswordKeys, err error) {
+// scramKeys derives the salted keys that the cluster stores instead of a password, for each SCRAM
+// mechanism that Kafka clients can use.
+func scramKeys(password string) (all []*multiraftv1.PasswordKeys, err error) {
 	for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {
 		k, err := m.New(password)
 		if err != nil {
@@ -57,7 +58,7 @@ func keysOf(password string) (all []*multiraftv1.PasswordKeys, err error) {
 func (c *Client) CreateUser(ctx context.Context, name, password string, rules ...*multiraftv1.AccessRule) error {
 	req := &multiraftv1.CreateUserRequest{Name: name, Rules: rules}
 	if password != "" {
-		keys, err := keysOf(password)
+		keys, err := scramKeys(password)
 		if err != nil {
 			return err
 		}
@@ -80,12 +81,13 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 	return err
 }
 
-// changeUsers makes a call that has its effect once; lost = an attempt may have had it, and nobody has said so.
+// changeUsers makes an AccessService call that is not idempotent. lost reports whether a failed
+// attempt may have taken effect.
 func (c *rpcClient) changeUsers(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (lost bool, err error) {
-	err = c.onAccess(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	err = c.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		var p peer.Peer
 		err := call(ctx, s, grpc.Peer(&p))
-		if err != nil && p.Addr != nil { // else it has not left
+		if err != nil && p.Addr != nil { // without a peer, the request was never sent
 			lost = lost || fromStatus(op, err).maybeStored()
 		}
 		return err
@@ -96,11 +98,11 @@ func (c *rpcClient) changeUsers(ctx context.Context, op string, call func(contex
 // SetPassword changes a user's password and ends the sessions that authenticated with the old
 // password. Users need no ACL to change their own password.
 func (c *Client) SetPassword(ctx context.Context, name, password string) error {
-	keys, err := keysOf(password)
+	keys, err := scramKeys(password)
 	if err != nil {
 		return err
 	}
-	return c.rpc.onAccess(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.callAccessService(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
 		return err
 	})
@@ -110,7 +112,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 // empty name sets the default quota, which applies to users without their own quota and to
 // unauthenticated clients.
 func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQuota) error {
-	return c.rpc.onAccess(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.callAccessService(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
 		return err
 	})
@@ -124,14 +126,14 @@ func (c *Client) DeleteUser(ctx context.Context, name string) (rules uint32, err
 		return err
 	})
 	if lost && errors.Is(err, UnknownUser) {
-		return 0, nil // it is gone
+		return 0, nil // an earlier attempt deleted the user
 	}
 	return rules, err
 }
 
 // ListUsers lists all users. The response also reports whether authorization is enabled.
 func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpc.onAccess(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.callAccessService(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
 		return err
 	})
@@ -142,7 +144,7 @@ func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResp
 // backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
 // authorization is enabled and the caller is a super user (listed in the nodes' --admins).
 func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpc.onAccess(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.callAccessService(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
 		return err
 	})
@@ -152,7 +154,7 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
 // added and removed. Build ACLs with [Allow] and [Deny].
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	err = c.rpc.onAccess(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.callAccessService(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 		return err
 	})
@@ -163,7 +165,7 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 // empty.
 func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv1.AccessRule, error) {
 	var resp *multiraftv1.ListRulesResponse
-	err := c.rpc.onAccess(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err := c.rpc.callAccessService(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
 		return err
 	})
@@ -173,7 +175,7 @@ func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv
 // ExplainAccess reports whether a principal is allowed to perform an operation, and which ACL
 // determines the result.
 func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAccessRequest) (resp *multiraftv1.ExplainAccessResponse, err error) {
-	err = c.rpc.onAccess(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+	err = c.rpc.callAccessService(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ExplainAccess(ctx, req)
 		return err
 	})
@@ -184,14 +186,14 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 // [NodeUnproven] if it would lock out a node, and with [NotAllowed] if it would lock out the
 // caller.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
-	return c.rpc.onAccess(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	return c.rpc.callAccessService(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
 		return err
 	})
 }
 
-func (c *rpcClient) onAccess(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
-	return c.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+func (c *rpcClient) callAccessService(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
+	return c.do(ctx, request{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewAccessServiceClient(conn))
 	}})
 }

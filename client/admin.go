@@ -24,7 +24,7 @@ func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, 
 	if err != nil {
 		return nil, err
 	}
-	c.dir.learn(resp.GetNodes())
+	c.addrs.setNodes(resp.GetNodes())
 	return resp, nil
 }
 
@@ -68,7 +68,7 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 		return err
 	}})
 	var e *Error
-	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.noClientAddress() {
+	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.notClientAddress() {
 		return 0, fmt.Errorf("%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
 	}
 	return version, err
@@ -85,7 +85,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.
 	return resp, err
 }
 
-// initProducer gets a producer id that nobody has had. Repeating it wastes an id at worst.
+// initProducer allocates a new producer ID. Retrying is safe: at worst it wastes an ID.
 func (c *rpcClient) initProducer(ctx context.Context) (*multiraftv1.InitProducerResponse, error) {
 	var resp *multiraftv1.InitProducerResponse
 	err := c.do(ctx, request{op: "init producer", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {

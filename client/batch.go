@@ -76,83 +76,88 @@ func (t Ticket) Wait(ctx context.Context) (int64, error) {
 	return ack.Receipt.Offset + int64(t.index), nil
 }
 
-// batch is a run of records of one partition on its way. They are encoded as they come. When it is first sent it is frozen: it gets
-// its producer and sequence, and every retry sends the same bytes.
+// batch holds consecutive records for one partition until their result is delivered. Records are
+// encoded as they are added. When the batch is first sent it is sealed: it gets a producer ID and a
+// sequence number, and every retry sends the same bytes.
 //
-// Invariant: encoded bytes that may have been stored are never changed (lane.reset checks maybeStored).
+// Invariant: bytes that may have been stored never change (partitionQueue.unsealBatches checks
+// maybeStored).
 type batch struct {
-	lane  *lane
-	built recordbatch.Builder // its records, until it is frozen or raw is there
-	bytes int                 // what it counts against the buffer
+	queue   *partitionQueue
+	builder recordbatch.Builder // holds the records until raw or encoded is set
+	bytes   int                 // size that counts against the Producer's buffer
 
-	whole       bool   // AppendBatch brought it, or a packer: it stays compressed, or not, as it is
-	raw         []byte // encoded, and not frozen yet, or not any more
-	packing     bool   // a packer has it, or will have: it can't be frozen yet
-	sampled     bool   // context is
-	context     string // the trace to which its records say that they belong, the first sampled one
-	traceparent string // that, if it is compressed: nodes don't look for it there
-	encoded     []byte
-	via         courier // in flight on it; nil = waiting or settled
-	request     uint64  // of that attempt
-	sentAt      time.Time
-	firstSent   time.Time // under its producer id
-	maybeStored bool      // some attempt may have been stored
-	settled     bool      // ack is final
-	followed    bool      // sent while an older one was open: a gap may come of that one
+	preEncoded  bool   // came from AppendBatch or the compressor; do not compress
+	raw         []byte // the encoded batch while it is not sealed
+	compressing bool   // waiting for the compressor; cannot be sealed yet
+	sampled     bool   // whether recordTrace is sampled
+	// Traceparent header of the first sampled record, or else of the last valid one.
+	recordTrace    string
+	traceparent    string // recordTrace of a compressed batch, whose headers nodes do not read
+	encoded        []byte
+	sender         appendSender // carries the batch; nil unless the batch is in flight
+	requestID      uint64       // request ID of the current attempt
+	sentAt         time.Time
+	firstSent      time.Time // time of the first attempt with the current producer ID
+	maybeStored    bool      // whether any attempt may have been stored
+	completed      bool      // whether ack is final
+	hadPredecessor bool      // sent while an older batch was pending, which may cause a SequenceGap
 
-	span   *trace.Span // nil = not sampled
-	traced bool        // it has been decided
+	span   *trace.Span // nil if the batch is not sampled
+	traced bool        // whether the sampling decision has been made
 
 	ack  Ack
 	done chan struct{} // closed when ack has been delivered
 }
 
-func newBatch(l *lane, now time.Time) *batch {
-	return &batch{lane: l, bytes: recordbatch.HeaderBytes, ack: Ack{Partition: l.partition, Queued: now}, done: make(chan struct{})}
+func newBatch(q *partitionQueue, now time.Time) *batch {
+	return &batch{queue: q, bytes: recordbatch.HeaderBytes, ack: Ack{Partition: q.partition, Queued: now}, done: make(chan struct{})}
 }
 
-// add encodes r, so that the caller can use its buffers again, and returns its index.
+// add encodes r, so that the caller can reuse its buffers, and returns its index in the batch.
 func (b *batch) add(r *Record, bytes int) int {
 	if len(r.Headers) > 0 {
-		b.note(r.Headers)
+		b.noteTraceparent(r.Headers)
 	}
-	b.built.Add(r)
+	b.builder.Add(r)
 	b.bytes += bytes
 	b.ack.Records++
 	return b.ack.Records - 1
 }
 
-// note looks for a trace context in a record's headers.
-func (b *batch) note(headers []Header) {
+// noteTraceparent saves the trace context in a record's headers, unless b already has a sampled
+// one.
+func (b *batch) noteTraceparent(headers []Header) {
 	for _, h := range headers {
 		if h.Key != traceparentKey || b.sampled {
 			continue
 		}
 		if _, d := trace.Parse(string(h.Value)); d == trace.Sampled || d == trace.Dropped {
-			b.context, b.sampled = string(h.Value), d == trace.Sampled
+			b.recordTrace, b.sampled = string(h.Value), d == trace.Sampled
 		}
 	}
 }
 
-// freeze makes the batch one of p's.
-func (b *batch) freeze(p recordbatch.Producer) (err error) {
+// seal finishes encoding b with the producer ID, epoch and sequence number in p.
+func (b *batch) seal(p recordbatch.Producer) (err error) {
 	if b.raw != nil {
 		recordbatch.SetProducer(b.raw, p)
 		b.encoded, b.raw = b.raw, nil
 		return nil
 	}
-	b.encoded, err = b.built.Batch(p)
-	b.built = recordbatch.Builder{}
+	b.encoded, err = b.builder.Batch(p)
+	b.builder = recordbatch.Builder{}
 	return err
 }
 
-// thaw undoes freeze: a batch that was never stored may get another producer id and sequence. A stream that was lost may still be
-// sending the old bytes.
-func (b *batch) thaw() { b.raw, b.encoded = slices.Clone(b.encoded), nil }
+// unseal undoes seal, so that a batch that was never stored can get another producer ID and
+// sequence number. It copies the bytes, because a failed stream may still be sending them.
+func (b *batch) unseal() { b.raw, b.encoded = slices.Clone(b.encoded), nil }
 
-// firstSentAgo is what a node is told of a batch that it may have stored before: how long ago it was first sent, in
-// milliseconds; nil for others. The clock that says longer counts: one stands still while the machine sleeps, the other may be
-// set.
+// firstSentAgo returns the milliseconds since b was first sent, or nil if b cannot have been
+// stored. The node needs this age to decide whether it could still detect a duplicate. The result
+// is the larger of the monotonic and the wall-clock age, because the monotonic clock stops while
+// the machine sleeps and the wall clock can be set back.
 func (b *batch) firstSentAgo(now time.Time) *uint64 {
 	if !b.maybeStored {
 		return nil
@@ -162,13 +167,13 @@ func (b *batch) firstSentAgo(now time.Time) *uint64 {
 	return &millis
 }
 
-func (b *batch) settle(r Receipt, err error) {
-	b.ack.Receipt, b.ack.Err, b.settled = r, err, true
-	b.built, b.raw, b.encoded = recordbatch.Builder{}, nil, nil
+func (b *batch) complete(r Receipt, err error) {
+	b.ack.Receipt, b.ack.Err, b.completed = r, err, true
+	b.builder, b.raw, b.encoded = recordbatch.Builder{}, nil, nil
 	if b.span != nil {
-		endAppend(b.span, r, err)
+		endAppendSpan(b.span, r, err)
 	}
 }
 
-// waiting says that the batch can be sent.
-func (b *batch) waiting() bool { return b.via == nil && !b.settled }
+// waiting reports whether b is neither in flight nor completed.
+func (b *batch) waiting() bool { return b.sender == nil && !b.completed }

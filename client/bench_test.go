@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-// BenchmarkAppend is the client's and a node's encoding, streams and bookkeeping without any storage: what
-// the client costs per record at most.
+// BenchmarkAppend measures encoding, streaming and bookkeeping against an in-memory node. The
+// result is an upper bound on the client's cost per record.
 func BenchmarkAppend(b *testing.B) {
 	cluster, err := clienttest.Start(1)
 	if err != nil {

@@ -20,7 +20,7 @@ var testProducerID = recordbatch.Producer{ID: 1}
 
 func setBase(b []byte, offset int64) { recordbatch.SetBase(b, offset, 1) }
 
-func TestConfigsReportEveryFault(t *testing.T) {
+func TestValidateReportsAllErrors(t *testing.T) {
 	cfg := Config{Addrs: []string{"nowhere", "a:1", "b:"}, UnreachableTimeout: -1}
 	if err := cfg.Validate(); err == nil || len(err.(interface{ Unwrap() []error }).Unwrap()) != 3 {
 		t.Errorf("config: %v", err)
@@ -34,7 +34,7 @@ func TestConfigsReportEveryFault(t *testing.T) {
 	}
 }
 
-func TestATopicIsCreatedOnceThoughTheAnswerIsLost(t *testing.T) {
+func TestCreateTopicRetryIsIdempotent(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	calls := 0
 	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -57,7 +57,7 @@ func TestATopicIsCreatedOnceThoughTheAnswerIsLost(t *testing.T) {
 	}
 }
 
-func TestAdminCallsAnswerWhileANodeIsDown(t *testing.T) {
+func TestAdminCallsWorkWithNodeDown(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.StopNode(2)
 	st, err := c.ClusterStatus(testContext(t))
@@ -76,7 +76,7 @@ func TestAdminCallsAnswerWhileANodeIsDown(t *testing.T) {
 	}
 }
 
-func TestACallSaysThatNobodyIsThere(t *testing.T) {
+func TestCallFailsWhenUnreachable(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	cluster.StopNode(1)
 	c, err := Open(Config{Addrs: cluster.Addrs(), UnreachableTimeout: time.Millisecond})
@@ -94,7 +94,7 @@ func TestACallSaysThatNobodyIsThere(t *testing.T) {
 	}
 }
 
-func TestACallEndsWithItsContext(t *testing.T) {
+func TestCallEndsWithContext(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.StopNode(1)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
@@ -104,7 +104,7 @@ func TestACallEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestAnUnprotectedAppendIsNotRepeatedWhenItMayBeStored(t *testing.T) {
+func TestAppendOnceNoRetryIfMaybeStored(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	cluster.CreateTopic("t", 1)
 	for i, fault := range []clienttest.Fault{clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored, clienttest.BreakAfter} {
@@ -127,7 +127,7 @@ func TestAnUnprotectedAppendIsNotRepeatedWhenItMayBeStored(t *testing.T) {
 	}
 }
 
-func TestStatusesBecomeErrorsThatProgramsCanAsk(t *testing.T) {
+func TestErrorClassification(t *testing.T) {
 	plain := fromStatus("read", status.Error(codes.Unavailable, "connection refused"))
 	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.maybeStored() {
 		t.Errorf("a lost connection: %+v", plain)
@@ -144,10 +144,10 @@ func TestStatusesBecomeErrorsThatProgramsCanAsk(t *testing.T) {
 	}
 }
 
-func TestTheDirectoryAsksDeadNodesLast(t *testing.T) {
-	d := newDirectory([]string{"a:1", "b:1", "c:1"})
-	d.hint(2, "b:1")
-	d.failed("b:1", testEpoch, &Error{})
+func TestAddressBookTriesFailedNodesLast(t *testing.T) {
+	d := newAddressBook([]string{"a:1", "b:1", "c:1"})
+	d.setAddr(2, "b:1")
+	d.markFailed("b:1", testEpoch, &Error{})
 	if addr := d.addr(2, testEpoch); addr != "" {
 		t.Errorf("a dead node is offered as %q", addr)
 	}
@@ -159,22 +159,22 @@ func TestTheDirectoryAsksDeadNodesLast(t *testing.T) {
 	if order := d.order(2, testEpoch.Add(time.Minute)); order[0] != "b:1" {
 		t.Errorf("order after the pause %v", order)
 	}
-	d.succeeded("b:1")
+	d.markHealthy("b:1")
 	if addr := d.addr(2, testEpoch); addr != "b:1" {
 		t.Errorf("address %q", addr)
 	}
 }
 
-func TestAStreamThatEndsWithAPauseIsBegunAgain(t *testing.T) {
+func TestStreamErrorWithDelayIsRetriable(t *testing.T) {
 	busy, err := status.New(codes.ResourceExhausted, "busy").WithDetails(&errdetails.ErrorInfo{Reason: string(Overloaded), Domain: errorDomain},
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Millisecond)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := streamEnd(busy.Err()); !e.retriable() || !e.maybeStored() {
+	if e := streamError(busy.Err()); !e.retriable() || !e.maybeStored() {
 		t.Errorf("%+v: retriable %v, maybe stored %v", e, e.retriable(), e.maybeStored())
 	}
-	if e := streamEnd(status.Error(codes.ResourceExhausted, "a message above the limit")); e.retriable() {
+	if e := streamError(status.Error(codes.ResourceExhausted, "a message above the limit")); e.retriable() {
 		t.Errorf("%+v is retriable", e)
 	}
 }

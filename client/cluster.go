@@ -13,108 +13,119 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// clusterKey has the id of a cluster: in a call, of the one that it is for; in the answer, of the one that gives it.
+// clusterKey is the gRPC metadata key for a cluster ID. A request carries the ID of the cluster it
+// is meant for, and a response the ID of the cluster that sent it.
 const clusterKey = "multiraft-cluster"
 
-// recoveryKey has the number of the cluster's latest recovery from a minority of its disks; absent = there was none.
+// recoveryKey is the gRPC metadata key for the number of the cluster's latest disaster recovery. It
+// is absent if the cluster has never been recovered.
 const recoveryKey = "multiraft-recovery"
 
-// home is the cluster that a Client belongs to: that of the node which was the first to do what it was asked. An error makes
-// no home: the topic may be in the cluster of the next address. It never changes. Nodes of a version that names no cluster
-// leave it open, and get calls without a name as before.
+// clusterBinding binds a Client permanently to the cluster that serves its first successful call. A
+// failed call does not bind, because the topic may be in the cluster at the next address. Nodes of
+// older builds report no cluster ID, so the Client stays unbound and sends none.
 //
-// Invariant: a call that may change something never goes out without a name when the node that gets it would have told
-// one (greet). So only calls that ask can meet two clusters before either is home, and of those the second is asked again.
+// Invariant: a request that changes state is never sent without a cluster ID to a node that reports
+// one (see bind). Only read-only requests can therefore reach two clusters before the Client is
+// bound, and the one whose response arrives second is retried.
 //
-// After a recovery the disks that were lost may come back, and be a majority among themselves. So calls say of which recovery the Client
-// has heard: nodes from before it refuse them, and the answers of builds that can't are not believed.
-type home struct {
-	id       atomic.Pointer[string] // nil = not known yet
-	recovery atomic.Uint64          // the highest that a node has told
+// After a disaster recovery, the nodes that were lost may return and form a majority of their own.
+// Each request therefore carries the highest recovery number that the Client has seen. Nodes from
+// before that recovery reject the request. Older builds cannot reject it, so the Client discards
+// their responses.
+type clusterBinding struct {
+	id       atomic.Pointer[string] // cluster ID; nil until the Client is bound
+	recovery atomic.Uint64          // highest recovery number that any node has reported
 }
 
-// named returns the context of a call for this cluster.
-func (h *home) named(ctx context.Context) (_ context.Context, known bool) {
-	id := h.id.Load()
+// withClusterID adds the cluster ID and recovery number to ctx. known is false if the Client is not
+// bound yet.
+func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, known bool) {
+	id := b.id.Load()
 	if id == nil {
 		return ctx, false
 	}
-	if recovery := h.recovery.Load(); recovery > 0 {
+	if recovery := b.recovery.Load(); recovery > 0 {
 		ctx = metadata.AppendToOutgoingContext(ctx, recoveryKey, strconv.FormatUint(recovery, 10))
 	}
 	return metadata.AppendToOutgoingContext(ctx, clusterKey, *id), true
 }
 
-// old says whether an answer is from a node of this cluster whose disk is from before a recovery, and takes note of a later one.
-func (h *home) old(answer metadata.MD) bool {
-	id, known := answer.Get(clusterKey), h.id.Load()
+// isStale reports whether a response comes from a node of this cluster whose data predates a
+// disaster recovery. If the response has a higher recovery number, isStale records it.
+func (b *clusterBinding) isStale(header metadata.MD) bool {
+	id, known := header.Get(clusterKey), b.id.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
 	}
-	told := uint64(0)
-	if number := answer.Get(recoveryKey); len(number) > 0 {
-		told, _ = strconv.ParseUint(number[0], 10, 64) // 0 for what is no number: as if it had said nothing
+	reported := uint64(0)
+	if number := header.Get(recoveryKey); len(number) > 0 {
+		reported, _ = strconv.ParseUint(number[0], 10, 64) // a malformed number counts as 0
 	}
 	for {
-		highest := h.recovery.Load()
-		if told <= highest {
-			return told < highest
+		highest := b.recovery.Load()
+		if reported <= highest {
+			return reported < highest
 		}
-		if h.recovery.CompareAndSwap(highest, told) {
+		if b.recovery.CompareAndSwap(highest, reported) {
 			return false
 		}
 	}
 }
 
-// met takes the header of an answer, and says whether it may be from home.
-func (h *home) met(answer metadata.MD, err error) bool {
-	id := answer.Get(clusterKey)
+// observe binds the Client to the cluster in a response header if the Client is unbound and the
+// call succeeded. It returns false if the response is known to come from another cluster.
+func (b *clusterBinding) observe(header metadata.MD, err error) bool {
+	id := header.Get(clusterKey)
 	if len(id) == 0 {
 		return true
 	}
 	if err == nil {
-		h.id.CompareAndSwap(nil, &id[0])
+		b.id.CompareAndSwap(nil, &id[0])
 	}
-	known := h.id.Load()
+	known := b.id.Load()
 	return known == nil || *known == id[0]
 }
 
-func (h *home) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (b *clusterBinding) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	for {
-		ctx, known := h.named(ctx)
-		var answer metadata.MD
-		err := call(ctx, method, req, reply, conn, append(opts, grpc.Header(&answer))...)
-		met := h.met(answer, err)
-		if h.old(answer) && err == nil {
-			return errOldDisk
+		ctx, known := b.withClusterID(ctx)
+		var header metadata.MD
+		err := call(ctx, method, req, reply, conn, append(opts, grpc.Header(&header))...)
+		sameCluster := b.observe(header, err)
+		if b.isStale(header) && err == nil {
+			return errStaleNode
 		}
-		if met || known {
+		if sameCluster || known {
 			return err
 		}
-		// Another answer was faster. Under its name this node refuses.
+		// A concurrent call has bound the Client to another cluster. Retry with that cluster's ID,
+		// which this node will reject.
 	}
 }
 
-// errOldDisk takes the place of an answer from before a recovery. It reads as if the node had refused: for all that counts, it is of another
-// cluster.
-var errOldDisk = func() error {
-	said := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, so its data directory is stale and must not be used")
-	with, err := said.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(WrongCluster)})
-	if err != nil { // only for a message that can't be encoded
+// errStaleNode replaces a response from a node whose data predates a disaster recovery. It has the
+// reason WrongCluster, because such a node effectively belongs to another cluster.
+var errStaleNode = func() error {
+	st := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, so its data directory is stale and must not be used")
+	detailed, err := st.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(WrongCluster)})
+	if err != nil { // fails only if the details cannot be encoded
 		panic(err)
 	}
-	return with.Err()
+	return detailed.Err()
 }()
 
-// stream only names the cluster: who opens a stream has resolved a topic before.
-func (h *home) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	ctx, _ = h.named(ctx)
+// stream is the stream interceptor. It only adds the cluster ID, because the topic lookup that
+// precedes every stream has already bound the Client.
+func (b *clusterBinding) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, _ = b.withClusterID(ctx)
 	return open(ctx, desc, conn, method, opts...)
 }
 
-// greet learns whose node it is, if that is not known, by a call that changes nothing.
-func (h *home) greet(ctx context.Context, conn *grpc.ClientConn) error {
-	if h.id.Load() != nil {
+// bind sends a health check, which has no side effects, so that the unary interceptor binds the
+// Client to the node's cluster. It does nothing if the Client is already bound.
+func (b *clusterBinding) bind(ctx context.Context, conn *grpc.ClientConn) error {
+	if b.id.Load() != nil {
 		return nil
 	}
 	_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})

@@ -18,8 +18,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// another starts another cluster at addrs, whose topic "users" has the id that "t" has in the first.
-func another(t *testing.T, addrs ...string) *clienttest.Cluster {
+// startOtherCluster starts a second cluster at addrs. Its topic "users" has the same ID as topic
+// "t" in the first cluster.
+func startOtherCluster(t *testing.T, addrs ...string) *clienttest.Cluster {
 	t.Helper()
 	cluster, err := clienttest.StartAt("another", addrs...)
 	if err != nil {
@@ -30,8 +31,8 @@ func another(t *testing.T, addrs ...string) *clienttest.Cluster {
 	return cluster
 }
 
-// wantStranded wants an error that says what has happened, with both clusters.
-func wantStranded(t *testing.T, err error) {
+// wantWrongCluster checks that err is WrongCluster and that its message names both clusters.
+func wantWrongCluster(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, WrongCluster) {
 		t.Fatalf("%v", err)
@@ -43,7 +44,7 @@ func wantStranded(t *testing.T, err error) {
 	}
 }
 
-func TestAProducerEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
+func TestProducerFailsOnWrongCluster(t *testing.T) {
 	for name, cfg := range map[string]ProducerConfig{"on a stream": {}, "in unary calls": {Unary: true}} {
 		t.Run(name, func(t *testing.T) {
 			cluster, c := startCluster(t, 3)
@@ -51,19 +52,20 @@ func TestAProducerEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
 			p := newTestProducer(t, c, "t", cfg)
 			appendNumbers(t, p, 0, 10)
 			cluster.Close()
-			awaitLoss(t, p) // else the next record may leave for the old cluster, and its fate is open
-			users := another(t, cluster.Addrs()...)
+			// Otherwise the next record may be sent to the old cluster and get OutcomeUnknown.
+			awaitDisconnect(t, p)
+			users := startOtherCluster(t, cluster.Addrs()...)
 			for range 2 {
 				_, err := appendOne(t, p)
-				wantStranded(t, err)
+				wantWrongCluster(t, err)
 			}
 			wantNumbers(t, users, "users", 0, 0)
 		})
 	}
 }
 
-// awaitLoss waits until a producer has noticed that all its connections are gone.
-func awaitLoss(t *testing.T, p *Producer) {
+// awaitDisconnect waits until p has noticed that all its connections are closed.
+func awaitDisconnect(t *testing.T, p *Producer) {
 	t.Helper()
 	p.client.mu.Lock()
 	conns := slices.Collect(maps.Values(p.client.rpc.conns))
@@ -74,10 +76,10 @@ func awaitLoss(t *testing.T, p *Producer) {
 		}
 	}
 	p.mu.Lock()
-	couriers := slices.Collect(maps.Values(p.couriers))
+	senders := slices.Collect(maps.Values(p.senders))
 	p.mu.Unlock()
-	for _, via := range couriers {
-		if s, ok := via.(*stream); ok {
+	for _, sender := range senders {
+		if s, ok := sender.(*streamSender); ok {
 			<-s.ctx.Done()
 		}
 	}
@@ -92,13 +94,13 @@ func appendOne(t *testing.T, p *Producer) (int64, error) {
 	return ticket.Wait(testContext(t))
 }
 
-func TestAReaderEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
+func TestReaderFailsOnWrongCluster(t *testing.T) {
 	t.Parallel()
-	cluster, c := filled(t, 3, 10)
+	cluster, c := startFilledCluster(t, 3, 10)
 	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantRun(t, r, 0, 10)
+	wantRange(t, r, 0, 10)
 	cluster.Close()
-	users := another(t, cluster.Addrs()...)
+	users := startOtherCluster(t, cluster.Addrs()...)
 	other, err := Open(Config{Addrs: users.Addrs()})
 	if err != nil {
 		t.Fatal(err)
@@ -109,17 +111,17 @@ func TestAReaderEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
 	if err == nil {
 		t.Fatalf("it goes on with %q at %d", rec.Value, rec.Offset)
 	}
-	wantStranded(t, err)
+	wantWrongCluster(t, err)
 	_, err = c.ListTopics(testContext(t))
-	wantStranded(t, err)
+	wantWrongCluster(t, err)
 }
 
-func TestAClientGoesOnWhenAnotherClusterHasOneOfItsAddresses(t *testing.T) {
-	cluster, c := filled(t, 3, 10)
+func TestClientSkipsOtherClustersAddress(t *testing.T) {
+	cluster, c := startFilledCluster(t, 3, 10)
 	cluster.StopNode(1)
-	users := another(t, cluster.Addrs()[0])
+	users := startOtherCluster(t, cluster.Addrs()[0])
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	for i := range 12 { // whichever address is asked first
+	for i := range 12 { // repeat so that each address is tried first
 		cluster.MoveLeader("t", 0, uint64(2+i%2))
 		if _, err := appendOne(t, p); err != nil {
 			t.Fatal(err)
@@ -143,10 +145,10 @@ func TestAClientGoesOnWhenAnotherClusterHasOneOfItsAddresses(t *testing.T) {
 	wantNumbers(t, users, "users", 0, 0)
 }
 
-func TestAClientFindsTheClusterThatHasItsTopicAndStaysThere(t *testing.T) {
+func TestClientBindsToClusterWithTopic(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
-	users := another(t, "127.0.0.1:0")
+	users := startOtherCluster(t, "127.0.0.1:0")
 	for i, addrs := range [][]string{slices.Concat(cluster.Addrs(), users.Addrs()), slices.Concat(users.Addrs(), cluster.Addrs())} {
 		c, err := Open(Config{Addrs: addrs})
 		if err != nil {
@@ -163,10 +165,10 @@ func TestAClientFindsTheClusterThatHasItsTopicAndStaysThere(t *testing.T) {
 	wantNumbers(t, users, "users", 0, 0)
 }
 
-func TestCallsThatBeginTogetherAllGetAnswersOfOneCluster(t *testing.T) {
+func TestConcurrentCallsBindOneCluster(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
-	users := another(t, "127.0.0.1:0")
+	users := startOtherCluster(t, "127.0.0.1:0")
 	for range 50 {
 		c, err := Open(Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}})
 		if err != nil {
@@ -196,17 +198,19 @@ func TestCallsThatBeginTogetherAllGetAnswersOfOneCluster(t *testing.T) {
 	}
 }
 
-// TestAFirstCallWithAnEffectHasItInOneClusterOnly: the answer is lost, and the next address belongs to another cluster.
-func TestAFirstCallWithAnEffectHasItInOneClusterOnly(t *testing.T) {
+// The response to the first call is lost, and the next address belongs to another cluster. The
+// retry must not create the topic there as well.
+func TestFirstWriteAffectsOneCluster(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
-	users := another(t, "127.0.0.1:0")
+	users := startOtherCluster(t, "127.0.0.1:0")
 	lost := false
 	lose := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method != multiraftv1.AdminService_CreateTopic_FullMethodName || lost {
 			return call(ctx, method, req, reply, conn, opts...)
 		}
 		lost = true
-		if err := call(ctx, method, req, reply, conn); err != nil { // without opts nobody sees the header
+		// Omit opts, so that the client does not see the response header either.
+		if err := call(ctx, method, req, reply, conn); err != nil {
 			return err
 		}
 		return status.Error(codes.Unavailable, "the answer is lost")
@@ -225,7 +229,7 @@ func TestAFirstCallWithAnEffectHasItInOneClusterOnly(t *testing.T) {
 	}
 }
 
-func TestNodesThatNameNoClusterAreUsedAsBefore(t *testing.T) {
+func TestClientAcceptsMissingClusterID(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.SetID("")
 	cluster.CreateTopic("t", 1)
@@ -244,15 +248,15 @@ func TestNodesThatNameNoClusterAreUsedAsBefore(t *testing.T) {
 	}
 }
 
-func TestAnAnswerFromBeforeARecoveryIsNotBelieved(t *testing.T) {
+func TestClientRejectsPreRecoveryResponse(t *testing.T) {
 	cluster, c := startCluster(t, 1)
-	for _, told := range []struct {
+	for _, tt := range []struct {
 		recovery uint64
-		believed bool
+		accepted bool
 	}{{0, true}, {7, true}, {0, false}, {6, false}, {7, true}, {8, true}, {7, false}} {
-		cluster.SetRecovery(told.recovery)
-		if _, err := c.ClusterStatus(t.Context()); (err == nil) != told.believed || err != nil && !errors.Is(err, WrongCluster) {
-			t.Errorf("a node that knows of recovery %d: %v", told.recovery, err)
+		cluster.SetRecovery(tt.recovery)
+		if _, err := c.ClusterStatus(t.Context()); (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
+			t.Errorf("a node that knows of recovery %d: %v", tt.recovery, err)
 		}
 	}
 }

@@ -19,10 +19,11 @@ const (
 	Zstd          = recordbatch.Zstd
 )
 
-// packersMax is how many batches one Producer compresses at once, if there are as many processors.
-const packersMax = 4
+// compressWorkersMax limits how many batches one Producer compresses concurrently. GOMAXPROCS is a
+// further limit.
+const compressWorkersMax = 4
 
-// traceparentKey is the header by which a record says to which trace it belongs.
+// traceparentKey is the record header that holds a W3C trace context.
 const traceparentKey = "traceparent"
 
 // Compresses reports whether p currently compresses its batches. Compression requires a codec in
@@ -31,39 +32,43 @@ const traceparentKey = "traceparent"
 func (p *Producer) Compresses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.compresses()
+	return p.compressesLocked()
 }
 
-func (p *Producer) compresses() bool { return p.cfg.Compression != NoCompression && p.takesCompressed }
+func (p *Producer) compressesLocked() bool {
+	return p.cfg.Compression != NoCompression && p.compressionAccepted
+}
 
 // compressor compresses a Producer's batches in a pool of worker goroutines.
 type compressor struct {
-	p        *Producer
-	unpacked []*batch      // waiting for a worker, oldest first; guarded by Producer.mu
-	wake     chan struct{} // wakes one worker; capacity 1
+	p       *Producer
+	pending []*batch      // waiting for a worker, oldest first; guarded by Producer.mu
+	wake    chan struct{} // wakes one worker; capacity 1
 }
 
-// pack leaves the closed batches of l to the packers, each once. They are sent when they are compressed.
-func (c *compressor) pack(l *lane) {
-	for _, b := range l.queue {
-		if b.whole || b.packing || b.encoded != nil || b.settled {
+// enqueue queues each closed batch of q for compression, once. A queued batch is not sent until it
+// has been compressed.
+func (c *compressor) enqueue(q *partitionQueue) {
+	for _, b := range q.batches {
+		if b.preEncoded || b.compressing || b.encoded != nil || b.completed {
 			continue
 		}
-		b.packing = true
-		c.unpacked = append(c.unpacked, b)
+		b.compressing = true
+		c.pending = append(c.pending, b)
 		notify(c.wake)
 	}
 }
 
-// packer compresses batches without the Producer's lock: Append and answers would wait for it.
-func (c *compressor) packer() {
+// runWorker compresses queued batches until the Producer stops. It compresses without the
+// Producer's lock, which would block Append and response handling.
+func (c *compressor) runWorker() {
 	for {
-		if b, plain := c.nextUnpacked(); b != nil {
+		if b, plain := c.next(); b != nil {
 			raw, err := plain(recordbatch.None)
 			if err == nil {
 				raw, err = recordbatch.Compress(raw, c.p.cfg.Compression)
 			}
-			c.replace(b, raw, err)
+			c.finish(b, raw, err)
 			continue
 		}
 		select {
@@ -74,53 +79,56 @@ func (c *compressor) packer() {
 	}
 }
 
-// nextUnpacked takes a batch that waits, with what makes it one without compression, and wakes another packer when there are more.
-func (c *compressor) nextUnpacked() (*batch, func(recordbatch.Producer) ([]byte, error)) {
+// next returns the next queued batch and a function that encodes it uncompressed, or nil if there
+// is none. It wakes another worker if more batches are queued.
+func (c *compressor) next() (*batch, func(recordbatch.Producer) ([]byte, error)) {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
-	for len(c.unpacked) > 0 {
-		b := c.unpacked[0]
-		c.unpacked[0] = nil
-		if c.unpacked = c.unpacked[1:]; b.settled { // given up meanwhile
+	for len(c.pending) > 0 {
+		b := c.pending[0]
+		c.pending[0] = nil
+		if c.pending = c.pending[1:]; b.completed { // the batch failed while it was queued
 			continue
 		}
-		if len(c.unpacked) > 0 {
+		if len(c.pending) > 0 {
 			notify(c.wake)
 		}
-		if raw := b.raw; raw != nil { // it was frozen once
+		if raw := b.raw; raw != nil { // the batch was sealed and unsealed, so it is already encoded
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
-		built := b.built
+		built := b.builder
 		return b, built.Batch
 	}
 	return nil, nil
 }
 
-// replace gives b its compressed form, as if it had come so: it only needs its producer and sequence.
-func (c *compressor) replace(b *batch, raw []byte, err error) {
+// finish stores the compressed bytes in b, or fails b with err, and then resumes sending.
+func (c *compressor) finish(b *batch, raw []byte, err error) {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
-	b.packing = false
+	b.compressing = false
 	switch {
-	case b.settled:
+	case b.completed:
 		return
 	case err != nil:
-		b.settle(Receipt{}, err)
+		b.complete(Receipt{}, err)
 	default:
-		b.whole, b.raw, b.built, b.traceparent = true, raw, recordbatch.Builder{}, b.context
+		b.preEncoded, b.raw, b.builder, b.traceparent = true, raw, recordbatch.Builder{}, b.recordTrace
 	}
-	c.p.move(b.lane, time.Now())
+	c.p.advance(b.queue, time.Now())
 }
 
-// inflating bounds how many batches are unpacked at once, in the whole process: each may take some megabytes, and a processor.
-var inflating = make(chan struct{}, runtime.GOMAXPROCS(0))
+// decompressSlots is a semaphore that limits concurrent decompression in the whole process. Each
+// decompression uses a CPU and up to several megabytes.
+var decompressSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
 
-// inflated returns a batch without compression. It has recordbatch.InflatedBytesMax bytes at most.
-func inflated(b []byte) ([]byte, error) {
+// decompress returns the uncompressed form of a batch, which has at most
+// recordbatch.InflatedBytesMax bytes. An uncompressed batch is returned unchanged.
+func decompress(b []byte) ([]byte, error) {
 	if info, err := recordbatch.ParseHeader(b); err != nil || info.Compression == 0 {
 		return b, err
 	}
-	inflating <- struct{}{}
-	defer func() { <-inflating }()
+	decompressSlots <- struct{}{}
+	defer func() { <-decompressSlots }()
 	return recordbatch.Inflate(b)
 }

@@ -19,23 +19,23 @@ import (
 
 var compressions = []Compression{Gzip, Snappy, LZ4, Zstd}
 
-// wire notes the items that leave a client on streams.
-type wire struct {
+// appendRecorder records the items that a client sends on Append streams.
+type appendRecorder struct {
 	mu    sync.Mutex
 	items []*multiraftv1.AppendItem
 }
 
-func (w *wire) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (w *appendRecorder) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(ctx, desc, conn, method, opts...)
-	return &tapped{s, w}, err
+	return &recordedStream{s, w}, err
 }
 
-type tapped struct {
+type recordedStream struct {
 	grpc.ClientStream
-	w *wire
+	w *appendRecorder
 }
 
-func (t *tapped) SendMsg(m any) error {
+func (t *recordedStream) SendMsg(m any) error {
 	if req, ok := m.(*multiraftv1.AppendRequest); ok {
 		t.w.mu.Lock()
 		for _, it := range req.GetItems() {
@@ -46,16 +46,17 @@ func (t *tapped) SendMsg(m any) error {
 	return t.ClientStream.SendMsg(m)
 }
 
-// tap is a client whose items are noted.
-func tap(t *testing.T, cluster *clienttest.Cluster) (*Client, *wire) {
+// openRecorded returns a client and a recorder of the items that it sends.
+func openRecorded(t *testing.T, cluster *clienttest.Cluster) (*Client, *appendRecorder) {
 	t.Helper()
-	w := &wire{}
-	c := open(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.intercept)}})
+	w := &appendRecorder{}
+	c := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.intercept)}})
 	return c, w
 }
 
-// repeated is how many batches were sent again; all must have been the same bytes.
-func (w *wire) repeated(t *testing.T) (n int) {
+// countRetries returns the number of resent batches, and checks that each was resent with identical
+// bytes.
+func (w *appendRecorder) countRetries(t *testing.T) (n int) {
 	t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,29 +77,30 @@ func (w *wire) repeated(t *testing.T) (n int) {
 	return n
 }
 
-func TestCompressedBatchesAreStoredOnceAndInOrderAndRepeatedByteForByteWhateverFails(t *testing.T) {
+func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	for _, compression := range compressions {
 		t.Run(compression.String(), func(t *testing.T) {
 			cluster, _ := startCluster(t, 3)
 			cluster.CreateTopic("t", 1)
-			cluster.SetFault(faults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
-			c, sent := tap(t, cluster)
+			cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+			c, sent := openRecorded(t, cluster)
 			p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
 			appendNumbers(t, p, 0, 5000)
 			wantNumbers(t, cluster, "t", 0, 5000)
-			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 { // small ones would grow
+			// Small batches are sent uncompressed, because compression would enlarge them.
+			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
 				t.Errorf("%d of %d batches are compressed", n, all)
 			}
-			if sent.repeated(t) == 0 {
+			if sent.countRetries(t) == 0 {
 				t.Error("nothing was sent twice: this has shown nothing")
 			}
-			wantRun(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
+			wantRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
 		})
 	}
 }
 
-func TestAProducerCompressesFromWhenTheClusterTakesIt(t *testing.T) {
+func TestCompressionStartsAfterUpgrade(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	cluster.SetPlainOnly(true)
@@ -109,7 +111,7 @@ func TestAProducerCompressesFromWhenTheClusterTakesIt(t *testing.T) {
 	}
 	cluster.SetPlainOnly(false)
 	p.mu.Lock()
-	p.lookAt = time.Time{} // as if a minute had passed
+	p.refreshAt = time.Time{} // make the metadata refresh due
 	p.mu.Unlock()
 	for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
 		if ctx.Err() != nil {
@@ -119,7 +121,7 @@ func TestAProducerCompressesFromWhenTheClusterTakesIt(t *testing.T) {
 	}
 }
 
-func TestANodeThatHasNotHeardYetThatCompressedBatchesAreTakenIsAskedAgain(t *testing.T) {
+func TestCompressedRetriedOnLaggingNode(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: LZ4})
@@ -139,7 +141,7 @@ func TestANodeThatHasNotHeardYetThatCompressedBatchesAreTakenIsAskedAgain(t *tes
 	wantNumbers(t, cluster, "t", 0, 1000)
 }
 
-func TestBatchesAreCopiedAsTheyAreStoredWhereThatIsAskedForAndTaken(t *testing.T) {
+func TestCopyPreservesCompression(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	for _, name := range []string{"from", "as", "plain", "early"} {
 		cluster.CreateTopic(name, 1)
@@ -154,7 +156,7 @@ func TestBatchesAreCopiedAsTheyAreStoredWhereThatIsAskedForAndTaken(t *testing.T
 		if err != nil {
 			t.Fatal(err)
 		}
-		batches := wholeBatches(t, r)
+		batches := readAllBatches(t, r)
 		cluster.SetPlainOnly(x.old)
 		p := newTestProducer(t, c, x.to, ProducerConfig{})
 		for _, b := range batches {
@@ -172,11 +174,11 @@ func TestBatchesAreCopiedAsTheyAreStoredWhereThatIsAskedForAndTaken(t *testing.T
 	}
 }
 
-func TestARecordInACompressedBatchKeepsItsTrace(t *testing.T) {
+func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 	const sampled, not = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
-	c, sent := tap(t, cluster)
+	c, sent := openRecorded(t, cluster)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd, Linger: time.Hour})
 	for _, header := range []string{"no context", not, sampled} {
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte(strings.Repeat("v", 1000)), Headers: []Header{{Key: traceparentKey, Value: []byte(header)}}}); err != nil {
@@ -191,8 +193,9 @@ func TestARecordInACompressedBatchKeepsItsTrace(t *testing.T) {
 	}
 }
 
-// BenchmarkPack encodes and compresses a batch of lines of text, as a packer does; B/record is what they take on the wire and on disks.
-func BenchmarkPack(b *testing.B) {
+// BenchmarkCompress encodes and compresses a batch of log lines, as the compressor does. B/record
+// is the size of a record on the wire and on disk.
+func BenchmarkCompress(b *testing.B) {
 	for _, compression := range slices.Insert(slices.Clone(compressions), 0, NoCompression) {
 		b.Run(compression.String(), func(b *testing.B) {
 			var records []Record

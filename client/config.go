@@ -13,26 +13,38 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// Limits that callers do not set.
+// Limits and timeouts that are not configurable.
 const (
-	responseBytesMax      = 64 << 20               // largest answer taken from a node; a batch is far below
-	appendRequestBytesMax = 1 << 20                // soft bound of one message on the append stream; one item always fits
-	sequenceWindowBatches = 5                      // what a partition remembers of a producer: no more may be unacknowledged
-	retryDelayMin         = 20 * time.Millisecond  // first pause after a refusal
-	retryDelayMax         = 250 * time.Millisecond // largest pause of our own choice
-	retryAfterMax         = 5 * time.Second        // largest pause that a node can ask for
-	overloadDelayMax      = time.Second            // where doubling ends for a node that is overloaded, unless it asks for more
-	unknownTopicTriesMax  = 10                     // a node may learn of a topic a little later than its creator
-	deniedTriesMax        = 2                      // likewise of users and rules
-	attemptTimeout        = 5 * time.Second        // one unary attempt on one node
-	createTimeout         = 10 * time.Second       // one attempt to create a topic, which waits for its leaders
-	answerTimeout         = 10 * time.Second       // an append without an answer for this long ends its stream
-	connectTimeout        = 2 * time.Second        // one attempt to connect
-	reconnectDelayMax     = time.Second            // largest pause between two of them
-	keepaliveInterval     = 10 * time.Second       // the shortest that nodes accept
-	keepaliveTimeout      = 3 * time.Second        // without an answer for this long a connection is dead
-	streamWindowBytes     = 8 << 20                // of one call: answers on their way that nobody has taken, unless one is larger; less slows readers
-	connWindowBytes       = 16 << 20
+	// responseBytesMax limits the size of a response. It is far above the size of any batch.
+	responseBytesMax = 64 << 20
+	// appendRequestBytesMax is a soft limit for one Append stream message. One item always fits.
+	appendRequestBytesMax = 1 << 20
+	// sequenceWindowBatches is how many batches per producer a partition keeps for deduplication.
+	// A Producer must not have more batches than this unacknowledged.
+	sequenceWindowBatches = 5
+
+	retryDelayMin    = 20 * time.Millisecond  // first backoff after an error
+	retryDelayMax    = 250 * time.Millisecond // longest backoff that the client chooses
+	retryAfterMax    = 5 * time.Second        // longest backoff that a node can request
+	overloadDelayMax = time.Second            // the backoff after Overloaded doubles up to this
+
+	// A node may learn of a new topic, user or ACL slightly later than the node that created it,
+	// so the client retries these errors a few times.
+	unknownTopicTriesMax = 10
+	deniedTriesMax       = 2
+
+	attemptTimeout    = 5 * time.Second  // limits one attempt of a unary RPC
+	createTimeout     = 10 * time.Second // limits an attempt that waits for new partition leaders
+	appendTimeout     = 10 * time.Second // limits the wait for an append response
+	connectTimeout    = 2 * time.Second  // limits one connection attempt
+	reconnectDelayMax = time.Second      // longest delay between connection attempts
+	keepaliveInterval = 10 * time.Second // shortest ping interval that nodes accept
+	keepaliveTimeout  = 3 * time.Second  // a connection is closed if a ping takes longer
+
+	// streamWindowBytes limits the unread response data of one RPC, unless a single response is
+	// larger. A smaller window slows down Readers.
+	streamWindowBytes = 8 << 20
+	connWindowBytes   = 16 << 20
 )
 
 // Config configures a [Client]. Only Addrs is required.

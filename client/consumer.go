@@ -53,9 +53,9 @@ type Consumed struct {
 // A Consumer is not safe for concurrent use. To process partitions in parallel, use several
 // Consumers.
 type Consumer struct {
-	member *member
-	chunk  chunk
-	left   []Record // of the chunk, not handed out yet
+	member   *groupMember
+	current  fetchedBatch
+	buffered []Record // records of current that Next has not returned yet
 }
 
 // NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
@@ -65,26 +65,26 @@ func (c *Client) NewConsumer(ctx context.Context, group string, topics []string,
 		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
-	m := newMember(c, group, topics, cfg)
-	pause, err := m.join(ctx)
+	m := newGroupMember(c, group, topics, cfg)
+	interval, err := m.join(ctx)
 	if err != nil {
-		return nil, m.giveUp(err)
+		return nil, m.abortJoin(err)
 	}
-	m.runs.Go(func() { m.attend(pause) })
+	m.wg.Go(func() { m.run(interval) })
 	return &Consumer{member: m}, nil
 }
 
 // Next marks the previous record as processed and returns the next record. Errors are permanent,
 // except for an error from ctx. Next returns io.EOF only if ConsumerConfig.ToEnd is set.
 func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
-	if k.member.shares.finish() {
+	if k.member.assignment.finishRecord() {
 		k.member.wake()
 	}
 	for {
 		if err := ctx.Err(); err != nil {
 			return Consumed{}, err
 		}
-		if r, ok := k.take(); ok {
+		if r, ok := k.nextBuffered(); ok {
 			return r, nil
 		}
 		select {
@@ -93,38 +93,40 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 			return Consumed{}, io.EOF
 		case <-k.member.ctx.Done():
 			return Consumed{}, context.Cause(k.member.ctx)
-		case k.chunk = <-k.member.feeds.out:
-			k.open()
+		case k.current = <-k.member.fetcher.out:
+			k.loadBatch()
 		}
 	}
 }
 
-// take is the next record of the chunk, if its partition is still this Consumer's.
-func (k *Consumer) take() (Consumed, bool) {
-	if len(k.left) == 0 {
+// nextBuffered returns the next record of the current batch. It returns false if none is left or
+// the partition has been revoked.
+func (k *Consumer) nextBuffered() (Consumed, bool) {
+	if len(k.buffered) == 0 {
 		return Consumed{}, false
 	}
-	s, r := k.chunk.share, k.left[0]
-	if k.left = k.left[1:]; !k.member.shares.hand(s, r.Offset+1) {
-		k.left = nil
+	s, r := k.current.partition, k.buffered[0]
+	if k.buffered = k.buffered[1:]; !k.member.assignment.startRecord(s, r.Offset+1) {
+		k.buffered = nil
 		return Consumed{}, false
 	}
 	return Consumed{s.topic, s.partition, r}, true
 }
 
-// open takes the records out of a chunk, or learns why its partition has no more.
-func (k *Consumer) open() {
-	s, err := k.chunk.share, k.chunk.err
+// loadBatch decodes the records of the current batch, or handles the error that ended its
+// partition.
+func (k *Consumer) loadBatch() {
+	s, err := k.current.partition, k.current.err
 	if err == nil {
-		k.left, err = k.chunk.records()
+		k.buffered, err = k.current.records()
 	}
 	switch {
 	case err == nil:
 	case errors.Is(err, io.EOF):
-		k.member.shares.ended(s)
+		k.member.assignment.markEnded(s)
 		k.member.wake()
 	default:
-		k.member.end(fmt.Errorf("consumer group %s: %s/%d: %w", k.member.group, s.topic, s.partition, err))
+		k.member.cancel(fmt.Errorf("consumer group %s: %s/%d: %w", k.member.group, s.topic, s.partition, err))
 	}
 }
 
@@ -147,10 +149,10 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 // consumer group. In that case the records since the last commit are redelivered to the members
 // that now own their partitions.
 func (k *Consumer) Commit(ctx context.Context) error {
-	k.member.shares.finish()
+	k.member.assignment.finishRecord()
 	stored := make(chan error, 1)
 	select {
-	case k.member.asked <- stored:
+	case k.member.commitRequests <- stored:
 	case <-k.member.ctx.Done():
 		return context.Cause(k.member.ctx)
 	case <-ctx.Done():
@@ -168,7 +170,7 @@ func (k *Consumer) Commit(ctx context.Context) error {
 // members take over immediately. Close takes at most 10 seconds. If it returns an error, some
 // records may be redelivered.
 func (k *Consumer) Close() error {
-	k.member.end(ErrClosed)
-	k.member.runs.Wait()
+	k.member.cancel(ErrClosed)
+	k.member.wg.Wait()
 	return k.member.leave()
 }

@@ -15,69 +15,74 @@ import (
 )
 
 const (
-	// endCheckInterval is how often a Consumer that has come to the end looks whether others read what is left.
+	// endCheckInterval is how often a Consumer that has reached the end of its partitions checks
+	// whether the rebalance has finished.
 	endCheckInterval = 200 * time.Millisecond
-	// closeTimeout is for the last commit, and to take leave.
+	// closeTimeout limits the final commit and the request to leave the consumer group.
 	closeTimeout = 10 * time.Second
-	// giveUpTimeout is to take leave for who has not joined.
-	giveUpTimeout = time.Second
+	// abortJoinTimeout limits the request to leave the consumer group after a failed join.
+	abortJoinTimeout = time.Second
 )
 
-// Epochs of a heartbeat that no member has.
+// Special member epochs with which a heartbeat joins or leaves a consumer group.
 const (
-	epochJoins  = 0
-	epochLeaves = -1
+	epochJoin  = 0
+	epochLeave = -1
 )
 
-// member speaks with the coordinator of a Consumer's group: what is done is committed, then the coordinator says what to read. One
-// goroutine at a time does, so that the epoch is always that of the last answer: NewConsumer's, then attend, then Close's.
-type member struct {
-	client *Client
-	cfg    ConsumerConfig
-	group  string
-	topics []string
-	id     string
-	epoch  int32
-	asks   bool // it has asked to join
-	undone bool // was replaced with records that were not committed, and has not told Commit
-	shares *shares
-	feeds  *feeds
+// groupMember runs the consumer group protocol for a Consumer: it commits offsets, sends heartbeats
+// and applies the coordinator's assignment. Only one goroutine does this at a time (first
+// NewConsumer, then run, then Close), so epoch is always that of the latest response.
+type groupMember struct {
+	client       *Client
+	cfg          ConsumerConfig
+	group        string
+	topics       []string
+	id           string
+	epoch        int32
+	joinSent     bool // whether a join request may have been sent
+	lostProgress bool // was removed with uncommitted records, which Commit has yet to report
+	assignment   *assignment
+	fetcher      *fetcher
 
-	leaders map[place]uint64 // where partitions are read first
-	ends    map[place]int64  // of all that there were at the beginning, -1 = not known; nil without ConsumerConfig.ToEnd
-	ended   bool             // atEnd is closed
-	waits   time.Time        // since when it is not, though nothing is left to read; zero = it does not wait
-	told    bool             // that it waits
+	leaders map[topicPartition]uint64 // the node to try first for each partition
+	// endOffsets holds each partition's end offset at the time of joining, or -1 if unknown. It is
+	// nil unless ConsumerConfig.ToEnd is set.
+	endOffsets   map[topicPartition]int64
+	reachedEnd   bool      // whether atEnd is closed
+	waitingSince time.Time // start of the wait for a rebalance at the end; zero before that
+	waitLogged   bool      // whether the wait has been logged
 
-	asked chan chan error // by Commit
-	woken chan struct{}   // holds one: there is something to say before the next heartbeat is due
-	atEnd chan struct{}   // closed when there will be no more records
+	commitRequests chan chan error // each Commit call sends a channel for its result
+	wakeup         chan struct{}   // requests an early heartbeat; capacity 1
+	atEnd          chan struct{}   // closed when there will be no more records
 
-	ctx  context.Context // of attend and the feeds
-	end  context.CancelCauseFunc
-	runs sync.WaitGroup
+	ctx    context.Context // ends the run and fetcher goroutines
+	cancel context.CancelCauseFunc
+	wg     sync.WaitGroup
 }
 
-func newMember(c *Client, group string, topics []string, cfg ConsumerConfig) *member {
+func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig) *groupMember {
 	program := filepath.Base(os.Args[0])
-	m := &member{client: c, cfg: cfg, group: group, topics: topics, id: program + "-" + rand.Text(), shares: &shares{at: map[place]*share{}}, leaders: map[place]uint64{},
-		asked: make(chan chan error), woken: make(chan struct{}, 1), atEnd: make(chan struct{})}
-	m.ctx, m.end = context.WithCancelCause(context.Background())
-	m.feeds = &feeds{client: c.apart(), out: make(chan chunk), shares: m.shares}
+	m := &groupMember{client: c, cfg: cfg, group: group, topics: topics, id: program + "-" + rand.Text(), assignment: &assignment{partitions: map[topicPartition]*assignedPartition{}}, leaders: map[topicPartition]uint64{},
+		commitRequests: make(chan chan error), wakeup: make(chan struct{}, 1), atEnd: make(chan struct{})}
+	m.ctx, m.cancel = context.WithCancelCause(context.Background())
+	m.fetcher = &fetcher{client: c.newFetchClient(), out: make(chan fetchedBatch), assignment: m.assignment}
 	return m
 }
 
-func (m *member) wake() {
+func (m *groupMember) wake() {
 	select {
-	case m.woken <- struct{}{}:
+	case m.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// join looks for the topics, and becomes a member.
-func (m *member) join(ctx context.Context) (pause time.Duration, err error) {
+// join looks up the topics and joins the consumer group. It returns the delay until the next
+// heartbeat.
+func (m *groupMember) join(ctx context.Context) (interval time.Duration, err error) {
 	if m.cfg.ToEnd {
-		m.ends = map[place]int64{}
+		m.endOffsets = map[topicPartition]int64{}
 	}
 	for _, name := range m.topics {
 		topic, err := m.client.Describe(ctx, name, m.cfg.ToEnd)
@@ -85,189 +90,197 @@ func (m *member) join(ctx context.Context) (pause time.Duration, err error) {
 			return 0, err
 		}
 		for _, p := range topic.GetPartitions() {
-			at := place{topic.GetTopicId(), p.GetPartition()}
+			at := topicPartition{topic.GetTopicId(), p.GetPartition()}
 			m.leaders[at] = p.GetLeader()
-			if m.ends != nil {
-				m.ends[at] = p.GetHighWatermark()
+			if m.endOffsets != nil {
+				m.endOffsets[at] = p.GetHighWatermark()
 			}
 		}
 	}
-	m.asks = true
-	return m.turn(ctx)
+	m.joinSent = true
+	return m.step(ctx)
 }
 
-// attend speaks with the group until the Consumer ends.
-func (m *member) attend(pause time.Duration) {
+// run sends heartbeats and serves Commit calls until the Consumer ends.
+func (m *groupMember) run(interval time.Duration) {
 	for {
-		var asked chan error
+		var result chan error
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-time.After(pause):
-		case <-m.woken:
-		case asked = <-m.asked:
+		case <-time.After(interval):
+		case <-m.wakeup:
+		case result = <-m.commitRequests:
 		}
-		next, err := m.turn(m.ctx)
+		next, err := m.step(m.ctx)
 		switch {
 		case err == nil:
-			pause = next
-		case !errors.Is(err, ErrUnreachable): // which ends a call by Config.UnreachableTimeout: the feeds know how long to try
-			m.end(err)
+			interval = next
+		// ErrUnreachable, caused by Config.UnreachableTimeout, is not fatal here. The fetcher
+		// applies ConsumerConfig.RetryTimeout instead.
+		case !errors.Is(err, ErrUnreachable):
+			m.cancel(err)
 		}
-		if asked != nil {
-			asked <- m.outcome(err)
+		if result != nil {
+			result <- m.commitResult(err)
 		}
 	}
 }
 
-// turn speaks with the group, and looks whether there is more to read. It returns when to do so again.
-func (m *member) turn(ctx context.Context) (pause time.Duration, err error) {
-	if pause, err = m.speak(ctx); err == nil && m.ends != nil && !m.ended {
-		return m.checkEnd(ctx, pause)
+// step synchronizes with the coordinator and, with ConsumerConfig.ToEnd, checks for the end. It
+// returns the delay until the next step.
+func (m *groupMember) step(ctx context.Context) (interval time.Duration, err error) {
+	if interval, err = m.reconcile(ctx); err == nil && m.endOffsets != nil && !m.reachedEnd {
+		return m.checkEnd(ctx, interval)
 	}
-	return pause, err
+	return interval, err
 }
 
-// outcome is what a Commit is told.
-func (m *member) outcome(err error) error {
-	if err == nil && m.undone {
-		m.undone = false
+// commitResult returns the error for a Commit call, given the error from step.
+func (m *groupMember) commitResult(err error) error {
+	if err == nil && m.lostProgress {
+		m.lostProgress = false
 		return &Error{Op: "commit offsets of consumer group " + m.group, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
 			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
 	}
 	return err
 }
 
-// speak commits what is done, and does what the coordinator says, until there is nothing more to tell it. Then it returns when to
-// speak again.
-func (m *member) speak(ctx context.Context) (pause time.Duration, err error) {
+// reconcile commits offsets, sends a heartbeat and applies the assignment. It repeats this while
+// revoked partitions can be released, and returns the heartbeat interval.
+func (m *groupMember) reconcile(ctx context.Context) (interval time.Duration, err error) {
 	for {
-		var told *multiraftv1.ConsumerHeartbeatResponse
+		var resp *multiraftv1.ConsumerHeartbeatResponse
 		if err = m.commit(ctx); err == nil {
-			told, err = m.heartbeat(ctx, m.epoch)
+			resp, err = m.heartbeat(ctx, m.epoch)
 		}
 		if errors.Is(err, ConsumerReplaced) {
-			m.replaced()
-			told, err = m.heartbeat(ctx, epochJoins)
+			m.handleRemoval()
+			resp, err = m.heartbeat(ctx, epochJoin)
 		}
 		if err != nil {
 			return 0, err
 		}
-		m.epoch = told.GetMemberEpoch()
-		pause = time.Duration(told.GetHeartbeatIntervalMs()) * time.Millisecond
-		if !m.follow(told) {
-			return pause, nil
+		m.epoch = resp.GetMemberEpoch()
+		interval = time.Duration(resp.GetHeartbeatIntervalMs()) * time.Millisecond
+		if !m.applyAssignment(resp) {
+			return interval, nil
 		}
 	}
 }
 
-func (m *member) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (m *groupMember) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	return m.client.rpc.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.group, MemberId: m.id, MemberEpoch: epoch, Topics: m.topics,
-		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.shares.release()})
+		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.assignment.releaseRevoked()})
 }
 
-// replaced gives up all partitions: others read them.
-func (m *member) replaced() {
-	m.undone = m.shares.drop() || m.undone
+// handleRemoval drops all partitions after the coordinator has removed this member.
+func (m *groupMember) handleRemoval() {
+	m.lostProgress = m.assignment.dropAll() || m.lostProgress
 	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.group, "member", m.id)
 }
 
-// commit stores what the program is done with, topic by topic: one that was deleted is no concern of the others.
-func (m *member) commit(ctx context.Context) error {
-	for _, offsets := range m.shares.progress() { // each by itself, in any order
+// commit commits the offsets of processed records. It sends one request per topic, so that a
+// deleted topic does not fail the commits of the others.
+func (m *groupMember) commit(ctx context.Context) error {
+	for _, offsets := range m.assignment.uncommitted() { // the order of topics does not matter
 		err := m.client.rpc.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.group, MemberId: m.id, MemberEpoch: m.epoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
 			return err
 		}
-		m.shares.stored(offsets)
+		m.assignment.markCommitted(offsets)
 	}
 	return nil
 }
 
-// follow reads what the coordinator says, and nothing else; free = there are partitions that can be let go of at once.
-func (m *member) follow(told *multiraftv1.ConsumerHeartbeatResponse) (free bool) {
-	missing, free := m.shares.assign(told.GetReads())
-	for _, p := range told.GetCommitted() {
-		if s := missing[place{p.GetTopicId(), p.GetPartition()}]; s != nil {
-			s.done, s.committed = p.GetCommitted(), p.GetCommitted()
+// applyAssignment starts fetching new partitions and stops fetching revoked ones. free reports
+// whether any revoked partition can be released immediately.
+func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatResponse) (free bool) {
+	missing, free := m.assignment.assign(resp.GetReads())
+	for _, p := range resp.GetCommitted() {
+		if s := missing[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
+			s.processed, s.committed = p.GetCommitted(), p.GetCommitted()
 		}
 	}
-	for _, s := range missing { // each by itself, in any order
-		m.read(s)
+	for _, s := range missing { // the order of partitions does not matter
+		m.startFetch(s)
 	}
 	return free
 }
 
-// read begins a partition where the group has come to.
-func (m *member) read(s *share) {
+// startFetch starts reading a partition at its committed offset, or at ConsumerConfig.From if it
+// has none.
+func (m *groupMember) startFetch(s *assignedPartition) {
 	cfg := ReadConfig{Partition: s.partition, From: m.cfg.From, Follow: true, RetryTimeout: m.cfg.RetryTimeout,
-		ResponseBytes: m.shares.responseBytes(), member: m.id}
-	if s.done >= 0 {
-		cfg.From = Offset(s.done)
+		ResponseBytes: m.assignment.responseBytes(), memberID: m.id}
+	if s.processed >= 0 {
+		cfg.From = Offset(s.processed)
 	}
-	if m.ends != nil {
+	if m.endOffsets != nil {
 		cfg.Follow = false
-		if end := m.ends[s.place]; end >= 0 { // 0 for a partition that was added since
-			cfg.To, s.ended = Offset(end), s.done >= end
+		if end := m.endOffsets[s.topicPartition]; end >= 0 { // 0 if added after the join
+			cfg.To, s.ended = Offset(end), s.processed >= end
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)
 	s.stop = stop
 	if !s.ended {
-		m.runs.Go(func() { m.feeds.run(ctx, s, cfg, m.leaders[s.place]) })
+		m.wg.Go(func() { m.fetcher.run(ctx, s, cfg, m.leaders[s.topicPartition]) })
 	}
 }
 
-// checkEnd says that there will be no more records, with ConsumerConfig.ToEnd: this member has come to the end of what it reads, and the
-// group has dealt out everything.
-func (m *member) checkEnd(ctx context.Context, pause time.Duration) (time.Duration, error) {
-	if !m.shares.atEnd() {
-		return pause, nil
+// checkEnd implements ConsumerConfig.ToEnd. It closes atEnd once this member has read all its
+// partitions to the end and the consumer group is stable.
+func (m *groupMember) checkEnd(ctx context.Context, interval time.Duration) (time.Duration, error) {
+	if !m.assignment.atEnd() {
+		return interval, nil
 	}
 	group, err := m.client.DescribeConsumerGroup(ctx, m.group)
 	if err != nil {
 		return 0, err
 	}
-	if group.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE { // there may be more for this one
-		m.tellWait(time.Now())
-		return min(pause, endCheckInterval), nil
+	// The rebalance may assign more partitions to this member.
+	if group.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE {
+		m.logWait(time.Now())
+		return min(interval, endCheckInterval), nil
 	}
-	m.ended = true
+	m.reachedEnd = true
 	close(m.atEnd)
-	return pause, nil
+	return interval, nil
 }
 
-// tellWait says once for what a Consumer waits that has come to the end of what it reads.
-func (m *member) tellWait(now time.Time) {
+// logWait logs once that the Consumer has reached the end and is waiting for a rebalance.
+func (m *groupMember) logWait(now time.Time) {
 	switch {
-	case m.waits.IsZero():
-		m.waits = now
-	case !m.told && now.Sub(m.waits) > silenceToldAfter:
-		m.told = true
+	case m.waitingSince.IsZero():
+		m.waitingSince = now
+	case !m.waitLogged && now.Sub(m.waitingSince) > outageLogDelay:
+		m.waitLogged = true
 		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.group)
 	}
 }
 
-// giveUp is for who could not join, or has not heard that it did: then the others need not wait for it.
-func (m *member) giveUp(why error) error {
-	m.end(why)
-	m.runs.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), giveUpTimeout)
+// abortJoin cleans up after a failed join. The join may have succeeded without a response, so
+// abortJoin leaves the consumer group to keep the other members from waiting.
+func (m *groupMember) abortJoin(why error) error {
+	m.cancel(why)
+	m.wg.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), abortJoinTimeout)
 	defer cancel()
-	if m.asks {
-		_, _ = m.heartbeat(ctx, epochLeaves) // it may not be a member
+	if m.joinSent {
+		_, _ = m.heartbeat(ctx, epochLeave) // best effort: the join may have had no effect
 	}
-	return errors.Join(why, m.feeds.client.Close())
+	return errors.Join(why, m.fetcher.client.Close())
 }
 
-// leave commits what is done, and takes the member out of the group.
-func (m *member) leave() error {
+// leave commits the offsets of processed records and leaves the consumer group.
+func (m *groupMember) leave() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err := m.commit(ctx)
-	m.shares.drop()
-	if _, gone := m.heartbeat(ctx, epochLeaves); !errors.Is(gone, ConsumerReplaced) {
+	m.assignment.dropAll()
+	if _, gone := m.heartbeat(ctx, epochLeave); !errors.Is(gone, ConsumerReplaced) {
 		err = errors.Join(err, gone)
 	}
-	return errors.Join(err, m.feeds.client.Close())
+	return errors.Join(err, m.fetcher.client.Close())
 }

@@ -35,8 +35,9 @@ func closeConsumer(t *testing.T, k *Consumer) {
 	}
 }
 
-// spread is a cluster whose topic "t" holds the numbers 0 to n-1 in each of its partitions.
-func spread(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
+// startFilledPartitions starts a cluster whose topic "t" holds the numbers 0 to n-1 in each
+// partition.
+func startFilledPartitions(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
 	t.Helper()
 	cluster, c := startCluster(t, nodes)
 	cluster.CreateTopic("t", partitions)
@@ -47,19 +48,20 @@ func spread(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Clien
 	return cluster, c
 }
 
-// seen counts the records of each partition, which must come in order. A record may come again, but only with all after it.
-type seen map[uint32]int64
+// recordCounts counts the records consumed from each partition. Its methods allow redelivery, but
+// fail the test if an offset is skipped.
+type recordCounts map[uint32]int64
 
-func (s seen) next(t *testing.T, k *Consumer) {
+func (s recordCounts) consumeOne(t *testing.T, k *Consumer) {
 	t.Helper()
 	r, err := k.Next(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.take(t, r)
+	s.add(t, r)
 }
 
-func (s seen) take(t *testing.T, r Consumed) {
+func (s recordCounts) add(t *testing.T, r Consumed) {
 	t.Helper()
 	if r.Topic != "t" || string(r.Value) != fmt.Sprint(r.Offset) || r.Offset > s[r.Partition] {
 		t.Fatalf("%s/%d gives %q at %d after %d records", r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
@@ -67,14 +69,14 @@ func (s seen) take(t *testing.T, r Consumed) {
 	s[r.Partition] = max(s[r.Partition], r.Offset+1)
 }
 
-func (s seen) total() (n int64) {
+func (s recordCounts) total() (n int64) {
 	for _, p := range s {
 		n += p
 	}
 	return n
 }
 
-// awaitGroup describes the group until that is as wanted.
+// awaitGroup polls consumer group "g" until wanted returns true.
 func awaitGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsumerGroupResponse) bool) {
 	t.Helper()
 	testkit.Eventually(t, "the group is in the wanted state", func() error {
@@ -87,12 +89,12 @@ func awaitGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsum
 	})
 }
 
-func TestAConsumerGoesOnWhereTheGroupStopped(t *testing.T) {
-	_, c := filled(t, 1, 100)
+func TestConsumerResumesAtCommittedOffset(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 100)
 	next := int64(0)
 	for _, step := range []struct {
 		records int64
-		commits bool // also the last one
+		commits bool // whether to call Commit, which includes the last record
 	}{{3, true}, {0, false}, {5, false}, {1, true}, {1, false}, {50, true}} {
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		for i := range step.records {
@@ -106,7 +108,7 @@ func TestAConsumerGoesOnWhereTheGroupStopped(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else if step.records > 0 {
-			next-- // nobody said that the last one was done
+			next-- // the last record was not marked as processed
 		}
 		closeConsumer(t, k)
 	}
@@ -115,25 +117,26 @@ func TestAConsumerGoesOnWhereTheGroupStopped(t *testing.T) {
 	}
 }
 
-func TestConsumersShareAndGetEachRecordOnce(t *testing.T) {
-	_, c := spread(t, 3, 4, 100)
-	all := seen{}
+func TestConsumersSharePartitions(t *testing.T) {
+	_, c := startFilledPartitions(t, 3, 4, 100)
+	all := recordCounts{}
 	first := newTestConsumer(t, c, ConsumerConfig{})
 	for range 150 {
-		all.next(t, first)
+		all.consumeOne(t, first)
 	}
 	second := newTestConsumer(t, c, ConsumerConfig{})
-	if err := first.Commit(testContext(t)); err != nil { // else it keeps the partition of the record that it has
+	// Without a Commit, the first consumer would keep the partition of its current record.
+	if err := first.Commit(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 		return len(d.GetMembers()[0].GetPartitions()) == 2 && len(d.GetMembers()[1].GetPartitions()) == 2
 	})
-	counts := make(chan seen)
+	counts := make(chan recordCounts)
 	ctx, cancel := context.WithCancel(testContext(t))
 	for _, k := range []*Consumer{first, second} {
 		go func() {
-			own := seen{}
+			own := recordCounts{}
 			for r, err := range k.All(ctx) {
 				if err != nil {
 					break
@@ -158,19 +161,19 @@ func TestConsumersShareAndGetEachRecordOnce(t *testing.T) {
 	}
 }
 
-func TestAConsumerSaysWhenItWasReplacedAndGoesOn(t *testing.T) {
-	cluster, _ := filled(t, 1, 100)
+func TestConsumerRejoinsAfterRemoval(t *testing.T) {
+	cluster, _ := startFilledCluster(t, 1, 100)
 	var log bytes.Buffer
-	c := open(t, Config{Addrs: cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	c := openTestClient(t, Config{Addrs: cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := seen{}
+	all := recordCounts{}
 	for range 10 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	if err := k.Commit(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	all.next(t, k)
+	all.consumeOne(t, k)
 	cluster.ForgetConsumers("g")
 	if err := k.Commit(testContext(t)); !errors.Is(err, ConsumerReplaced) {
 		t.Errorf("Commit: %v", err)
@@ -179,7 +182,7 @@ func TestAConsumerSaysWhenItWasReplacedAndGoesOn(t *testing.T) {
 		t.Errorf("after %d records it goes on at %d: %v", all.total(), r.Offset, err)
 	}
 	for all.total() < 100 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	if err := k.Commit(testContext(t)); err != nil {
 		t.Errorf("a second Commit: %v", err)
@@ -190,12 +193,12 @@ func TestAConsumerSaysWhenItWasReplacedAndGoesOn(t *testing.T) {
 	}
 }
 
-func TestAConsumerRidesOutTheLossOfAllNodes(t *testing.T) {
-	cluster, c := spread(t, 3, 3, 200)
+func TestConsumerSurvivesClusterOutage(t *testing.T) {
+	cluster, c := startFilledPartitions(t, 3, 3, 200)
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := seen{}
+	all := recordCounts{}
 	for range 50 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	for id := uint64(1); id <= 3; id++ {
 		cluster.StopNode(id)
@@ -209,14 +212,15 @@ func TestAConsumerRidesOutTheLossOfAllNodes(t *testing.T) {
 		cluster.MoveLeader("t", i, uint64(i+1))
 	}
 	for all.total() < 600 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	closeConsumer(t, k)
 }
 
-func TestAConsumerStopsAtTheEndOfWhatOthersDontRead(t *testing.T) {
-	_, c := spread(t, 1, 3, 20)
-	other := newTestConsumer(t, c, ConsumerConfig{}) // it has all three, and lets go of one
+func TestConsumerToEndStopsAtOwnEnd(t *testing.T) {
+	_, c := startFilledPartitions(t, 1, 3, 20)
+	// Starts with all three partitions and gives up one.
+	other := newTestConsumer(t, c, ConsumerConfig{})
 	count := func() (n int) {
 		k := newTestConsumer(t, c, ConsumerConfig{ToEnd: true})
 		for _, err := range k.All(testContext(t)) {
@@ -243,23 +247,23 @@ func TestAConsumerStopsAtTheEndOfWhatOthersDontRead(t *testing.T) {
 	}
 }
 
-func TestAConsumerNoticesWhatBecomesOfItsTopics(t *testing.T) {
-	cluster, c := filled(t, 1, 10)
+func TestConsumerFollowsTopicChanges(t *testing.T) {
+	cluster, c := startFilledCluster(t, 1, 10)
 	cluster.CreateTopic("u", 1)
 	k, err := c.NewConsumer(testContext(t), "g", []string{"t", "u"}, ConsumerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := seen{}
+	all := recordCounts{}
 	for range 10 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	if _, _, err := c.AddPartitions(testContext(t), "t", 2); err != nil {
 		t.Fatal(err)
 	}
 	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{}), 1, 5)
 	for range 5 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	cluster.DeleteTopic("t")
 	if err := k.Commit(testContext(t)); err != nil {
@@ -273,10 +277,10 @@ func TestAConsumerNoticesWhatBecomesOfItsTopics(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestAConsumerWaitsForNodesThatHaveNotHeardOfAPartition(t *testing.T) {
+func TestConsumerRetriesUnknownTopic(t *testing.T) {
 	t.Parallel()
-	cluster, c := filled(t, 1, 10)
-	left := unknownTopicTriesMax + 2 // more than a Reader has
+	cluster, c := startFilledCluster(t, 1, 10)
+	left := unknownTopicTriesMax + 2 // more failures than a Reader tolerates
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 		if left--; call.Read && left >= 0 {
 			return clienttest.Behind
@@ -284,18 +288,18 @@ func TestAConsumerWaitsForNodesThatHaveNotHeardOfAPartition(t *testing.T) {
 		return clienttest.None
 	})
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := seen{}
+	all := recordCounts{}
 	for range 10 {
-		all.next(t, k)
+		all.consumeOne(t, k)
 	}
 	closeConsumer(t, k)
 }
 
-func TestAConsumerBeginsWhereToldOnlyWhereNothingIsCommitted(t *testing.T) {
-	cluster, c := filled(t, 1, 100)
+func TestConsumerFromOnlyWithoutCommit(t *testing.T) {
+	cluster, c := startFilledCluster(t, 1, 100)
 	k := newTestConsumer(t, c, ConsumerConfig{From: End()})
 	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return d.GetPositions()[0].Committed != nil })
-	closeConsumer(t, k) // what comes while it is away is not lost
+	closeConsumer(t, k) // records appended while the consumer group is empty must not be skipped
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	if _, err := p.Append(testContext(t), 0, Record{Value: []byte("100")}); err != nil {
 		t.Fatal(err)
@@ -316,8 +320,8 @@ func TestAConsumerBeginsWhereToldOnlyWhereNothingIsCommitted(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestAConsumerNamesAPositionThatIsNotStored(t *testing.T) {
-	_, c := filled(t, 1, 10)
+func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 10)
 	topic, err := c.Describe(testContext(t), "t", false)
 	if err != nil {
 		t.Fatal(err)
@@ -337,18 +341,18 @@ func TestAConsumerNamesAPositionThatIsNotStored(t *testing.T) {
 	}
 }
 
-func TestWhoGivesUpJoiningIsNoMember(t *testing.T) {
-	cluster, c := filled(t, 1, 10)
+func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
+	cluster, c := startFilledCluster(t, 1, 10)
 	ctx, cancel := context.WithCancel(testContext(t))
 	lost := func(call context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(call, method, req, reply, conn, opts...)
-		if r, ok := req.(*multiraftv1.ConsumerHeartbeatRequest); ok && r.GetMemberEpoch() == epochJoins {
+		if r, ok := req.(*multiraftv1.ConsumerHeartbeatRequest); ok && r.GetMemberEpoch() == epochJoin {
 			cancel()
 			return errors.Join(err, status.FromContextError(call.Err()).Err())
 		}
 		return err
 	}
-	impatient := open(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)}})
+	impatient := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)}})
 	if _, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("NewConsumer: %v", err)
 	}

@@ -161,10 +161,11 @@ const (
 	NodeUnproven Reason = "NODE_UNPROVEN"
 )
 
-// errorDomain is the ErrorInfo domain of multiraftd.
+// errorDomain is the domain in the gRPC ErrorInfo of errors from multiraftd.
 const errorDomain = "multiraft"
 
-// retryReasons pass by themselves. OutcomeUnknown is among them: who must not repeat, asks first.
+// retryReasons are the reasons for temporary errors. They include OutcomeUnknown, so a caller whose
+// request is not idempotent must check maybeStored first.
 var retryReasons = []Reason{NotLeader, NoLeader, Stopping, ReplicaFailed, OutcomeUnknown}
 
 // Error is an error response from a node or, if Reason is empty, a transport failure.
@@ -176,7 +177,7 @@ type Error struct {
 	Metadata   map[string]string // details that depend on Reason
 	RetryAfter time.Duration     // the backoff that the node requested, or 0
 
-	unsent bool // the request never left
+	unsent bool // whether the request is known not to have been sent
 }
 
 // Error returns the operation, the message, and the reason or gRPC status code.
@@ -192,13 +193,13 @@ func (e *Error) Is(target error) bool {
 	if r, ok := target.(Reason); ok {
 		return e.Reason == r
 	}
-	return target == ErrUnreachable && e.lostOnTheWay()
+	return target == ErrUnreachable && e.unreachable()
 }
 
-// lostOnTheWay says that no node answered.
-func (e *Error) lostOnTheWay() bool { return e.Reason == "" && e.Code == codes.Unavailable }
+// unreachable reports whether e is a transport failure in which no node responded.
+func (e *Error) unreachable() bool { return e.Reason == "" && e.Code == codes.Unavailable }
 
-// retriable says that the same request may succeed later or elsewhere.
+// retriable reports whether the same request may succeed later or on another node.
 func (e *Error) retriable() bool {
 	if e.Reason == "" {
 		return e.RetryAfter > 0 || slices.Contains([]codes.Code{codes.Unavailable, codes.Aborted, codes.DeadlineExceeded, codes.Canceled}, e.Code)
@@ -206,33 +207,35 @@ func (e *Error) retriable() bool {
 	return e.RetryAfter > 0 || slices.Contains(retryReasons, e.Reason)
 }
 
-// denied says that the node does not let the caller do that.
+// denied reports whether e is an authentication or authorization failure.
 func (e *Error) denied() bool { return e.Reason == LoginFailed || e.Reason == NotAllowed }
 
-// maybeStored says that an append that got this answer may have been stored all the same. A node names a
-// reason for whatever it knows not to be stored; an error without one is no such promise.
+// maybeStored reports whether an append that failed with e may have been stored anyway. A node
+// always gives a reason when it knows that nothing was stored, so an error without a reason leaves
+// the outcome unknown.
 func (e *Error) maybeStored() bool {
 	return !e.unsent && (e.Reason == OutcomeUnknown || e.Reason == "")
 }
 
-// noClientAddress says that something else answers: a node's peer address, most likely.
-func (e *Error) noClientAddress() bool {
+// notClientAddress reports whether the address serves gRPC but not the client API. It is most
+// likely a node's peer address.
+func (e *Error) notClientAddress() bool {
 	return e.Reason == "" && e.Code == codes.Unimplemented && strings.Contains(e.Message, "unknown service multiraft.")
 }
 
-// leader is the node that a NOT_LEADER answer points at; 0 = none.
+// leader returns the leader hint of a NotLeader error. node is 0 if there is no hint.
 func (e *Error) leader() (node uint64, addr string) {
 	if e.Reason != NotLeader {
 		return 0, ""
 	}
 	node, err := strconv.ParseUint(e.Metadata["leader_id"], 10, 64)
 	if err != nil {
-		return 0, "" // a hint that cannot be read is no hint
+		return 0, "" // ignore a malformed hint
 	}
 	return node, e.Metadata["leader_addr"]
 }
 
-// logStart is the first offset that is stored, as an OFFSET_OUT_OF_RANGE answer names it; -1 = it does not say.
+// logStart returns the log start offset in an OffsetOutOfRange error, or -1 if e has none.
 func (e *Error) logStart() int64 {
 	if e.Reason != OffsetOutOfRange {
 		return -1
@@ -250,7 +253,7 @@ func fromStatus(op string, err error) *Error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		st = status.FromContextError(err)
 	}
-	e := &Error{Op: op, Code: st.Code(), Message: advised(dial.Plain(st.Message()))}
+	e := &Error{Op: op, Code: st.Code(), Message: withAdvice(dial.Plain(st.Message()))}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -264,9 +267,9 @@ func fromStatus(op string, err error) *Error {
 	return e
 }
 
-// advice says what to do about a connection that did not come to be for want of TLS, or by it, or that ends in another
-// cluster. The words are part of the message that Go, gRPC or the node gives.
-var advice = []struct{ words, means string }{
+// advice maps parts of error messages from Go, gRPC or a node to a suggested fix. It covers TLS
+// misconfiguration, wrong addresses and missing credentials.
+var advice = []struct{ match, fix string }{
 	{"the client speaks plaintext", "to connect with TLS, set --tls-ca (Config.TLS in Go)"},
 	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
 	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
@@ -282,11 +285,11 @@ var advice = []struct{ words, means string }{
 	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 
-// advised adds advice to a message.
-func advised(message string) string {
+// withAdvice appends the first matching entry of advice to message.
+func withAdvice(message string) string {
 	for _, a := range advice {
-		if strings.Contains(message, a.words) {
-			return message + ": " + a.means
+		if strings.Contains(message, a.match) {
+			return message + ": " + a.fix
 		}
 	}
 	return message
@@ -298,7 +301,8 @@ func fromItem(a *multiraftv1.AppendError) *Error {
 		Message: a.GetMessage(), Metadata: a.GetMetadata(), RetryAfter: time.Duration(a.GetRetryAfterMs()) * time.Millisecond}
 }
 
-// unknownOutcome is what a waiter hears when the client stops trying before it knows.
+// unknownOutcome returns the error for an append that the client gave up on without learning
+// whether it was stored.
 func unknownOutcome(cause error) error {
 	msg := "the records may or may not have been stored"
 	if cause != nil {

@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// FuzzAddress: an address that is accepted is the one that is dialled, whatever gRPC reads into a target.
+// FuzzAddress checks that the client dials exactly the address that it accepted, however gRPC
+// parses targets.
 func FuzzAddress(f *testing.F) {
 	for _, addr := range []string{
 		"127.0.0.1:7071", "localhost:7071", "[::1]:7071", "[fe80::1%lo]:7071", ":7071", "", "a", "a:", "unix:7071", "dns:7071", "passthrough:7071",
@@ -35,7 +36,8 @@ func FuzzAddress(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q was accepted: %v", addr, err)
 		}
-		if host, _, err := net.SplitHostPort(addr); err == nil && isIP(host) { // a name would be looked up
+		// Skip host names, which need DNS.
+		if host, _, err := net.SplitHostPort(addr); err == nil && isIP(host) {
 			conn.Connect()
 			if got := <-dialled; got != addr {
 				t.Errorf("%q was dialled as %q", addr, got)

@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// login adds a user and its password to each call of a connection, as nodes want them. Over plaintext it does so only where nobody
-// listens: on this machine.
-type login struct {
+// basicAuth adds the user name and password to every RPC on a connection, as HTTP Basic
+// credentials. Without TLS it sends them only to loopback addresses.
+type basicAuth struct {
 	header map[string]string
-	local  bool // the address is of this machine
+	local  bool // whether the address is a loopback address
 }
 
 func (c *Config) validateLogin() (errs []error) {
@@ -31,22 +31,22 @@ func (c *Config) validateLogin() (errs []error) {
 	return errs
 }
 
-// loginOptions are for the connection to an address.
+// loginOptions returns the dial options that authenticate the connection to addr.
 func (c *Config) loginOptions(addr string) []grpc.DialOption {
 	if c.User == "" {
 		return nil
 	}
 	token := base64.StdEncoding.EncodeToString([]byte(c.User + ":" + c.Password))
-	return []grpc.DialOption{grpc.WithPerRPCCredentials(&login{header: map[string]string{"authorization": "Basic " + token}, local: isLocal(addr)})}
+	return []grpc.DialOption{grpc.WithPerRPCCredentials(&basicAuth{header: map[string]string{"authorization": "Basic " + token}, local: isLocal(addr)})}
 }
 
 func isLocal(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr) // Validate has looked at what users give, and a bad one is not local
+	host, _, _ := net.SplitHostPort(addr) // a malformed address counts as remote
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-// GetRequestMetadata is part of credentials.PerRPCCredentials.
-func (l *login) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+// GetRequestMetadata implements credentials.PerRPCCredentials.
+func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	call, _ := credentials.RequestInfoFromContext(ctx)
 	if l.local || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
 		return l.header, nil
@@ -59,5 +59,6 @@ func (l *login) GetRequestMetadata(ctx context.Context, _ ...string) (map[string
 	return nil, refusal.Err()
 }
 
-// RequireTransportSecurity is part of credentials.PerRPCCredentials: GetRequestMetadata decides.
-func (*login) RequireTransportSecurity() bool { return false }
+// RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false because
+// GetRequestMetadata does the check.
+func (*basicAuth) RequireTransportSecurity() bool { return false }

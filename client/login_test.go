@@ -23,14 +23,14 @@ func openAs(t *testing.T, cluster *clienttest.Cluster, user, password string) *C
 	return c
 }
 
-func TestAUserLogsInWithEachCall(t *testing.T) {
-	cluster, nobody := startCluster(t, 3)
+func TestAuthSentWithEveryCall(t *testing.T) {
+	cluster, anonymous := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	cluster.SetLogin("ada", "a:b ü")
 	c := openAs(t, cluster, "ada", "a:b ü")
 	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
-	wantRun(t, newTestReader(t, c, ReadConfig{}), 0, 10)
-	for name, other := range map[string]*Client{"nobody": nobody, "a wrong password": openAs(t, cluster, "ada", "b")} {
+	wantRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+	for name, other := range map[string]*Client{"nobody": anonymous, "a wrong password": openAs(t, cluster, "ada", "b")} {
 		began := time.Now()
 		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > attemptTimeout {
 			t.Errorf("%s: %v after %v", name, err, time.Since(began))
@@ -38,7 +38,7 @@ func TestAUserLogsInWithEachCall(t *testing.T) {
 	}
 }
 
-func TestAProducerAndAReaderEndWhenTheUserIsGone(t *testing.T) {
+func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 	t.Parallel()
 	for _, unary := range []bool{false, true} {
 		cluster, _ := startCluster(t, 3)
@@ -47,9 +47,10 @@ func TestAProducerAndAReaderEndWhenTheUserIsGone(t *testing.T) {
 		c := openAs(t, cluster, "ada", "one")
 		p, r := newTestProducer(t, c, "t", ProducerConfig{Unary: unary}), newTestReader(t, c, ReadConfig{Follow: true})
 		appendNumbers(t, p, 0, 10)
-		wantRun(t, r, 0, 10)
+		wantRange(t, r, 0, 10)
 		cluster.SetLogin("ada", "two")
-		for id := range uint64(3) { // ends the streams, on which nobody logs in again
+		// Restart the nodes, because an open stream is not authenticated again.
+		for id := range uint64(3) {
 			cluster.StopNode(id + 1)
 			if err := cluster.StartNode(id + 1); err != nil {
 				t.Fatal(err)
@@ -66,14 +67,14 @@ func TestAProducerAndAReaderEndWhenTheUserIsGone(t *testing.T) {
 	}
 }
 
-func TestWhoMayNotIsToldSoForEachRecord(t *testing.T) {
+func TestAuthDenialFailsEveryRecord(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	p, r := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100}), newTestReader(t, c, ReadConfig{})
 	appendNumbers(t, p, 0, 10)
 	cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
 	var tickets []Ticket
-	for range 100 { // many batches
+	for range 100 { // enough for many batches
 		ticket, err := p.Append(testContext(t), 0, Record{Value: []byte("an order")})
 		if err != nil {
 			t.Fatal(err)
@@ -89,14 +90,14 @@ func TestWhoMayNotIsToldSoForEachRecord(t *testing.T) {
 		t.Errorf("a reader: %v", err)
 	}
 	cluster.SetFault(nil)
-	_ = p.Flush(testContext(t)) // says again what the tickets have said
+	_ = p.Flush(testContext(t)) // clear the error that the tickets already reported
 	if offset, err := appendOne(t, p); offset != 10 || err != nil {
 		t.Errorf("once it may: offset %d, %v", offset, err)
 	}
 }
 
-// TestANodeMayHearOfARightALittleLater: the others let the caller in already.
-func TestANodeMayHearOfARightALittleLater(t *testing.T) {
+// A node may learn of a new ACL slightly later than the other nodes.
+func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	late := func() func(clienttest.Call) clienttest.Fault {
@@ -112,11 +113,11 @@ func TestANodeMayHearOfARightALittleLater(t *testing.T) {
 	cluster.SetFault(late())
 	appendNumbers(t, p, 0, 10)
 	cluster.SetFault(late())
-	wantRun(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+	wantRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
 }
 
-func TestNoPasswordLeavesTheMachineInPlaintext(t *testing.T) {
-	plain := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: plaintext(t)})
+func TestAuthRefusesRemotePlaintext(t *testing.T) {
+	plain := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: plaintextAuthInfo(t)})
 	secure := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: credentials.TLSInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}})
 	for _, tt := range []struct {
@@ -127,7 +128,7 @@ func TestNoPasswordLeavesTheMachineInPlaintext(t *testing.T) {
 		{"127.0.0.1:7071", plain, true}, {"localhost:7071", plain, true}, {"[::1]:7071", plain, true},
 		{"10.0.0.1:7071", plain, false}, {"machine-1.example:7071", plain, false}, {"machine-1.example:7071", secure, true},
 	} {
-		l := &login{header: map[string]string{"authorization": "x"}, local: isLocal(tt.addr)}
+		l := &basicAuth{header: map[string]string{"authorization": "x"}, local: isLocal(tt.addr)}
 		header, err := l.GetRequestMetadata(tt.ctx)
 		if (err == nil) != tt.passes || (len(header) > 0) != tt.passes {
 			t.Errorf("%s: %v, %v", tt.addr, header, err)
@@ -138,8 +139,8 @@ func TestNoPasswordLeavesTheMachineInPlaintext(t *testing.T) {
 	}
 }
 
-// plaintext is what gRPC knows of a connection without TLS.
-func plaintext(t *testing.T) credentials.AuthInfo {
+// plaintextAuthInfo returns gRPC's AuthInfo for a connection without TLS.
+func plaintextAuthInfo(t *testing.T) credentials.AuthInfo {
 	_, info, err := insecure.NewCredentials().ClientHandshake(t.Context(), "", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +148,7 @@ func plaintext(t *testing.T) credentials.AuthInfo {
 	return info
 }
 
-func TestUserAndPasswordBelongTogether(t *testing.T) {
+func TestValidateUserAndPassword(t *testing.T) {
 	for _, cfg := range []Config{{User: "ada"}, {Password: "x"}, {User: "a:b", Password: "x"}} {
 		cfg.Addrs = []string{"127.0.0.1:7071"}
 		if err := cfg.Validate(); err == nil {

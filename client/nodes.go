@@ -9,10 +9,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// admin makes a call of AdminService that may be repeated.
-func admin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
+// callAdmin makes an idempotent AdminService call, with retries.
+func callAdmin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
 	var resp T
-	err := c.rpc.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.do(ctx, request{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
 		return err
 	}})
@@ -22,7 +22,7 @@ func admin[T any](ctx context.Context, c *Client, op string, call func(context.C
 // DrainNode starts moving all replicas off a node, or cancels the drain if cancel is true. It
 // returns what remains on the node without waiting. Call it again to poll the progress.
 func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*multiraftv1.DrainNodeResponse, error) {
-	return admin(ctx, c, fmt.Sprintf("drain node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
+	return callAdmin(ctx, c, fmt.Sprintf("drain node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
 		return a.DrainNode(ctx, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
 	})
 }
@@ -30,7 +30,7 @@ func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*mult
 // RemoveNode permanently removes a node from the cluster. Set force to remove a lost node that
 // still has replicas assigned to it.
 func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error {
-	_, err := admin(ctx, c, fmt.Sprintf("remove node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
+	_, err := callAdmin(ctx, c, fmt.Sprintf("remove node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
 		return a.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
 	})
 	return err
@@ -39,7 +39,7 @@ func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error 
 // CanStop reports whether every Raft group would stay available if the node were stopped. If not,
 // the response gives the reasons.
 func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStopResponse, error) {
-	return admin(ctx, c, fmt.Sprintf("check whether node %d can stop", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
+	return callAdmin(ctx, c, fmt.Sprintf("check whether node %d can stop", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
 		return a.CanStop(ctx, &multiraftv1.CanStopRequest{NodeId: node})
 	})
 }
@@ -47,24 +47,24 @@ func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStop
 // MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
 // leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress].
 func (c *Client) MovePartition(ctx context.Context, topic string, partition uint32, nodes []uint64) (*multiraftv1.MovePartitionResponse, error) {
-	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
+	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 }
 
 // CancelMove cancels a partition move that is in progress, even if the move is waiting for a node
 // that is down. It returns the partition's current placement without waiting for the rollback; poll
 // that with [Client.MoveProgress].
 func (c *Client) CancelMove(ctx context.Context, topic string, partition uint32) (*multiraftv1.MovePartitionResponse, error) {
-	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
+	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
 }
 
 // MoveProgress returns the progress of a partition move. target is the TargetId from the response
 // of MovePartition or CancelMove.
 func (c *Client) MoveProgress(ctx context.Context, topic string, partition uint32, target uint64) (*multiraftv1.MovePartitionResponse, error) {
-	return c.move(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: target})
+	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: target})
 }
 
-func (c *Client) move(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
-	return admin(ctx, c, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.MovePartitionResponse, error) {
+func (c *Client) movePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	return callAdmin(ctx, c, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.MovePartitionResponse, error) {
 		return a.MovePartition(ctx, req)
 	})
 }
@@ -72,7 +72,7 @@ func (c *Client) move(ctx context.Context, req *multiraftv1.MovePartitionRequest
 // TransferLeader transfers the leadership of a partition to a node and returns the new leader. If
 // node is 0, the cluster chooses the node.
 func (c *Client) TransferLeader(ctx context.Context, topic string, partition uint32, node uint64) (uint64, error) {
-	resp, err := admin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
+	resp, err := callAdmin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
 		return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: node})
 	})
 	return resp.GetLeader(), err

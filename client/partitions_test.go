@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAProducerFindsThePartitionsThatItsTopicIsGiven(t *testing.T) {
+func TestProducerFindsAddedPartitions(t *testing.T) {
 	_, c := startCluster(t, 3)
 	ctx := testContext(t)
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
@@ -24,7 +24,7 @@ func TestAProducerFindsThePartitionsThatItsTopicIsGiven(t *testing.T) {
 		t.Errorf("it knows of the new ones without having looked: %v", err)
 	}
 	p.mu.Lock()
-	p.lookAt = time.Time{} // a minute goes by
+	p.refreshAt = time.Time{} // make the metadata refresh due
 	p.mu.Unlock()
 	for p.Partitions() != 4 {
 		if _, err := p.Append(ctx, AnyPartition, Record{Value: []byte("x")}); err != nil {

@@ -27,42 +27,44 @@ import (
 //
 // A Producer runs background goroutines until it is closed.
 type Producer struct {
-	// NewProducer starts these goroutines and Close stops them: pace (timers), chores (leader
-	// lookups and producer IDs), deliver (OnAck) and, with compression, the packers. Each courier
-	// runs two more until it stops. A record takes this path:
+	// NewProducer starts these goroutines and Close stops them: runTimers, the refresher (leader
+	// lookups and producer IDs), the ackNotifier (OnAck) and, with compression, the compressor's
+	// workers. Each stream to a node runs two more until it ends. A record takes this path:
 	//
-	//	Append -> lane (-> packer -> lane) -> courier ~~> node
-	//	node ~~> courier -> answered -> lane -> deliver -> OnAck, Ticket
-	client *Client
-	cfg    ProducerConfig
-	topic  string
-	id     uint64
+	//	Append -> partitionQueue (-> compressor -> partitionQueue) -> appendSender ~~> node
+	//	node ~~> appendSender -> handleResults -> partitionQueue -> ackNotifier -> OnAck, Ticket
+	client  *Client
+	cfg     ProducerConfig
+	topic   string
+	topicID uint64
 
 	recordBytesMax int
 	ctx            context.Context
 	cancel         context.CancelFunc
 	wg             sync.WaitGroup
 
-	mu       sync.Mutex
-	lanes    []*lane
-	busy     []*lane // those that pace looks at: all that are not idle
-	sticky   int     // where records without a key go until that batch is closed
-	couriers map[string]courier
-	inFlight map[uint64]*batch // by request id
-	requests uint64
-	buffered int
-	space    chan struct{} // closed and replaced when buffered shrinks
-	wakeAt   time.Time     // when pace looks next
-	lookAt   time.Time     // when the topic is looked at anew, if there are more requests than looked
-	looked   uint64
-	failure  error // the first since the last Flush
-	closed   bool
-	ended    chan struct{} // closed when Close has ended
-	endedAs  error         // what it returned
+	mu              sync.Mutex
+	queues          []*partitionQueue
+	active          []*partitionQueue // queues that tick visits; includes every non-idle one
+	stickyPartition int               // current partition for records without a key
+	senders         map[string]appendSender
+	inFlight        map[uint64]*batch // by request ID
+	lastRequestID   uint64
+	bufferedBytes   int
+	spaceFreed      chan struct{} // closed and replaced when bufferedBytes shrinks
+	nextTick        time.Time     // time of the next tick
+	// refreshAt is when to refresh the topic's metadata. An idle Producer, whose lastRequestID
+	// still equals requestIDAtRefresh, skips the refresh.
+	refreshAt          time.Time
+	requestIDAtRefresh uint64
+	firstErr           error // first batch error since the last Flush
+	closed             bool
+	closeDone          chan struct{} // closed when the first Close call has finished
+	closeErr           error         // result of the first Close call
 
-	takesCompressed bool // the cluster does: once, and for good
+	compressionAccepted bool // whether the cluster accepts compressed batches; never reset
 
-	wakePace chan struct{} // hold one each
+	wakeTimers chan struct{} // wakes runTimers; capacity 1
 
 	refresher  refresher
 	notifier   ackNotifier
@@ -84,41 +86,44 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 		return nil, err
 	}
 	p := newProducer(c, cfg.withDefaults(), desc, id)
-	p.wg.Go(p.pace)
-	p.wg.Go(p.refresher.chores)
-	p.wg.Go(p.notifier.deliver)
+	p.wg.Go(p.runTimers)
+	p.wg.Go(p.refresher.run)
+	p.wg.Go(p.notifier.run)
 	if cfg.Compression != NoCompression {
-		for range min(packersMax, runtime.GOMAXPROCS(0)) {
-			p.wg.Go(p.compressor.packer)
+		for range min(compressWorkersMax, runtime.GOMAXPROCS(0)) {
+			p.wg.Go(p.compressor.runWorker)
 		}
 	}
 	return p, nil
 }
 
 func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeResponse, id recordbatch.Producer) *Producer {
-	p := &Producer{client: c, cfg: cfg, topic: desc.GetName(), id: desc.GetTopicId(), recordBytesMax: int(desc.GetRecordBytesMax()),
-		couriers: make(map[string]courier), inFlight: make(map[uint64]*batch), space: make(chan struct{}), ended: make(chan struct{}),
-		wakePace: make(chan struct{}, 1)}
+	p := &Producer{client: c, cfg: cfg, topic: desc.GetName(), topicID: desc.GetTopicId(), recordBytesMax: int(desc.GetRecordBytesMax()),
+		senders: make(map[string]appendSender), inFlight: make(map[uint64]*batch), spaceFreed: make(chan struct{}), closeDone: make(chan struct{}),
+		wakeTimers: make(chan struct{}, 1)}
 	p.refresher = refresher{p: p, wake: make(chan struct{}, 1)}
 	p.notifier = ackNotifier{p: p, wake: make(chan struct{}, 1)}
 	p.compressor = compressor{p: p, wake: make(chan struct{}, 1)}
 	if p.recordBytesMax == 0 {
-		p.recordBytesMax = math.MaxInt32 // the node did not say; it will judge
+		p.recordBytesMax = math.MaxInt32 // the node reported no limit, so leave the check to it
 	}
-	// The node takes larger batches than records: a batch of the record limit is always acceptable.
+	// A node's batch size limit is above its record size limit, so a batch of at most
+	// recordBytesMax is always accepted.
 	p.cfg.BatchBytes = min(p.cfg.BatchBytes, p.recordBytesMax)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.extend(desc, id)
+	p.applyMetadata(desc, id)
 	return p
 }
 
-// extend adds lanes for the partitions that the topic has got, and notes what the cluster takes.
-func (p *Producer) extend(desc *multiraftv1.DescribeResponse, id recordbatch.Producer) {
-	for _, info := range desc.GetPartitions()[min(len(p.lanes), len(desc.GetPartitions())):] {
-		p.lanes = append(p.lanes, &lane{partition: info.GetPartition(), leader: info.GetLeader(), term: info.GetTerm(), producer: id})
+// applyMetadata adds a queue for each new partition, records whether the cluster accepts compressed
+// batches, and schedules the next refresh.
+func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordbatch.Producer) {
+	for _, info := range desc.GetPartitions()[min(len(p.queues), len(desc.GetPartitions())):] {
+		p.queues = append(p.queues, &partitionQueue{partition: info.GetPartition(), leader: info.GetLeader(), term: info.GetTerm(), producer: id})
 	}
-	p.takesCompressed = p.takesCompressed || desc.GetTakesCompressed() // a node may lag behind the one that was asked before
-	p.lookAt, p.looked = time.Now().Add(lookInterval), p.requests
+	// Never reset the flag: this node's metadata may be older than that of the previous node.
+	p.compressionAccepted = p.compressionAccepted || desc.GetTakesCompressed()
+	p.refreshAt, p.requestIDAtRefresh = time.Now().Add(metadataRefreshInterval), p.lastRequestID
 }
 
 func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, error) {
@@ -134,14 +139,14 @@ func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, er
 
 // TopicID returns the ID of the Producer's topic. A topic that is deleted and re-created with the
 // same name has a different ID.
-func (p *Producer) TopicID() uint64 { return p.id }
+func (p *Producer) TopicID() uint64 { return p.topicID }
 
 // Partitions returns the topic's partition count as last seen by p. An active Producer refreshes
 // the count every minute. Adding partitions changes which partition a key maps to.
 func (p *Producer) Partitions() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.lanes)
+	return len(p.queues)
 }
 
 // RecordBytesMax returns the cluster's size limit for one record, counting key, value and headers.
@@ -160,7 +165,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 		}
 	}
 	if n := r.Bytes(); n > p.recordBytesMax {
-		return Ticket{}, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
+		return Ticket{}, localError(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
 	}
 	bytes := r.EncodedBytesMax()
 	p.mu.Lock()
@@ -172,7 +177,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 	if r.TimestampMillis == 0 {
 		r.TimestampMillis = now.UnixMilli()
 	}
-	return p.put(p.choose(partition, r.Key, bytes), r, bytes, now), nil
+	return p.addRecord(p.chooseQueue(partition, r.Key, bytes), r, bytes, now), nil
 }
 
 // AppendBatch appends an encoded record batch, such as one from [Reader.NextBatch] or
@@ -189,10 +194,10 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	}
 	info, err := recordbatch.Check(encoded)
 	if err != nil {
-		return Ticket{}, refuse(InvalidBatch, codes.InvalidArgument, "%v", err)
+		return Ticket{}, localError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
-	if encoded, err = p.accepted(encoded); err != nil {
-		return Ticket{}, refuse(InvalidBatch, codes.InvalidArgument, "%v", err)
+	if encoded, err = p.inAcceptedFormat(encoded); err != nil {
+		return Ticket{}, localError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -200,48 +205,49 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 		return Ticket{}, err
 	}
 	now := time.Now()
-	l := p.lanes[partition]
-	b := newBatch(l, now)
-	b.whole, b.raw, b.bytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
-	l.enqueue(b, now)
-	p.move(l, now)
+	q := p.queues[partition]
+	b := newBatch(q, now)
+	b.preEncoded, b.raw, b.bytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
+	q.enqueue(b, now)
+	p.advance(q, now)
 	return Ticket{batch: b}, nil
 }
 
-// accepted returns a batch in a form that the cluster takes.
-func (p *Producer) accepted(b []byte) ([]byte, error) {
+// inAcceptedFormat returns b, decompressed if the cluster does not accept compressed batches.
+func (p *Producer) inAcceptedFormat(b []byte) ([]byte, error) {
 	p.mu.Lock()
-	as := p.takesCompressed
+	accepted := p.compressionAccepted
 	p.mu.Unlock()
-	if as {
+	if accepted {
 		return b, nil
 	}
-	return inflated(b)
+	return decompress(b)
 }
 
 func (p *Producer) checkPartition(partition int) error {
 	if n := p.Partitions(); partition < 0 || partition >= n {
-		return refuse(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", p.topic, n-1, partition)
+		return localError(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", p.topic, n-1, partition)
 	}
 	return nil
 }
 
-func refuse(reason Reason, code codes.Code, format string, args ...any) *Error {
+func localError(reason Reason, code codes.Code, format string, args ...any) *Error {
 	return &Error{Op: "append", Code: code, Reason: reason, Message: fmt.Sprintf(format, args...), unsent: true}
 }
 
-// reserve waits for room in the buffer, giving up the lock meanwhile. A record larger than the buffer goes
-// in when it is empty. Batches that linger do so no longer when nothing else will make room.
+// reserve waits for free space in the buffer and claims it. The caller must hold p.mu, which
+// reserve releases while it waits. A record larger than the buffer is admitted when the buffer is
+// empty. If nothing is in flight, reserve sends the open batches without waiting for Linger.
 func (p *Producer) reserve(ctx context.Context, bytes int) error {
 	for !p.closed {
-		if p.buffered == 0 || p.buffered+bytes <= p.cfg.BufferBytes {
-			p.buffered += bytes
+		if p.bufferedBytes == 0 || p.bufferedBytes+bytes <= p.cfg.BufferBytes {
+			p.bufferedBytes += bytes
 			return nil
 		}
-		if len(p.inFlight) == 0 { // else answers will make it
-			p.hurry(time.Now())
+		if len(p.inFlight) == 0 { // otherwise acknowledgments will free space
+			p.skipLinger(time.Now())
 		}
-		space := p.space
+		space := p.spaceFreed
 		p.mu.Unlock()
 		var err error
 		select {
@@ -257,38 +263,39 @@ func (p *Producer) reserve(ctx context.Context, bytes int) error {
 	return fmt.Errorf("append: %w", ErrClosed)
 }
 
-// choose finds the lane. Without a key, records stay together until a batch is closed: spreading each record
-// would make as many batches as there are partitions.
-func (p *Producer) choose(partition int, key []byte, bytes int) *lane {
+// chooseQueue returns the queue for a record. Records without a key go to one partition until its
+// batch is closed, because round robin would create one small batch per partition.
+func (p *Producer) chooseQueue(partition int, key []byte, bytes int) *partitionQueue {
 	if partition != AnyPartition {
-		return p.lanes[partition]
+		return p.queues[partition]
 	}
 	if key != nil {
-		return p.lanes[KeyPartition(key, len(p.lanes))]
+		return p.queues[KeyPartition(key, len(p.queues))]
 	}
-	if b := p.lanes[p.sticky].open; b == nil || b.bytes+bytes > p.cfg.BatchBytes {
-		p.sticky = (p.sticky + 1) % len(p.lanes)
+	if b := p.queues[p.stickyPartition].open; b == nil || b.bytes+bytes > p.cfg.BatchBytes {
+		p.stickyPartition = (p.stickyPartition + 1) % len(p.queues)
 	}
-	return p.lanes[p.sticky]
+	return p.queues[p.stickyPartition]
 }
 
-// put adds r to l's open batch. What the batch itself takes is counted too, past the limit if need be.
-func (p *Producer) put(l *lane, r Record, bytes int, now time.Time) Ticket {
-	if l.open != nil && l.open.bytes+bytes > p.cfg.BatchBytes {
-		l.close(now)
-		p.move(l, now)
+// addRecord adds r to the open batch of q. The header of a new batch also counts against the
+// buffer, even if that exceeds the limit.
+func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Time) Ticket {
+	if q.open != nil && q.open.bytes+bytes > p.cfg.BatchBytes {
+		q.close(now)
+		p.advance(q, now)
 	}
-	if l.open == nil {
-		l.open = newBatch(l, now)
-		l.open.built.Grow(l.lastBytes)
-		p.buffered += l.open.bytes
+	if q.open == nil {
+		q.open = newBatch(q, now)
+		q.open.builder.Grow(q.lastBatchBytes)
+		p.bufferedBytes += q.open.bytes
 	}
-	b := l.open
+	b := q.open
 	t := Ticket{batch: b, index: b.add(&r, bytes)}
 	if p.cfg.Linger == 0 {
-		p.move(l, now)
+		p.advance(q, now)
 	} else if t.index == 0 {
-		p.arm(l, now)
+		p.scheduleTick(q, now)
 	}
 	return t
 }
@@ -297,7 +304,7 @@ func (p *Producer) put(l *lane, r Record, bytes int, now time.Time) Ticket {
 // acknowledged or has failed, and OnAck has been called for it. Flush returns the first failure
 // since the previous Flush, or the error from ctx.
 func (p *Producer) Flush(ctx context.Context) error {
-	for _, done := range p.flush() {
+	for _, done := range p.startFlush() {
 		select {
 		case <-done:
 		case <-ctx.Done():
@@ -306,35 +313,36 @@ func (p *Producer) Flush(ctx context.Context) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	err := p.failure
-	p.failure = nil
+	err := p.firstErr
+	p.firstErr = nil
 	return err
 }
 
-// flush makes every open batch due and returns what to wait for.
-func (p *Producer) flush() []chan struct{} {
+// startFlush marks every open batch as ready to send and returns the channels that Flush must wait
+// on.
+func (p *Producer) startFlush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var last []chan struct{}
-	if p.notifier.lastAck != nil { // they are delivered in order
+	if p.notifier.lastAck != nil { // results are delivered in order, so the last one suffices
 		last = append(last, p.notifier.lastAck.done)
 	}
-	for _, l := range p.lanes {
-		if l.open != nil {
-			last = append(last, l.open.done)
-		} else if n := len(l.queue); n > 0 {
-			last = append(last, l.queue[n-1].done)
+	for _, q := range p.queues {
+		if q.open != nil {
+			last = append(last, q.open.done)
+		} else if n := len(q.batches); n > 0 {
+			last = append(last, q.batches[n-1].done)
 		}
 	}
-	p.hurry(time.Now())
+	p.skipLinger(time.Now())
 	return last
 }
 
-// hurry makes every open batch due.
-func (p *Producer) hurry(now time.Time) {
-	for _, l := range p.lanes {
-		l.flushing = l.open != nil
-		p.move(l, now)
+// skipLinger marks every open batch as ready to send.
+func (p *Producer) skipLinger(now time.Time) {
+	for _, q := range p.queues {
+		q.flushing = q.open != nil
+		p.advance(q, now)
 	}
 }
 
@@ -344,30 +352,30 @@ func (p *Producer) hurry(now time.Time) {
 // own ctx ends first.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
-	again := p.closed
+	alreadyClosed := p.closed
 	p.closed = true
-	p.release(0) // who waits for room hears of it
+	p.release(0) // wake the Append calls that are waiting for buffer space
 	p.mu.Unlock()
-	if !again {
-		p.endedAs = p.end(ctx)
-		close(p.ended)
-		return p.endedAs
+	if !alreadyClosed {
+		p.closeErr = p.shutdown(ctx)
+		close(p.closeDone)
+		return p.closeErr
 	}
 	select {
-	case <-p.ended:
-		return p.endedAs
+	case <-p.closeDone:
+		return p.closeErr
 	case <-ctx.Done():
 		return fmt.Errorf("close: %w", ctx.Err())
 	}
 }
 
-func (p *Producer) end(ctx context.Context) error {
+func (p *Producer) shutdown(ctx context.Context) error {
 	err := p.Flush(ctx)
 	p.mu.Lock()
 	now := time.Now()
-	for _, l := range p.lanes {
-		l.abandon(ErrClosed)
-		p.settle(l, now)
+	for _, q := range p.queues {
+		q.abandon(ErrClosed)
+		p.collectCompleted(q, now)
 	}
 	clear(p.inFlight)
 	p.mu.Unlock()
@@ -375,17 +383,17 @@ func (p *Producer) end(ctx context.Context) error {
 	p.wg.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return errors.Join(err, p.failure)
+	return errors.Join(err, p.firstErr)
 }
 
-// release gives back room in the buffer.
+// release frees buffer space and wakes the Append calls that are waiting for it.
 func (p *Producer) release(bytes int) {
-	p.buffered -= bytes
-	close(p.space)
-	p.space = make(chan struct{})
+	p.bufferedBytes -= bytes
+	close(p.spaceFreed)
+	p.spaceFreed = make(chan struct{})
 }
 
-// notify leaves a note for a goroutine that will look; one note is enough.
+// notify signals a wake-up channel without blocking. One pending signal is enough.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

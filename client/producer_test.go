@@ -50,7 +50,7 @@ func newTestProducer(t *testing.T, c *Client, topic string, cfg ProducerConfig) 
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // tests have flushed what they care about
+		cancel() // do not wait: tests flush the records that they check
 		_ = p.Close(ctx)
 	})
 	return p
@@ -85,7 +85,7 @@ func wantNumbers(t *testing.T, cluster *clienttest.Cluster, topic string, partit
 	}
 }
 
-func TestRecordsArriveInOrderInFewBatches(t *testing.T) {
+func TestProducerBatchesInOrder(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10})
@@ -96,7 +96,7 @@ func TestRecordsArriveInOrderInFewBatches(t *testing.T) {
 	}
 }
 
-func TestATickLooksOnlyAtPartitionsThatHaveRecords(t *testing.T) {
+func TestProducerTickSkipsIdlePartitions(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 100)
 	p := newTestProducer(t, c, "t", ProducerConfig{Linger: time.Hour})
@@ -107,12 +107,12 @@ func TestATickLooksOnlyAtPartitionsThatHaveRecords(t *testing.T) {
 	p.tick(time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.busy) != 1 || p.busy[0].partition != 7 {
-		t.Errorf("it looks at %d partitions", len(p.busy))
+	if len(p.active) != 1 || p.active[0].partition != 7 {
+		t.Errorf("it looks at %d partitions", len(p.active))
 	}
 }
 
-func TestAbsentAndEmptyStayDifferent(t *testing.T) {
+func TestProducerKeepsNilAndEmptyDistinct(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
@@ -137,8 +137,8 @@ func TestAbsentAndEmptyStayDifferent(t *testing.T) {
 	}
 }
 
-// faults draws a fault every few calls, from a seed.
-func faults(seed uint64, kinds ...clienttest.Fault) func(clienttest.Call) clienttest.Fault {
+// randomFaults returns a seeded function that injects one of kinds into about every fourth call.
+func randomFaults(seed uint64, kinds ...clienttest.Fault) func(clienttest.Call) clienttest.Fault {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	return func(clienttest.Call) clienttest.Fault {
 		if rng.IntN(4) > 0 {
@@ -148,7 +148,7 @@ func faults(seed uint64, kinds ...clienttest.Fault) func(clienttest.Call) client
 	}
 }
 
-func TestEveryRecordIsStoredOnceAndInOrderWhateverFails(t *testing.T) {
+func TestProducerExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	kinds := map[string][]clienttest.Fault{
 		"refusals":         {clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded},
@@ -162,7 +162,7 @@ func TestEveryRecordIsStoredOnceAndInOrderWhateverFails(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, unary %v", name, unary), func(t *testing.T) {
 				cluster, c := startCluster(t, 3)
 				cluster.CreateTopic("t", 2)
-				cluster.SetFault(faults(1, fs...))
+				cluster.SetFault(randomFaults(1, fs...))
 				p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 200, Unary: unary})
 				var wg sync.WaitGroup
 				for partition := range 2 {
@@ -176,7 +176,7 @@ func TestEveryRecordIsStoredOnceAndInOrderWhateverFails(t *testing.T) {
 	}
 }
 
-func TestAppendsSurviveLeadersThatMoveAndNodesThatDie(t *testing.T) {
+func TestProducerSurvivesFailover(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	acks := make(chan struct{}, 10000)
@@ -185,7 +185,7 @@ func TestAppendsSurviveLeadersThatMoveAndNodesThatDie(t *testing.T) {
 	wg.Go(func() { appendNumbers(t, p, 0, 3000) })
 	for round := range 6 {
 		for range 3 {
-			<-acks // it goes on in between
+			<-acks // wait for progress between failures
 		}
 		id := uint64(round%3 + 1)
 		cluster.StopNode(id)
@@ -199,7 +199,7 @@ func TestAppendsSurviveLeadersThatMoveAndNodesThatDie(t *testing.T) {
 	wantNumbers(t, cluster, "t", 0, 3000)
 }
 
-func TestALeaderlessPartitionIsWaitedFor(t *testing.T) {
+func TestProducerWaitsForLeader(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	cluster.CreateTopic("t", 1)
 	cluster.MoveLeader("t", 0, 0)
@@ -221,7 +221,7 @@ func TestALeaderlessPartitionIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestAnIdleProducerThatWasForgottenGoesOn(t *testing.T) {
+func TestProducerRecoversFromExpiredID(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
@@ -238,7 +238,7 @@ func TestAnIdleProducerThatWasForgottenGoesOn(t *testing.T) {
 	wantNumbers(t, cluster, "t", 0, 20)
 }
 
-func TestAFinalRefusalFailsItsBatchAndTheNextOnesGoOn(t *testing.T) {
+func TestProducerContinuesAfterFailedBatch(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	var acks []Ack
@@ -258,7 +258,7 @@ func TestAFinalRefusalFailsItsBatchAndTheNextOnesGoOn(t *testing.T) {
 	}
 }
 
-func TestAFullDiskIsWaitedForAsLongAsABatchMayTake(t *testing.T) {
+func TestProducerRetriesDiskFull(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	refusals := 0
@@ -281,7 +281,7 @@ func TestAFullDiskIsWaitedForAsLongAsABatchMayTake(t *testing.T) {
 	}
 }
 
-func TestClosingSaysWhatMayBeStored(t *testing.T) {
+func TestProducerCloseReportsUnknown(t *testing.T) {
 	for fault, want := range map[clienttest.Fault]error{clienttest.SwallowedReply: OutcomeUnknown, clienttest.NoLeader: ErrClosed} {
 		cluster, c := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
@@ -298,7 +298,7 @@ func TestClosingSaysWhatMayBeStored(t *testing.T) {
 		}
 		<-called
 		if fault == clienttest.NoLeader {
-			cluster.Close() // so that no attempt is on its way at the end
+			cluster.Close() // so that no attempt is in flight during Close
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -314,7 +314,7 @@ func TestClosingSaysWhatMayBeStored(t *testing.T) {
 	}
 }
 
-func TestWhoClosesAgainWaitsForTheFirstCloseToEnd(t *testing.T) {
+func TestProducerSecondCloseWaits(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	cluster.MoveLeader("t", 0, 0)
@@ -324,7 +324,8 @@ func TestWhoClosesAgainWaitsForTheFirstCloseToEnd(t *testing.T) {
 	}
 	first := make(chan error, 1)
 	go func() { first <- p.Close(testContext(t)) }()
-	if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) { // the buffer is full until then
+	// Append blocks on the full buffer until the first Close has started.
+	if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) {
 		t.Fatalf("append: %v", err)
 	}
 	ended, cancel := context.WithCancel(context.Background())
@@ -342,16 +343,16 @@ func TestWhoClosesAgainWaitsForTheFirstCloseToEnd(t *testing.T) {
 	}
 }
 
-func TestAProducerWhoseClientIsClosedSaysSoAndEnds(t *testing.T) {
+func TestProducerFailsAfterClientClose(t *testing.T) {
 	for _, cfg := range []ProducerConfig{{}, {Linger: -1}, {Unary: true}} {
 		cluster, c := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
 		p := newTestProducer(t, c, "t", cfg)
-		appendNumbers(t, p, 0, 1) // there is a connection
+		appendNumbers(t, p, 0, 1) // establish a connection
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // the second finds a lane that has been given up
+		for range 2 { // the second append finds a queue that was already abandoned
 			ticket, err := p.Append(testContext(t), 0, Record{})
 			if err != nil {
 				t.Fatal(err)
@@ -366,7 +367,7 @@ func TestAProducerWhoseClientIsClosedSaysSoAndEnds(t *testing.T) {
 	}
 }
 
-func TestADeliveryTimeoutNamesTheCause(t *testing.T) {
+func TestProducerTimeoutIncludesCause(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
@@ -380,7 +381,7 @@ func TestADeliveryTimeoutNamesTheCause(t *testing.T) {
 	}
 }
 
-func TestAFullBufferBlocksAppendUntilItsContextEnds(t *testing.T) {
+func TestProducerFullBufferBlocksAppend(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	cluster.MoveLeader("t", 0, 0)
@@ -401,7 +402,7 @@ func TestAFullBufferBlocksAppendUntilItsContextEnds(t *testing.T) {
 	}
 }
 
-func TestBatchesThatFillTheBufferLingerNoLonger(t *testing.T) {
+func TestProducerFullBufferEndsLinger(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 4)
 	p := newTestProducer(t, c, "t", ProducerConfig{BufferBytes: 1000, Linger: time.Hour})
@@ -412,7 +413,7 @@ func TestBatchesThatFillTheBufferLingerNoLonger(t *testing.T) {
 	}
 }
 
-func TestOversizedRecordsAndUnknownPartitionsAreRefusedAtOnce(t *testing.T) {
+func TestProducerRejectsInvalidAppends(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.SetRecordBytesMax(100)
 	cluster.CreateTopic("t", 1)
@@ -428,7 +429,7 @@ func TestOversizedRecordsAndUnknownPartitionsAreRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestKeysChooseThePartitionAndRecordsWithoutKeySpread(t *testing.T) {
+func TestProducerPartitioning(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	cluster.CreateTopic("t", 4)
 	p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 200})
@@ -461,7 +462,7 @@ func TestKeysChooseThePartitionAndRecordsWithoutKeySpread(t *testing.T) {
 	}
 }
 
-func TestForwardingNodesTakeAppendsAndTheLeaderIsFound(t *testing.T) {
+func TestProducerWorksWithForwarding(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.SetForward(true)
 	cluster.CreateTopic("t", 3)

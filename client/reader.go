@@ -72,7 +72,7 @@ type ReadConfig struct {
 	// the offset is used without that check.
 	Recovery *uint64
 
-	member string // of a consumer group, on whose behalf it reads
+	memberID string // consumer group member ID if the Reader belongs to a Consumer
 }
 
 // Reader reads one partition in offset order. If a node fails, the Reader resumes at the next
@@ -82,30 +82,30 @@ type Reader struct {
 	client   *Client
 	cfg      ReadConfig
 	topic    string
-	id       uint64
+	topicID  uint64
 	leader   uint64
-	start    Position // where the next stream begins
-	started  bool     // bounds are known: start is an offset
-	recovery *uint64  // of the cluster, when next was reached; nil = not known
-	decoded  bool     // a record has been returned, or is about to be
+	start    Position // where to start reading, until started is set
+	started  bool     // whether the first response has resolved next and end
+	recovery *uint64  // the cluster's recovery number as of offset next; nil if unknown
+	decoded  bool     // whether any record has been returned or decoded
 
-	next, end, logStart, highWatermark int64 // end -1: follows, or not known yet
+	next, end, logStart, highWatermark int64 // end is -1 with Follow, or until it is known
 
-	rpc      grpc.ServerStreamingClient[multiraftv1.ReadResponse]
-	cancel   context.CancelFunc
-	addr     string
-	opened   time.Time
-	failures int       // in a row, without a record between them
-	since    time.Time // of the first of them
-	batches  [][]byte
-	skipped  func(from, next int64) // see SkipTruncated
-	rewound  func(to int64)         // called when a recovery has moved next back; may be nil
-	records  []Record
-	at       int
-	err      error // final
+	rpc          grpc.ServerStreamingClient[multiraftv1.ReadResponse]
+	cancel       context.CancelFunc
+	addr         string
+	openedAt     time.Time
+	failures     int       // consecutive failures without a response in between
+	failingSince time.Time // time of the first of the consecutive failures
+	batches      [][]byte
+	onSkip       func(from, next int64) // callback set by SkipTruncated; may be nil
+	onRewind     func(to int64)         // called when a recovery moves next back; may be nil
+	records      []Record
+	recordIndex  int
+	err          error // permanent error, including io.EOF
 }
 
-// openTimeout bounds how long a node may take for the first response.
+// openTimeout limits the wait for the first response of a stream.
 const openTimeout = attemptTimeout
 
 // NewReader looks up the topic and returns a Reader. ctx limits only this call. Reading starts with
@@ -122,13 +122,13 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
 			topic, len(desc.GetPartitions())-1, cfg.Partition)}
 	}
-	return &Reader{client: c, cfg: cfg, topic: topic, id: desc.GetTopicId(), start: cfg.From, end: -1, recovery: cfg.Recovery,
+	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), start: cfg.From, end: -1, recovery: cfg.Recovery,
 		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }
 
 // TopicID returns the ID of the Reader's topic. A topic that is deleted and re-created with the
 // same name has a different ID.
-func (r *Reader) TopicID() uint64 { return r.id }
+func (r *Reader) TopicID() uint64 { return r.topicID }
 
 // Recovery returns the number of the cluster's latest disaster recovery, as of the Reader's latest
 // stream, or 0 if there was none. If you save Offset to resume later, also save this number and
@@ -151,22 +151,23 @@ func (r *Reader) Offset() int64 { return r.next - int64(r.Buffered()) }
 func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	var whole []byte
 	err := r.advance(ctx, func(batch []byte) (taken bool, err error) {
-		if taken, err = r.pass(batch); taken {
-			whole, err = r.given(batch)
+		if taken, err = r.consumeBatch(batch); taken {
+			whole, err = r.outputBatch(batch)
 		}
 		return taken, err
 	})
 	return whole, err
 }
 
-// given is a batch in the form that NextBatch returns.
-func (r *Reader) given(batch []byte) ([]byte, error) {
+// outputBatch returns batch as NextBatch must return it: decompressed, unless ReadConfig.Compressed
+// is set.
+func (r *Reader) outputBatch(batch []byte) ([]byte, error) {
 	if r.cfg.Compressed {
 		return batch, nil
 	}
-	plain, err := inflated(batch)
+	plain, err := decompress(batch)
 	if err != nil {
-		return nil, r.unreadable(err)
+		return nil, r.decodeError(err)
 	}
 	return plain, nil
 }
@@ -174,13 +175,13 @@ func (r *Reader) given(batch []byte) ([]byte, error) {
 // Next returns the next record, or io.EOF at the end. The record stays valid after later calls.
 // Errors are permanent, except for an error from ctx, after which the Reader is still usable.
 func (r *Reader) Next(ctx context.Context) (Record, error) {
-	for r.at == len(r.records) {
+	for r.recordIndex == len(r.records) {
 		if err := r.fill(ctx); err != nil {
 			return Record{}, err
 		}
 	}
-	rec := r.records[r.at]
-	r.at++
+	rec := r.records[r.recordIndex]
+	r.recordIndex++
 	return rec, nil
 }
 
@@ -189,10 +190,10 @@ func (r *Reader) Next(ctx context.Context) (Record, error) {
 //
 // Without SkipTruncated the Reader fails with [OffsetOutOfRange] in that case, unless it started at
 // [Start] and has not returned a record yet.
-func (r *Reader) SkipTruncated(skipped func(from, next int64)) { r.skipped = skipped }
+func (r *Reader) SkipTruncated(skipped func(from, next int64)) { r.onSkip = skipped }
 
 // Buffered returns the number of records that Next can return without blocking.
-func (r *Reader) Buffered() int { return len(r.records) - r.at }
+func (r *Reader) Buffered() int { return len(r.records) - r.recordIndex }
 
 // All returns an iterator over the remaining records. The iterator stops after it yields an error.
 func (r *Reader) All(ctx context.Context) iter.Seq2[Record, error] {
@@ -214,11 +215,11 @@ func (r *Reader) Bounds() (logStart, highWatermark int64) { return r.logStart, r
 func (r *Reader) Close() error {
 	r.disconnect()
 	r.err = ErrClosed
-	r.records, r.batches, r.at = nil, nil, 0
+	r.records, r.batches, r.recordIndex = nil, nil, 0
 	return nil
 }
 
-// fill makes at least one record available, or says why not.
+// fill decodes batches until at least one record is buffered, or returns an error.
 func (r *Reader) fill(ctx context.Context) error {
 	return r.advance(ctx, func(batch []byte) (bool, error) {
 		err := r.decode(batch)
@@ -226,7 +227,8 @@ func (r *Reader) fill(ctx context.Context) error {
 	})
 }
 
-// advance hands batches to take until that has one to return, or says why there is none.
+// advance passes batches to take until take returns true, receiving more as needed. It returns
+// io.EOF at the end of the range.
 func (r *Reader) advance(ctx context.Context, take func(batch []byte) (bool, error)) error {
 	for r.err == nil {
 		if len(r.batches) > 0 {
@@ -254,37 +256,38 @@ func (r *Reader) advance(ctx context.Context, take func(batch []byte) (bool, err
 	return r.err
 }
 
-// decode makes a batch's records available, without those before the next offset and from the end on.
+// decode buffers the records of batch whose offsets are at least r.next and below r.end.
 func (r *Reader) decode(batch []byte) error {
-	batch, err := inflated(batch)
+	batch, err := decompress(batch)
 	if err != nil {
-		return r.unreadable(err)
+		return r.decodeError(err)
 	}
 	records, err := recordbatch.Decode(batch)
 	if err != nil {
-		return r.unreadable(err)
+		return r.decodeError(err)
 	}
 	if base := records[0].Offset; base > r.next {
-		return r.gap(base)
+		return r.gapError(base)
 	}
 	skip := min(r.next-records[0].Offset, int64(len(records)))
 	records = records[skip:]
 	if past := r.next + int64(len(records)) - r.end; r.end >= 0 && past > 0 {
 		records = records[:int64(len(records))-past]
 	}
-	r.records, r.at, r.decoded = records, 0, true
+	r.records, r.recordIndex, r.decoded = records, 0, true
 	r.next += int64(len(records))
 	return nil
 }
 
-// pass checks a batch and goes past it; taken = it has records that were not passed before.
-func (r *Reader) pass(batch []byte) (taken bool, err error) {
+// consumeBatch verifies batch and moves r.next past it. taken reports whether the batch contains
+// new records.
+func (r *Reader) consumeBatch(batch []byte) (taken bool, err error) {
 	info, err := recordbatch.Check(batch)
 	if err != nil {
-		return false, r.unreadable(err)
+		return false, r.decodeError(err)
 	}
 	if info.BaseOffset > r.next {
-		return false, r.gap(info.BaseOffset)
+		return false, r.gapError(info.BaseOffset)
 	}
 	if end := info.BaseOffset + int64(info.Count); end > r.next {
 		r.next, r.decoded = end, true
@@ -293,15 +296,16 @@ func (r *Reader) pass(batch []byte) (taken bool, err error) {
 	return false, nil
 }
 
-func (r *Reader) unreadable(err error) error {
+func (r *Reader) decodeError(err error) error {
 	return fmt.Errorf("read %s/%d at offset %d: %w", r.topic, r.cfg.Partition, r.next, err)
 }
 
-func (r *Reader) gap(base int64) error {
+func (r *Reader) gapError(base int64) error {
 	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, base, r.next-1)
 }
 
-// receive takes one response, from a new stream if need be. It returns an error only to be passed on.
+// receive reads one response, opening a stream if necessary. After a retriable failure it returns
+// nil, so an error must be passed on to the user.
 func (r *Reader) receive(ctx context.Context) error {
 	if r.rpc == nil {
 		return r.reopen(ctx)
@@ -310,17 +314,18 @@ func (r *Reader) receive(ctx context.Context) error {
 	resp, err := r.rpc.Recv()
 	stop()
 	if err != nil {
-		return r.failed(ctx, err)
+		return r.handleError(ctx, err)
 	}
 	r.failures = 0
 	r.batches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
 	return nil
 }
 
-// failed decides what becomes of a failure: another try after a pause, or the end.
-func (r *Reader) failed(ctx context.Context, err error) error {
-	if r.rpc != nil && time.Since(r.opened) > openTimeout {
-		r.failures = 0 // it had worked for a while
+// handleError closes the stream after err. It returns nil, usually after a backoff, if the read
+// should be retried.
+func (r *Reader) handleError(ctx context.Context, err error) error {
+	if r.rpc != nil && time.Since(r.openedAt) > openTimeout {
+		r.failures = 0 // the stream worked for a while, so reset the backoff
 	}
 	r.disconnect()
 	if ctx.Err() != nil {
@@ -328,41 +333,42 @@ func (r *Reader) failed(ctx context.Context, err error) error {
 	}
 	e := fromStatus(fmt.Sprintf("read %s/%d", r.topic, r.cfg.Partition), err)
 	if e.Reason == OffsetOutOfRange && r.start.kind == atStart && r.started && !r.decoded {
-		r.started = false // the first record went after a node had named it: there is another first one now
+		r.started = false // retention deleted the first record, so resolve Start again
 		return nil
 	}
-	if r.skipped != nil && r.skip(e.logStart()) {
+	if r.onSkip != nil && r.skipTo(e.logStart()) {
 		return nil
 	}
-	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.noClientAddress()
-	passes := e.retriable() || othersMayKnow && r.failures < unknownTopicTriesMax || e.denied() && r.failures < deniedTriesMax
-	if !errors.Is(err, io.EOF) && !passes {
+	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.notClientAddress()
+	retry := e.retriable() || othersMayKnow && r.failures < unknownTopicTriesMax || e.denied() && r.failures < deniedTriesMax
+	if !errors.Is(err, io.EOF) && !retry {
 		r.err = e
 		return r.err
 	}
 	now := time.Now()
 	if r.failures == 0 {
-		r.since = now
+		r.failingSince = now
 	}
-	if r.cfg.RetryTimeout > 0 && now.Sub(r.since) >= r.cfg.RetryTimeout {
-		r.err = r.client.dir.explain(e)
+	if r.cfg.RetryTimeout > 0 && now.Sub(r.failingSince) >= r.cfg.RetryTimeout {
+		r.err = r.client.addrs.explain(e)
 		return r.err
 	}
 	if e.Reason == "" || e.Reason == WrongCluster {
-		r.client.dir.failed(r.addr, now, e)
-		r.client.rpc.tell(e.Op, now)
+		r.client.addrs.markFailed(r.addr, now, e)
+		r.client.rpc.logOutage(e.Op, now)
 	}
-	r.leader = 0 // the next stream begins at any node
+	r.leader = 0 // the next stream can use any node
 	if node, addr := e.leader(); node != 0 {
-		r.client.dir.hint(node, addr)
+		r.client.addrs.setAddr(node, addr)
 		r.leader = node
 	}
 	r.failures++
-	return sleep(ctx, pause(r.failures-1, e.delay(r.failures-1)))
+	return sleep(ctx, backoffDelay(r.failures-1, e.retryDelay(r.failures-1)))
 }
 
-// skip goes on at the first offset that is stored, if the next one lies before it.
-func (r *Reader) skip(first int64) bool {
+// skipTo moves the Reader forward to the log start offset first, and reports whether the Reader was
+// before it.
+func (r *Reader) skipTo(first int64) bool {
 	next := r.next
 	if !r.started {
 		next = r.start.value
@@ -370,56 +376,57 @@ func (r *Reader) skip(first int64) bool {
 	if !r.started && r.start.kind != atOffset || first <= next {
 		return false
 	}
-	r.skipped(next, first)
+	r.onSkip(next, first)
 	r.next, r.start = first, Offset(first)
 	return true
 }
 
-// reopen opens a stream at the next offset and takes its first response, which tells the bounds.
+// reopen opens a stream at the next offset and reads its first response, which has the bounds.
 func (r *Reader) reopen(ctx context.Context) error {
-	r.addr = r.client.dir.order(r.leader, time.Now())[0]
+	r.addr = r.client.addrs.order(r.leader, time.Now())[0]
 	conn, err := r.client.rpc.conn(r.addr)
 	if err != nil {
 		r.err = err
 		return err
 	}
-	// The stream outlives this call, so it does not end with ctx but with disconnect.
+	// The stream outlives this call, so disconnect cancels it instead of ctx.
 	sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	r.cancel = cancel
 	stop := context.AfterFunc(ctx, cancel)
-	late := time.AfterFunc(openTimeout, cancel)
+	timer := time.AfterFunc(openTimeout, cancel)
 	defer stop()
-	defer late.Stop()
+	defer timer.Stop()
 	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(sctx, r.request())
 	if err != nil {
-		return r.failed(ctx, err)
+		return r.handleError(ctx, err)
 	}
 	first, err := rpc.Recv()
 	if err != nil {
-		return r.failed(ctx, err)
+		return r.handleError(ctx, err)
 	}
-	r.client.dir.succeeded(r.addr)
-	r.client.rpc.tell("", time.Now())
-	r.rpc, r.opened = rpc, time.Now()
+	r.client.addrs.markHealthy(r.addr)
+	r.client.rpc.logOutage("", time.Now())
+	r.rpc, r.openedAt = rpc, time.Now()
 	if r.err = r.rewind(first); r.err != nil {
 		r.disconnect()
 		return r.err
 	}
-	r.begin(first)
+	r.applyFirstResponse(first)
 	return nil
 }
 
-// rewind handles a stream that begins before the requested offset, because of a recovery.
+// rewind handles a stream that starts before the requested offset because a disaster recovery
+// truncated the partition.
 func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
-	asked, to := r.request().GetOffset(), first.GetNextOffset()
-	if to < asked && !r.cfg.Follow {
-		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, asked, ErrLogRewound, to)
+	requested, to := r.request().GetOffset(), first.GetNextOffset()
+	if to < requested && !r.cfg.Follow {
+		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
 	}
-	if to < asked {
+	if to < requested {
 		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
-			"topic", r.topic, "partition", r.cfg.Partition, "from", asked, "to", to)
-		if r.next = to; r.rewound != nil {
-			r.rewound(to)
+			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
+		if r.next = to; r.onRewind != nil {
+			r.onRewind(to)
 		}
 	}
 	if first.Recovery != nil {
@@ -429,7 +436,7 @@ func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
 }
 
 func (r *Reader) request() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.id, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.member, Recovery: r.recovery}
+	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.recovery}
 	switch r.start.kind {
 	case atOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.start.value}
@@ -446,16 +453,16 @@ func (r *Reader) request() *multiraftv1.ReadRequest {
 	if to := r.cfg.To; !r.cfg.Follow && (r.end >= 0 || to.kind == atOffset) {
 		end := to.value
 		if r.end >= 0 {
-			end = r.end // what the first stream announced
+			end = r.end // keep the end offset from the first stream
 		}
 		req.ToOffset = &end
 	}
 	return req
 }
 
-// begin takes the bounds from the first response of a stream. Those of the first stream stand: the end is
-// that of the time of the call, whatever was appended since.
-func (r *Reader) begin(first *multiraftv1.ReadResponse) {
+// applyFirstResponse processes the first response of a stream. Only the first stream sets the start
+// and end offsets, so reconnecting does not extend the read to newer records.
+func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 	r.logStart, r.highWatermark = first.GetLogStart(), first.GetHighWatermark()
 	r.batches = first.GetBatches()
 	if r.started {

@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-// filled is a cluster whose topic "t" holds the numbers 0 to n-1 in its only partition.
-func filled(t *testing.T, nodes, n int) (*clienttest.Cluster, *Client) {
+// startFilledCluster starts a cluster whose topic "t" holds the numbers 0 to n-1 in its only
+// partition.
+func startFilledCluster(t *testing.T, nodes, n int) (*clienttest.Cluster, *Client) {
 	t.Helper()
 	cluster, c := startCluster(t, nodes)
 	cluster.CreateTopic("t", 1)
@@ -34,8 +35,8 @@ func newTestReader(t *testing.T, c *Client, cfg ReadConfig) *Reader {
 	return r
 }
 
-// wantRun reads from to to-1 and then, unless the reader follows, the end.
-func wantRun(t *testing.T, r *Reader, from, to int64) {
+// wantRange checks that r returns the offsets in [from, to) and then, without Follow, io.EOF.
+func wantRange(t *testing.T, r *Reader, from, to int64) {
 	t.Helper()
 	for want := from; want < to; want++ {
 		rec, err := r.Next(testContext(t))
@@ -54,8 +55,8 @@ func wantRun(t *testing.T, r *Reader, from, to int64) {
 	}
 }
 
-func TestReadsBeginAndStopWhereTold(t *testing.T) {
-	_, c := filled(t, 1, 100)
+func TestReaderHonorsFromAndTo(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 100)
 	for _, tt := range []struct {
 		from, to   Position
 		first, end int64
@@ -68,23 +69,23 @@ func TestReadsBeginAndStopWhereTold(t *testing.T) {
 		{End(), End(), 100, 100},
 		{Time(time.UnixMilli(1)), Offset(3), 0, 3},
 	} {
-		wantRun(t, newTestReader(t, c, ReadConfig{From: tt.from, To: tt.to}), tt.first, tt.end)
+		wantRange(t, newTestReader(t, c, ReadConfig{From: tt.from, To: tt.to}), tt.first, tt.end)
 	}
 }
 
-func TestAReadGoesOnAtTheNextOffsetWhateverFails(t *testing.T) {
+func TestReaderResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := filled(t, 3, 500)
-	cluster.SetFault(faults(3, clienttest.NoLeader, clienttest.BreakBefore))
+	cluster, c := startFilledCluster(t, 3, 500)
+	cluster.SetFault(randomFaults(3, clienttest.NoLeader, clienttest.BreakBefore))
 	r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})
-	wantRun(t, r, 7, 500)
+	wantRange(t, r, 7, 500)
 	if start, end := r.Bounds(); start != 0 || end != 500 {
 		t.Errorf("bounds %d, %d", start, end)
 	}
 }
 
-func TestTheEndOfAReadIsThatOfItsBeginning(t *testing.T) {
-	cluster, c := filled(t, 2, 50)
+func TestReaderEndIsFixedAtStart(t *testing.T) {
+	cluster, c := startFilledCluster(t, 2, 50)
 	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1})
 	if _, err := r.Next(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -97,13 +98,13 @@ func TestTheEndOfAReadIsThatOfItsBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.StopNode(1)
-	wantRun(t, r, 1, 50)
+	wantRange(t, r, 1, 50)
 }
 
-func TestAFollowingReadSeesWhatIsAppendedLater(t *testing.T) {
-	cluster, c := filled(t, 2, 10)
+func TestReaderFollowsNewRecords(t *testing.T) {
+	cluster, c := startFilledCluster(t, 2, 10)
 	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantRun(t, r, 0, 10)
+	wantRange(t, r, 0, 10)
 	ctx, cancel := context.WithCancel(testContext(t))
 	time.AfterFunc(10*time.Millisecond, cancel)
 	if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
@@ -116,11 +117,11 @@ func TestAFollowingReadSeesWhatIsAppendedLater(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantRun(t, r, 10, 20)
+	wantRange(t, r, 10, 20)
 }
 
-func TestAnOffsetOutOfRangeIsSaidWithBothEnds(t *testing.T) {
-	_, c := filled(t, 1, 10)
+func TestReaderReportsOffsetOutOfRange(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 10)
 	_, err := newTestReader(t, c, ReadConfig{From: Offset(11)}).Next(testContext(t))
 	var e *Error
 	if !errors.Is(err, OffsetOutOfRange) || !errors.As(err, &e) || e.Metadata["high_watermark"] != "10" {
@@ -131,8 +132,8 @@ func TestAnOffsetOutOfRangeIsSaidWithBothEnds(t *testing.T) {
 	}
 }
 
-func TestAReaderGivesUpWhenNoNodeComesBack(t *testing.T) {
-	cluster, c := filled(t, 1, 10)
+func TestReaderRetryTimeout(t *testing.T) {
+	cluster, c := startFilledCluster(t, 1, 10)
 	r := newTestReader(t, c, ReadConfig{RetryTimeout: 10 * time.Millisecond})
 	cluster.StopNode(1)
 	if _, err := r.Next(testContext(t)); !errors.Is(err, ErrUnreachable) {
@@ -140,11 +141,11 @@ func TestAReaderGivesUpWhenNoNodeComesBack(t *testing.T) {
 	}
 }
 
-func TestAGapInWhatANodeSendsIsSaid(t *testing.T) {
+func TestReaderDetectsGapAndCorruption(t *testing.T) {
 	r := &Reader{topic: "t", next: 5, end: -1}
-	records := newBatch(&lane{}, testEpoch)
+	records := newBatch(&partitionQueue{}, testEpoch)
 	records.add(&Record{Value: []byte("x")}, 1)
-	if err := records.freeze(testProducerID); err != nil {
+	if err := records.seal(testProducerID); err != nil {
 		t.Fatal(err)
 	}
 	setBase(records.encoded, 6)
@@ -157,8 +158,8 @@ func TestAGapInWhatANodeSendsIsSaid(t *testing.T) {
 	}
 }
 
-func TestAllIteratesToTheEnd(t *testing.T) {
-	_, c := filled(t, 1, 25)
+func TestReaderAllIteratesToEnd(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 25)
 	n := 0
 	for rec, err := range newTestReader(t, c, ReadConfig{}).All(testContext(t)) {
 		if err != nil || rec.Offset != int64(n) {

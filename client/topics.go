@@ -87,17 +87,18 @@ func (t *NewTopic) proto(requestID []byte) *multiraftv1.CreateTopicRequest {
 	return req
 }
 
-// began says whether a topic that was created with some first offsets begins where it should.
-func (t *NewTopic) began(offsets []int64) error {
+// checkFirstOffsets returns ErrFirstOffsets if the start offsets of the created topic differ from
+// t.FirstOffsets.
+func (t *NewTopic) checkFirstOffsets(offsets []int64) error {
 	for p := range int(t.Partitions) {
-		if want, has := nth(t.FirstOffsets, p), nth(offsets, p); has != want {
+		if want, has := offsetOrZero(t.FirstOffsets, p), offsetOrZero(offsets, p); has != want {
 			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, but offset %d was requested", t.Name, ErrFirstOffsets, p, has, want)
 		}
 	}
 	return nil
 }
 
-func nth(offsets []int64, i int) int64 {
+func offsetOrZero(offsets []int64, i int) int64 {
 	if i >= len(offsets) {
 		return 0
 	}
@@ -108,12 +109,12 @@ func nth(offsets []int64, i int) int64 {
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.proto(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
-	err = c.rpc.do(ctx, request{op: "create topic " + t.Name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = c.rpc.do(ctx, request{op: "create topic " + t.Name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
 		return err
 	}})
 	if err == nil {
-		err = t.began(resp.GetFirstOffsets())
+		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
 	return resp.GetTopicId(), resp.GetReady(), err
 }
@@ -132,7 +133,7 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 	if change.Age != nil {
 		req.RetentionMs = proto.Int64(change.Age.Milliseconds())
 	}
-	id, err = c.onTopic(ctx, name, func(id uint64) error {
+	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
 		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
@@ -149,9 +150,9 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 // is [UpgradeIncomplete] if the cluster version does not support the change.
 func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32) (id uint64, err error) {
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
-	return c.onTopic(ctx, name, func(id uint64) error {
+	return c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})
@@ -165,9 +166,9 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 // Adding partitions changes which partition a key maps to. If you need per-key ordering across the
 // change, create a new topic instead.
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
-	id, err = c.onTopic(ctx, name, func(id uint64) error {
+	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.rpc.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
 			ready = resp.GetReady()
 			return err
@@ -176,9 +177,10 @@ func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id u
 	return id, ready, err
 }
 
-// onTopic resolves a name and calls f with the id. The node that answered may not know yet that a topic was
-// deleted, and perhaps created again: an unknown id is resolved anew.
-func (c *Client) onTopic(ctx context.Context, name string, f func(id uint64) error) (uint64, error) {
+// withTopicID resolves a topic name and calls f with the topic's ID. If f fails with UnknownTopic,
+// withTopicID resolves the name again, because the first node may not have known yet that the topic
+// was deleted and perhaps re-created.
+func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64) error) (uint64, error) {
 	for tries := 0; ; tries++ {
 		desc, err := c.Describe(ctx, name, false)
 		if err != nil {
@@ -187,7 +189,7 @@ func (c *Client) onTopic(ctx context.Context, name string, f func(id uint64) err
 		if err = f(desc.GetTopicId()); !errors.Is(err, UnknownTopic) || tries == unknownTopicTriesMax {
 			return desc.GetTopicId(), err
 		}
-		if err := sleep(ctx, pause(tries, 0)); err != nil {
+		if err := sleep(ctx, backoffDelay(tries, 0)); err != nil {
 			return 0, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-func TestATopicsRetentionIsCreatedAlteredAndShown(t *testing.T) {
+func TestTopicRetentionCreateAndAlter(t *testing.T) {
 	_, c := startCluster(t, 2)
 	ctx := testContext(t)
 	id, _, err := c.CreateTopicWith(ctx, "t", 1, 1, Retention{Age: time.Hour, Bytes: 1 << 30})
@@ -34,7 +34,7 @@ func TestATopicsRetentionIsCreatedAlteredAndShown(t *testing.T) {
 	}
 }
 
-func TestATopicIsDeletedOnceThoughItsAnswerIsLost(t *testing.T) {
+func TestDeleteTopicRetryIsIdempotent(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	cluster.CreateTopic("t", 1)
 	var calls atomic.Int32
@@ -52,7 +52,7 @@ func TestATopicIsDeletedOnceThoughItsAnswerIsLost(t *testing.T) {
 	}
 }
 
-func TestWhoHoldsADeletedTopicsIDIsToldSoThoughTheNameIsBack(t *testing.T) {
+func TestRecreatedTopicRejectsOldID(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 2)
 	ctx := testContext(t)
@@ -84,7 +84,8 @@ func TestWhoHoldsADeletedTopicsIDIsToldSoThoughTheNameIsBack(t *testing.T) {
 	if records, err := cluster.Records("t", 0); err != nil || len(records) != 0 {
 		t.Errorf("the new topic holds %d records, %v", len(records), err)
 	}
-	if _, err := c.AppendOnce(ctx, "t", 0, Record{}); err != nil { // resolves the name anew
+	// AppendOnce resolves the name again.
+	if _, err := c.AppendOnce(ctx, "t", 0, Record{}); err != nil {
 		t.Errorf("an append by name: %v", err)
 	}
 	if err := r.Close(); err != nil {
@@ -92,9 +93,11 @@ func TestWhoHoldsADeletedTopicsIDIsToldSoThoughTheNameIsBack(t *testing.T) {
 	}
 }
 
-func TestAnAppendByNameGoesToTheTopicThatHasItNow(t *testing.T) {
+func TestAppendOnceFindsRecreatedTopic(t *testing.T) {
 	cluster, c := startCluster(t, 2)
-	for partition := range 3 { // the second topic is unknown by its id, the third has too few partitions in what is known
+	// The cached metadata has a stale topic ID in the second iteration, and too few partitions in
+	// the third.
+	for partition := range 3 {
 		cluster.CreateTopic("t", max(2, partition+1))
 		if receipt, err := c.AppendOnce(testContext(t), "t", partition, Record{}); err != nil || receipt.Offset != 0 {
 			t.Errorf("topic %d: %+v, %v", partition+1, receipt, err)
@@ -106,7 +109,7 @@ func TestAnAppendByNameGoesToTheTopicThatHasItNow(t *testing.T) {
 	}
 }
 
-func TestAReaderFromTheStartBeginsAnewWhenItsFirstRecordGoes(t *testing.T) {
+func TestReaderRestartsAfterRetention(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 1)
@@ -117,7 +120,8 @@ func TestAReaderFromTheStartBeginsAnewWhenItsFirstRecordGoes(t *testing.T) {
 	}
 	reads := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if reads++; reads == 2 || reads == 5 { // 1 and 3 begin a stream, 4 brings the first chunk
+		// Calls 1 and 3 open a stream; 4 is the first response.
+		if reads++; reads == 2 || reads == 5 {
 			return clienttest.Truncated
 		}
 		return clienttest.None
@@ -141,7 +145,7 @@ func TestAReaderFromTheStartBeginsAnewWhenItsFirstRecordGoes(t *testing.T) {
 	}
 }
 
-func TestATopicThatDoesNotBeginWhereItWasToIsReported(t *testing.T) {
+func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	ctx := testContext(t)
 	create := func(request byte, offsets ...int64) error {
@@ -159,7 +163,7 @@ func TestATopicThatDoesNotBeginWhereItWasToIsReported(t *testing.T) {
 	if err := create(1); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("the same request without them: %v", err)
 	}
-	cluster.SetPlainOnly(true) // as nodes of the first release are
+	cluster.SetPlainOnly(true) // behave like nodes of the first release
 	if err := create(2, 0, 7); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("a node that ignores them: %v", err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// startAppend begins the span of a batch, if it is sampled.
-func (c *Client) startAppend(topic string, partition uint32, records int) *trace.Span {
+// startAppendSpan starts the span for a batch. It returns nil if the batch is not sampled.
+func (c *Client) startAppendSpan(topic string, partition uint32, records int) *trace.Span {
 	if c.cfg.Tracer == nil {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (c *Client) startAppend(topic string, partition uint32, records int) *trace
 		trace.Number(trace.AttrBatchCount, records))
 }
 
-func endAppend(span *trace.Span, r Receipt, err error) {
+func endAppendSpan(span *trace.Span, r Receipt, err error) {
 	if span == nil {
 		return
 	}
@@ -37,13 +37,13 @@ func endAppend(span *trace.Span, r Receipt, err error) {
 	span.End()
 }
 
-// traceBatch begins the span of a batch that is sent for the first time. Its retries stay in it.
+// traceBatch starts the span for b when b is first sent. Retries belong to the same span.
 func (p *Producer) traceBatch(b *batch) {
 	if b.traced {
 		return
 	}
 	b.traced = true
-	b.span = p.client.startAppend(p.topic, b.lane.partition, b.ack.Records)
+	b.span = p.client.startAppendSpan(p.topic, b.queue.partition, b.ack.Records)
 	b.ack.TraceID = b.span.At().ID()
 }
 
@@ -55,19 +55,19 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	if err != nil {
 		return nil, err
 	}
-	answers, errs := make([]*multiraftv1.GetTraceResponse, len(st.GetNodes())), make([]error, len(st.GetNodes()))
+	responses, errs := make([]*multiraftv1.GetTraceResponse, len(st.GetNodes())), make([]error, len(st.GetNodes()))
 	var wg sync.WaitGroup
 	for i, n := range st.GetNodes() {
 		wg.Go(func() {
-			answer, err := c.rpc.traceAt(ctx, n.GetClientAddr(), id)
-			if answers[i] = answer; err != nil {
+			resp, err := c.rpc.getTrace(ctx, n.GetClientAddr(), id)
+			if responses[i] = resp; err != nil {
 				errs[i] = fmt.Errorf("get spans from node %d: %w", n.GetNodeId(), err)
 			}
 		})
 	}
 	wg.Wait()
 	var found []*multiraftv1.GetTraceResponse
-	for _, a := range answers {
+	for _, a := range responses {
 		if len(a.GetSpans()) > 0 {
 			found = append(found, a)
 		}
@@ -75,7 +75,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	return found, errors.Join(errs...)
 }
 
-func (c *rpcClient) traceAt(ctx context.Context, addr, id string) (*multiraftv1.GetTraceResponse, error) {
+func (c *rpcClient) getTrace(ctx context.Context, addr, id string) (*multiraftv1.GetTraceResponse, error) {
 	conn, err := c.conn(addr)
 	if err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestAConsumerGroupBeginsWithACommitAndIsForgottenWhenNobodyIsInIt(t *testing.T) {
+func TestConsumerGroupCommitAndDelete(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 2)

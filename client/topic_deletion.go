@@ -27,9 +27,9 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err e
 // DeleteTopicKept is like [Client.DeleteTopic], but also returns how long the topic can be
 // undeleted. A duration of 0 means that the deletion is permanent.
 func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, kept time.Duration, err error) {
-	defer c.unary.unresolve(name)
-	id, err = c.onTopic(ctx, name, func(id uint64) (err error) {
-		kept, err = c.rpc.deleteID(ctx, name, id, false)
+	defer c.unary.invalidate(name)
+	id, err = c.withTopicID(ctx, name, func(id uint64) (err error) {
+		kept, err = c.rpc.deleteTopicByID(ctx, name, id, false)
 		return err
 	})
 	return id, kept, err
@@ -39,16 +39,16 @@ func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, k
 // has the name, DeleteTopicNow purges all deleted topics with that name and returns the ID of the
 // most recent one.
 func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, err error) {
-	defer c.unary.unresolve(name)
-	id, err = c.onTopic(ctx, name, func(id uint64) error {
-		_, err := c.rpc.deleteID(ctx, name, id, true)
+	defer c.unary.invalidate(name)
+	id, err = c.withTopicID(ctx, name, func(id uint64) error {
+		_, err := c.rpc.deleteTopicByID(ctx, name, id, true)
 		return err
 	})
 	if !errors.Is(err, UnknownTopic) {
 		return id, err
 	}
 	list, listErr := c.ListDeletedTopics(ctx)
-	if listErr != nil { // nodes of earlier builds do not know the question
+	if listErr != nil { // earlier builds do not implement ListDeletedTopics
 		return id, errors.Join(err, listErr)
 	}
 	found := false
@@ -68,12 +68,12 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 
 // DropDeletedTopic permanently removes the data of a deleted topic, so that it cannot be undeleted.
 func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
-	_, err := c.rpc.deleteID(ctx, fmt.Sprint("with ID ", id), id, true)
+	_, err := c.rpc.deleteTopicByID(ctx, fmt.Sprint("with ID ", id), id, true)
 	return err
 }
 
-func (c *rpcClient) deleteID(ctx context.Context, name string, id uint64, now bool) (kept time.Duration, err error) {
-	lost := false // an attempt may have had its effect
+func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64, now bool) (kept time.Duration, err error) {
+	lost := false // whether a failed attempt may have deleted the topic
 	op := "delete topic " + name
 	err = c.do(ctx, request{op: op, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
@@ -82,7 +82,7 @@ func (c *rpcClient) deleteID(ctx context.Context, name string, id uint64, now bo
 		switch {
 		case err != nil:
 			lost = lost || fromStatus(op, err).maybeStored()
-		case resp.GetWasDeleted() && !lost: // by somebody else
+		case resp.GetWasDeleted() && !lost: // another caller deleted the topic
 			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
 		}
 		return err
@@ -118,23 +118,24 @@ type Undelete struct {
 // no matching deleted topic exists.
 func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.UndeleteTopicResponse, error) {
 	op := "undelete topic " + u.Name
-	if u.ID == 0 { // a repeated request must not meet another one
+	if u.ID == 0 { // resolve the name first, so that a retry cannot restore another topic
 		list, err := c.ListDeletedTopics(ctx)
 		if err != nil {
 			return nil, err
 		}
-		for _, t := range slices.Backward(list.GetTopics()) { // the first one of the name is the latest
+		// The first match in the list is the newest.
+		for _, t := range slices.Backward(list.GetTopics()) {
 			if t.GetName() == u.Name {
 				u.ID = t.GetTopicId()
 			}
 		}
 	}
 	req := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID}, NewName: u.As}
-	if u.ID == 0 { // the node says why there is none
+	if u.ID == 0 { // send the name, so that the node's error explains why nothing matches
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.rpc.do(ctx, request{op: op, timeout: createTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.do(ctx, request{op: op, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
 		return err
 	}})

@@ -12,7 +12,7 @@ import (
 // name.
 func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.ConsumerGroupSummary, error) {
 	var resp *multiraftv1.ListConsumerGroupsResponse
-	err := c.rpc.onConsumers(ctx, "list consumer groups", func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
+	err := c.rpc.callConsumerService(ctx, "list consumer groups", func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
 		resp, err = s.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
 		return err
 	})
@@ -23,7 +23,7 @@ func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.Consume
 // error is [UnknownConsumerGroup] if the consumer group does not exist.
 func (c *Client) DescribeConsumerGroup(ctx context.Context, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	var resp *multiraftv1.DescribeConsumerGroupResponse
-	err := c.rpc.onConsumers(ctx, "describe consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
+	err := c.rpc.callConsumerService(ctx, "describe consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
 		resp, err = s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 		return err
 	})
@@ -37,14 +37,14 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets ...*mu
 }
 
 func (c *rpcClient) commitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) error {
-	return c.onConsumers(ctx, "commit offsets of consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
+	return c.callConsumerService(ctx, "commit offsets of consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.CommitOffsets(ctx, req)
 		return err
 	})
 }
 
 func (c *rpcClient) consumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (resp *multiraftv1.ConsumerHeartbeatResponse, err error) {
-	err = c.onConsumers(ctx, "send heartbeat to consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
+	err = c.callConsumerService(ctx, "send heartbeat to consumer group "+req.GetGroup(), func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
 		resp, err = s.ConsumerHeartbeat(ctx, req)
 		return err
 	})
@@ -54,14 +54,14 @@ func (c *rpcClient) consumerHeartbeat(ctx context.Context, req *multiraftv1.Cons
 // DeleteConsumerGroup deletes a consumer group and its committed offsets. The consumer group must
 // have no members.
 func (c *Client) DeleteConsumerGroup(ctx context.Context, group string) error {
-	return c.rpc.onConsumers(ctx, "delete consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
+	return c.rpc.callConsumerService(ctx, "delete consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
 		return err
 	})
 }
 
-func (c *rpcClient) onConsumers(ctx context.Context, op string, call func(context.Context, multiraftv1.ConsumerServiceClient) error) error {
-	return c.do(ctx, request{op: op, timeout: attemptTimeout, changes: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+func (c *rpcClient) callConsumerService(ctx context.Context, op string, call func(context.Context, multiraftv1.ConsumerServiceClient) error) error {
+	return c.do(ctx, request{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewConsumerServiceClient(conn))
 	}})
 }

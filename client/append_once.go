@@ -16,10 +16,11 @@ import (
 // idempotent: if an attempt may have been stored, AppendOnce returns [OutcomeUnknown] instead of
 // retrying. Use a [Producer] for anything but occasional records.
 func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, records ...Record) (Receipt, error) {
-	receipt, known, err := c.unary.appendTo(ctx, topic, partition, records)
+	receipt, known, err := c.unary.appendByName(ctx, topic, partition, records)
 	if known && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
-		// Another topic may have the name since it was resolved. Nothing was stored.
-		receipt, _, err = c.unary.appendTo(ctx, topic, partition, records)
+		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
+		// stored, so a retry is safe.
+		receipt, _, err = c.unary.appendByName(ctx, topic, partition, records)
 	}
 	return receipt, err
 }
@@ -30,30 +31,31 @@ type unaryAppender struct {
 	topics map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
 }
 
-// appendTo makes one attempt; known = with what was known of the topic from before.
-func (a *unaryAppender) appendTo(ctx context.Context, topic string, partition int, records []Record) (r Receipt, known bool, err error) {
+// appendByName looks up the topic and appends the records. known reports whether it used cached
+// metadata.
+func (a *unaryAppender) appendByName(ctx context.Context, topic string, partition int, records []Record) (r Receipt, known bool, err error) {
 	desc, known, err := a.resolve(ctx, topic)
 	if err != nil {
 		return Receipt{}, false, err
 	}
-	if r, err = a.appendAs(ctx, desc, partition, records); err != nil {
-		a.unresolve(topic)
+	if r, err = a.appendResolved(ctx, desc, partition, records); err != nil {
+		a.invalidate(topic)
 	}
 	return r, known, err
 }
 
-func (a *unaryAppender) appendAs(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
+func (a *unaryAppender) appendResolved(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
-		return Receipt{}, refuse(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", desc.GetName(), len(desc.GetPartitions())-1, partition)
+		return Receipt{}, localError(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", desc.GetName(), len(desc.GetPartitions())-1, partition)
 	}
-	item, err := onceItem(desc, partition, records)
+	item, err := newAppendItem(desc, partition, records)
 	if err != nil {
 		return Receipt{}, err
 	}
-	span := a.client.startAppend(desc.GetName(), uint32(partition), len(records))
+	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records))
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
-	err = a.client.rpc.do(ctx, request{op: "append", node: desc.GetPartitions()[partition].GetLeader(), timeout: answerTimeout, once: true,
+	err = a.client.rpc.do(ctx, request{op: "append", preferredNode: desc.GetPartitions()[partition].GetLeader(), timeout: appendTimeout, atMostOnce: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := appendOnce(ctx, multiraftv1.NewLogServiceClient(conn), item)
 			if e != nil {
@@ -62,16 +64,16 @@ func (a *unaryAppender) appendAs(ctx context.Context, desc *multiraftv1.Describe
 			receipt = r
 			return nil
 		}})
-	endAppend(span, receiptOf(receipt), err)
+	endAppendSpan(span, receiptOf(receipt), err)
 	return receiptOf(receipt), err
 }
 
-func onceItem(desc *multiraftv1.DescribeResponse, partition int, records []Record) (*multiraftv1.AppendItem, error) {
+func newAppendItem(desc *multiraftv1.DescribeResponse, partition int, records []Record) (*multiraftv1.AppendItem, error) {
 	now := time.Now().UnixMilli()
 	stamped := append([]Record(nil), records...)
 	for i := range stamped {
 		if limit := int(desc.GetRecordBytesMax()); limit > 0 && stamped[i].Bytes() > limit {
-			return nil, refuse(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
+			return nil, localError(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
 		}
 		if stamped[i].TimestampMillis == 0 {
 			stamped[i].TimestampMillis = now
@@ -84,7 +86,8 @@ func onceItem(desc *multiraftv1.DescribeResponse, partition int, records []Recor
 	return &multiraftv1.AppendItem{TopicId: desc.GetTopicId(), Partition: uint32(partition), Content: &multiraftv1.AppendItem_Batch{Batch: batch}}, nil
 }
 
-// resolve describes a topic once, until an append fails; known = it was described before.
+// resolve returns the topic's metadata, which stays cached until an append fails. known reports
+// whether the metadata came from the cache.
 func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, known bool, err error) {
 	a.client.mu.Lock()
 	desc = a.topics[topic]
@@ -101,7 +104,7 @@ func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multir
 	return desc, false, nil
 }
 
-func (a *unaryAppender) unresolve(topic string) {
+func (a *unaryAppender) invalidate(topic string) {
 	a.client.mu.Lock()
 	defer a.client.mu.Unlock()
 	delete(a.topics, topic)

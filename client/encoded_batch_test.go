@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// wholeBatches reads to the end, batch by batch.
-func wholeBatches(t *testing.T, r *Reader) (batches [][]byte) {
+// readAllBatches calls NextBatch until io.EOF.
+func readAllBatches(t *testing.T, r *Reader) (batches [][]byte) {
 	t.Helper()
 	for {
 		b, err := r.NextBatch(testContext(t))
@@ -27,9 +27,9 @@ func wholeBatches(t *testing.T, r *Reader) (batches [][]byte) {
 	}
 }
 
-func TestWholeBatchesComeAsTheyAreStoredWhateverFails(t *testing.T) {
+func TestNextBatchResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := filled(t, 3, 2000)
+	cluster, c := startFilledCluster(t, 3, 2000)
 	want := cluster.Batches("t", 0)
 	calls := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
@@ -39,7 +39,7 @@ func TestWholeBatchesComeAsTheyAreStoredWhateverFails(t *testing.T) {
 		return clienttest.None
 	})
 	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
-	got := wholeBatches(t, r)
+	got := readAllBatches(t, r)
 	if len(got) != want || r.Offset() != 2000 {
 		t.Fatalf("%d batches to offset %d, the partition has %d, to 2000", len(got), r.Offset(), want)
 	}
@@ -62,8 +62,8 @@ func TestWholeBatchesComeAsTheyAreStoredWhateverFails(t *testing.T) {
 	}
 }
 
-func TestTheFirstWholeBatchMayBeginBeforeWhatWasAskedFor(t *testing.T) {
-	_, c := filled(t, 1, 100)
+func TestNextBatchMayStartBeforeFrom(t *testing.T) {
+	_, c := startFilledCluster(t, 1, 100)
 	r := newTestReader(t, c, ReadConfig{From: Offset(7)})
 	first, err := r.NextBatch(testContext(t))
 	if err != nil {
@@ -75,13 +75,15 @@ func TestTheFirstWholeBatchMayBeginBeforeWhatWasAskedFor(t *testing.T) {
 	}
 }
 
-// someBatches encodes n batches of one to four numbers, as a producer of another cluster would have.
-func someBatches(t *testing.T, n int) (batches [][]byte, records int) {
+// encodeBatches encodes n batches of one to four numbered records, with the producer ID and base
+// offset of another cluster.
+func encodeBatches(t *testing.T, n int) (batches [][]byte, records int) {
 	t.Helper()
 	for i := range n {
 		var rs []Record
 		for range 1 + i%4 {
-			rs = append(rs, Record{Value: fmt.Append(nil, records), TimestampMillis: int64(records)}) // 0 stays 0
+			// AppendBatch must preserve a timestamp of 0.
+			rs = append(rs, Record{Value: fmt.Append(nil, records), TimestampMillis: int64(records)})
 			records++
 		}
 		b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 99, Epoch: 3, Sequence: 1 << 20}, rs)
@@ -94,13 +96,13 @@ func someBatches(t *testing.T, n int) (batches [][]byte, records int) {
 	return batches, records
 }
 
-func TestWholeBatchesAreStoredOnceAndInOrderWhateverFails(t *testing.T) {
+func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
-	cluster.SetFault(faults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+	cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	batches, records := someBatches(t, 100)
+	batches, records := encodeBatches(t, 100)
 	for _, b := range batches {
 		given := bytes.Clone(b)
 		if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
@@ -109,7 +111,7 @@ func TestWholeBatchesAreStoredOnceAndInOrderWhateverFails(t *testing.T) {
 		if !bytes.Equal(given, b) {
 			t.Fatal("the caller's batch was changed")
 		}
-		clear(b) // it was copied
+		clear(b) // AppendBatch must have copied b
 	}
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -117,11 +119,11 @@ func TestWholeBatchesAreStoredOnceAndInOrderWhateverFails(t *testing.T) {
 	wantStored(t, cluster, len(batches), records)
 }
 
-func TestWholeBatchesOfAProducerThatWasForgottenAreStored(t *testing.T) {
+func TestAppendBatchRecoversFromExpiredID(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	batches, records := someBatches(t, 20)
+	batches, records := encodeBatches(t, 20)
 	for i, b := range batches {
 		if i == 10 {
 			if err := p.Flush(testContext(t)); err != nil {
@@ -139,7 +141,7 @@ func TestWholeBatchesOfAProducerThatWasForgottenAreStored(t *testing.T) {
 	wantStored(t, cluster, len(batches), records)
 }
 
-// wantStored wants what someBatches made.
+// wantStored checks that the partition holds exactly the batches from encodeBatches.
 func wantStored(t *testing.T, cluster *clienttest.Cluster, batches, records int) {
 	t.Helper()
 	got, err := cluster.Records("t", 0)
@@ -153,7 +155,7 @@ func wantStored(t *testing.T, cluster *clienttest.Cluster, batches, records int)
 	}
 }
 
-func TestWholeBatchesAndRecordsKeepTheirOrder(t *testing.T) {
+func TestAppendBatchOrderedWithRecords(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{Linger: 1 << 40})
@@ -182,7 +184,7 @@ func TestWholeBatchesAndRecordsKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestABatchThatIsNoneIsRefusedAtOnce(t *testing.T) {
+func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{BufferBytes: 1})
@@ -212,7 +214,7 @@ func TestABatchThatIsNoneIsRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestARequestIDFindsTheTopicThatItCreated(t *testing.T) {
+func TestCreateTopicDedupesByRequestID(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	one, two := [RequestIDBytes]byte{1}, [RequestIDBytes]byte{2}
 	create := func(request [RequestIDBytes]byte) (uint64, error) {

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// unused returns addresses of this host at which nobody listens.
-func unused(t *testing.T, n int) (addrs []string) {
+// unusedAddrs returns n local addresses without a listener.
+func unusedAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for range n {
 		addrs = append(addrs, testkit.Addr(t))
@@ -25,7 +25,7 @@ func unused(t *testing.T, n int) (addrs []string) {
 	return addrs
 }
 
-func open(t *testing.T, cfg Config) *Client {
+func openTestClient(t *testing.T, cfg Config) *Client {
 	t.Helper()
 	c, err := Open(cfg)
 	if err != nil {
@@ -39,9 +39,9 @@ func open(t *testing.T, cfg Config) *Client {
 	return c
 }
 
-func TestACallThatNobodyAnswersSaysWhoWasAskedAndWhatToLookAt(t *testing.T) {
-	addrs := unused(t, 3)
-	c := open(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+func TestUnreachableErrorListsAddresses(t *testing.T) {
+	addrs := unusedAddrs(t, 3)
+	c := openTestClient(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
 	_, err := c.ListTopics(testContext(t))
 	want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
@@ -49,9 +49,9 @@ func TestACallThatNobodyAnswersSaysWhoWasAskedAndWhatToLookAt(t *testing.T) {
 	}
 }
 
-func TestASilenceIsToldOnceInAWhileAndItsEndToo(t *testing.T) {
+func TestOutageIsLoggedPeriodically(t *testing.T) {
 	var log bytes.Buffer
-	c := open(t, Config{Addrs: []string{"a:1", "b:1"}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	c := openTestClient(t, Config{Addrs: []string{"a:1", "b:1"}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	refused := fromStatus("x", status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`))
 	lines := func(want int, last string) {
 		t.Helper()
@@ -60,45 +60,45 @@ func TestASilenceIsToldOnceInAWhileAndItsEndToo(t *testing.T) {
 		}
 	}
 	at := testEpoch
-	c.dir.failed("a:1", at, refused)
-	c.rpc.tell("describe t", at.Add(time.Hour)) // b may answer
+	c.addrs.markFailed("a:1", at, refused)
+	c.rpc.logOutage("describe t", at.Add(time.Hour)) // b has not failed yet
 	lines(0, "")
-	c.dir.failed("b:1", at, refused)
-	c.rpc.tell("describe t", at.Add(silenceToldAfter-1))
+	c.addrs.markFailed("b:1", at, refused)
+	c.rpc.logOutage("describe t", at.Add(outageLogDelay-1))
 	lines(0, "")
-	c.rpc.tell("describe t", at.Add(silenceToldAfter))
+	c.rpc.logOutage("describe t", at.Add(outageLogDelay))
 	lines(1, `call="describe t" for=3s asked="a:1, b:1: connection refused"`)
-	c.rpc.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery-1))
+	c.rpc.logOutage("describe t", at.Add(outageLogDelay+outageLogInterval-1))
 	lines(1, "")
-	c.rpc.tell("describe t", at.Add(silenceToldAfter+silenceToldEvery))
+	c.rpc.logOutage("describe t", at.Add(outageLogDelay+outageLogInterval))
 	lines(2, "")
-	c.dir.succeeded("a:1")
-	c.rpc.tell("", at)
-	c.rpc.tell("", at)
+	c.addrs.markHealthy("a:1")
+	c.rpc.logOutage("", at)
+	c.rpc.logOutage("", at)
 	lines(3, "the cluster is reachable again")
 }
 
-func TestWhoRefusesIsNotSilent(t *testing.T) {
+func TestErrorResponseEndsOutage(t *testing.T) {
 	cluster, c := startCluster(t, 1)
-	c.dir.failed(cluster.Addrs()[0], testEpoch, &Error{})
+	c.addrs.markFailed(cluster.Addrs()[0], testEpoch, &Error{})
 	if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
 		t.Fatal(err)
 	}
-	if since, due, _ := c.dir.news(testEpoch.Add(time.Hour)); !since.IsZero() || due {
+	if since, due, _ := c.addrs.checkOutage(testEpoch.Add(time.Hour)); !since.IsZero() || due {
 		t.Errorf("silent since %v though a node has said that there is no such topic", since)
 	}
 }
 
-func TestAnAddressThatIsNoClientAddressIsNamedAndOthersAreAsked(t *testing.T) {
+func TestNonClientAddressIsSkipped(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	peer := grpc.NewServer() // knows no service of clients
+	peer := grpc.NewServer() // serves no client API, like a peer address
 	go func() { _ = peer.Serve(lis) }()
 	defer peer.Stop()
 	wrong := lis.Addr().String()
-	alone := open(t, Config{Addrs: []string{wrong}})
+	alone := openTestClient(t, Config{Addrs: []string{wrong}})
 	_, err = alone.ListTopics(testContext(t))
 	if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
 		t.Errorf("alone: %v", err)
@@ -108,13 +108,13 @@ func TestAnAddressThatIsNoClientAddressIsNamedAndOthersAreAsked(t *testing.T) {
 	if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
-	for range 4 { // whoever is asked first
-		both := open(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...)})
+	for range 4 { // repeat so that each address is tried first
+		both := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...)})
 		r, err := both.NewReader(testContext(t), "t", ReadConfig{})
 		if err != nil {
 			t.Fatalf("beside a node: %v", err)
 		}
-		r.leader = 0 // as in an election
+		r.leader = 0 // the leader is unknown, as during an election
 		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
 			t.Errorf("read beside a node: %v, %v", rec, err)
 		}
@@ -123,14 +123,14 @@ func TestAnAddressThatIsNoClientAddressIsNamedAndOthersAreAsked(t *testing.T) {
 		}
 	}
 	cluster.StopNode(1)
-	down := open(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+	down := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
 	want := wrong + ": unknown service"
 	if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
 		t.Errorf("beside one that is down: %v, want %q", err, want)
 	}
 }
 
-func TestAReaderGoesOnBehindWhatRetentionTookIfItIsToldTo(t *testing.T) {
+func TestReaderSkipTruncated(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	for i := range 6 {
@@ -151,7 +151,7 @@ func TestAReaderGoesOnBehindWhatRetentionTookIfItIsToldTo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.disconnect() // a slow reader's stream ends, and retention goes on
+		r.disconnect() // simulate a slow reader whose stream ends while retention continues
 		cluster.Truncate("t", 0)
 		cluster.Truncate("t", 0)
 		second, err := r.Next(testContext(t))

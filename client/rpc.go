@@ -1,0 +1,252 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/multiraftd/multiraftd/transport/dial"
+)
+
+// rpcClient holds a Client's connections and makes its unary RPCs, with retries across nodes.
+type rpcClient struct {
+	cfg     *Config
+	addrs   *addressBook
+	binding *clusterBinding
+
+	mu     *sync.Mutex // points to Client.mu
+	conns  map[string]*grpc.ClientConn
+	closed atomic.Bool // written only with mu held
+}
+
+// conn returns the connection to addr, creating it if necessary. The connection may not be
+// established yet.
+func (c *rpcClient) conn(addr string) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed.Load() {
+		return nil, ErrClosed
+	}
+	if conn, ok := c.conns[addr]; ok {
+		return conn, nil
+	}
+	conn, err := dial.Node(addr, slices.Concat(c.dialOptions(), c.cfg.loginOptions(addr), c.cfg.DialOptions)...)
+	if err != nil {
+		return nil, fmt.Errorf("client: cannot connect to %s: %w", addr, err)
+	}
+	c.conns[addr] = conn
+	return conn, nil
+}
+
+func (c *rpcClient) dialOptions() []grpc.DialOption {
+	creds := insecure.NewCredentials()
+	if c.cfg.TLS != nil {
+		creds = credentials.NewTLS(c.cfg.TLS)
+	}
+	return []grpc.DialOption{
+		grpc.WithTransportCredentials(creds),
+		grpc.WithChainUnaryInterceptor(c.binding.unary), grpc.WithChainStreamInterceptor(c.binding.stream),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax), grpc.MaxCallSendMsgSize(responseBytesMax)),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
+		// Use static flow-control windows. To size them dynamically, gRPC sends a ping after each
+		// response, which delays the next record.
+		grpc.WithStaticStreamWindowSize(streamWindowBytes), grpc.WithStaticConnWindowSize(connWindowBytes),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: retryDelayMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectDelayMax},
+			MinConnectTimeout: connectTimeout,
+		}),
+	}
+}
+
+// request describes a unary RPC and how to retry it.
+type request struct {
+	op            string
+	preferredNode uint64        // ID of the node to try first; 0 means any node
+	timeout       time.Duration // limit for one attempt
+	atMostOnce    bool          // do not retry after an attempt that may have taken effect
+	changesState  bool          // the Client must bind to a cluster before sending it
+	call          func(context.Context, *grpc.ClientConn) error
+}
+
+// do tries r on each node in turn and backs off between rounds. It returns when r succeeds or fails
+// permanently, when ctx ends, or when no node has been reachable for Config.UnreachableTimeout.
+func (c *rpcClient) do(ctx context.Context, r request) error {
+	start := time.Now()
+	unreachableSince, logged := start, false
+	for tries := 0; ; tries++ {
+		res := c.tryAllNodes(ctx, r)
+		c.logOutage(r.op, time.Now())
+		if res.done {
+			return res.err
+		}
+		if res.responded {
+			unreachableSince = time.Now()
+			if !logged && time.Since(start) >= outageLogDelay {
+				c.cfg.Logger.Warn("multiraftd: the request was rejected with a temporary error; retrying", "because", res.err)
+				logged = true
+			}
+		} else if t := c.cfg.UnreachableTimeout; t > 0 && time.Since(unreachableSince) >= t {
+			return res.err
+		}
+		if err := sleep(ctx, backoffDelay(tries, retryAfter(res.err, tries))); err != nil {
+			return fmt.Errorf("%w: %w", err, res.err)
+		}
+	}
+}
+
+type roundResult struct {
+	err       error
+	done      bool // err is final; do not retry
+	responded bool // at least one node responded
+}
+
+// tryAllNodes tries r once on each address until it gets a final result. Three kinds of error are
+// final only after all addresses have been tried:
+//
+//   - "Not found" and "denied" errors, because a node may learn of a new topic, user or ACL
+//     slightly later than the node that created it.
+//   - WrongCluster, if no node of this cluster responds. Another cluster may have reused one
+//     address while the other nodes keep running.
+//   - An address that is not a client address, if there is no other address.
+func (c *rpcClient) tryAllNodes(ctx context.Context, r request) roundResult {
+	var res roundResult
+	var missingErr, wrongClusterErr, wrongAddrErr error
+	for _, addr := range c.addrs.order(r.preferredNode, time.Now()) {
+		err := c.attempt(ctx, addr, r)
+		if err == nil {
+			return roundResult{done: true}
+		}
+		var e *Error
+		if !errors.As(err, &e) {
+			return roundResult{err: err, done: true}
+		}
+		switch {
+		case e.Reason == WrongCluster:
+			wrongClusterErr = err
+			continue
+		case e.notClientAddress():
+			wrongAddrErr = err
+			continue
+		}
+		if ctx.Err() != nil && !(r.atMostOnce && e.maybeStored()) {
+			return roundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addrs.explain(e)), done: true}
+		}
+		if !e.unreachable() || !res.responded { // prefer a node's error to a transport failure
+			res.err, res.responded = err, !e.unreachable()
+		}
+		switch {
+		case r.atMostOnce && e.maybeStored():
+			return roundResult{err: unknownOutcome(e), done: true}
+		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.denied():
+			missingErr = err
+		case !e.retriable():
+			return roundResult{err: err, done: true}
+		}
+	}
+	if missingErr != nil {
+		return roundResult{err: missingErr, done: true}
+	}
+	if wrongClusterErr != nil && !res.responded {
+		return roundResult{err: wrongClusterErr, done: true}
+	}
+	if wrongAddrErr != nil && res.err == nil { // there is no other address
+		return roundResult{err: wrongAddrErr, done: true}
+	}
+	if e, ok := res.err.(*Error); ok && !res.responded {
+		res.err = c.addrs.explain(e)
+	}
+	return res
+}
+
+func (c *rpcClient) attempt(ctx context.Context, addr string, r request) error {
+	conn, err := c.conn(addr)
+	if err != nil {
+		return err
+	}
+	actx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	if r.changesState {
+		err = c.binding.bind(actx, conn)
+	}
+	if err == nil {
+		err = r.call(actx, conn)
+	}
+	if err == nil {
+		c.addrs.markHealthy(addr)
+		return nil
+	}
+	var e *Error
+	if !errors.As(err, &e) {
+		e = fromStatus(r.op, err)
+	}
+	switch {
+	// The node is unreachable or too slow, or the address is not one of this cluster's.
+	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.notClientAddress():
+		c.addrs.markFailed(addr, time.Now(), e)
+	case e.Reason != "" && e.Reason != Stopping:
+		c.addrs.markHealthy(addr) // the node is reachable, although it returned an error
+	}
+	if e.notClientAddress() {
+		node := "a node"
+		// Builds without consumer group support return the same error.
+		if strings.Contains(e.Message, "ConsumerService") {
+			node = "a node that supports consumer groups"
+		}
+		e.Message = fmt.Sprintf("%s is not the client address of %s: %s", addr, node, e.Message)
+	}
+	return e
+}
+
+// backoffDelay returns how long to wait after the given number of failures: the delay that the node
+// requested, or else an exponential backoff. Jitter keeps many clients from retrying at the same
+// time.
+func backoffDelay(failures int, requested time.Duration) time.Duration {
+	d := retryDelayMax
+	if shift := min(failures, 10); retryDelayMin<<shift < d {
+		d = retryDelayMin << shift
+	}
+	if requested > 0 {
+		d = min(requested, retryAfterMax)
+	}
+	return d + rand.N(d/4+1)
+}
+
+func retryAfter(err error, failures int) time.Duration {
+	var e *Error
+	if errors.As(err, &e) {
+		return e.retryDelay(failures)
+	}
+	return 0
+}
+
+// retryDelay returns the delay that the node requested. For Overloaded the delay doubles with each
+// failure, because a rejected request costs the node and the network as much as an accepted one.
+func (e *Error) retryDelay(failures int) time.Duration {
+	if e.Reason != Overloaded {
+		return e.RetryAfter
+	}
+	return min(e.RetryAfter<<min(max(failures, 0), 10), max(e.RetryAfter, overloadDelayMax))
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

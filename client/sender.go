@@ -1,0 +1,190 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// appendSender sends append items to one node for one Producer. The Producer calls it with its lock
+// held, and the sender reports results without holding that lock.
+type appendSender interface {
+	// send queues an item and never blocks. The Producer's window limits the number of items.
+	send(*multiraftv1.AppendItem)
+	// address returns the node's client address.
+	address() string
+	// stop shuts down the sender and cancels its RPCs.
+	stop()
+}
+
+// appendResult is a node's response to one item: either a receipt or an error.
+type appendResult struct {
+	requestID uint64
+	receipt   *multiraftv1.Receipt
+	err       *Error
+}
+
+// resultHandler receives the results of an appendSender. Producer implements it.
+type resultHandler interface {
+	handleResults(sender appendSender, results []appendResult)
+	// handleSenderFailure is called when sender has stopped. e applies to every item that has no
+	// result yet.
+	handleSenderFailure(sender appendSender, e *Error)
+}
+
+// streamSender is an appendSender that uses one Append stream and ends with it. It sends all queued
+// items in one message, so a slow stream results in larger messages instead of more.
+type streamSender struct {
+	addr    string
+	handler resultHandler
+	ctx     context.Context
+	cancel  context.CancelFunc
+
+	mu      sync.Mutex
+	pending []*multiraftv1.AppendItem
+	wake    chan struct{} // signals that pending is not empty; capacity 1
+}
+
+func newStreamSender(parent context.Context, conn *grpc.ClientConn, addr string, handler resultHandler, wg *sync.WaitGroup) *streamSender {
+	ctx, cancel := context.WithCancel(parent)
+	s := &streamSender{addr: addr, handler: handler, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1)}
+	wg.Go(func() { s.run(multiraftv1.NewLogServiceClient(conn), wg) })
+	return s
+}
+
+func (s *streamSender) address() string { return s.addr }
+func (s *streamSender) stop()           { s.cancel() }
+
+func (s *streamSender) send(item *multiraftv1.AppendItem) {
+	s.mu.Lock()
+	s.pending = append(s.pending, item)
+	s.mu.Unlock()
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run opens the stream and sends items until the stream ends. Only Recv returns the reason why a
+// stream ended, so the receiving goroutine reports the failure.
+func (s *streamSender) run(client multiraftv1.LogServiceClient, wg *sync.WaitGroup) {
+	rpc, err := client.Append(s.ctx)
+	if err != nil {
+		e := fromStatus("append", err)
+		e.unsent = true
+		s.handler.handleSenderFailure(s, e)
+		return
+	}
+	wg.Go(func() { s.receive(rpc) })
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.wake:
+		}
+		for items := s.takeItems(); len(items) > 0; items = s.takeItems() {
+			if rpc.Send(&multiraftv1.AppendRequest{Items: items}) != nil {
+				return // the receive goroutine reports the error
+			}
+		}
+	}
+}
+
+// takeItems removes and returns the items for the next message.
+func (s *streamSender) takeItems() []*multiraftv1.AppendItem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, bytes := 0, 0
+	for n < len(s.pending) && (n == 0 || bytes < appendRequestBytesMax) {
+		bytes += proto.Size(s.pending[n])
+		n++
+	}
+	items := s.pending[:n:n]
+	if s.pending = s.pending[n:]; len(s.pending) == 0 {
+		s.pending = nil // let the garbage collector free the sent items
+	}
+	return items
+}
+
+func (s *streamSender) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) {
+	defer s.cancel()
+	for {
+		resp, err := rpc.Recv()
+		if err != nil {
+			s.handler.handleSenderFailure(s, streamError(err))
+			return
+		}
+		results := make([]appendResult, 0, len(resp.GetResults()))
+		for _, r := range resp.GetResults() {
+			o := appendResult{requestID: r.GetRequestId(), receipt: r.GetReceipt()}
+			if o.receipt == nil {
+				o.err = fromItem(r.GetError())
+			}
+			results = append(results, o)
+		}
+		s.handler.handleResults(s, results)
+	}
+}
+
+// streamError converts the error that ended a stream. It clears the reason, so that the items count
+// as possibly stored: their responses may have been lost with the stream. WrongCluster and
+// LoginFailed are kept, because they reject a stream before the node reads any item.
+func streamError(err error) *Error {
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the node closed the stream")
+	}
+	e := fromStatus("append", err)
+	if e.Reason != WrongCluster && e.Reason != LoginFailed {
+		e.Reason = ""
+	}
+	return e
+}
+
+// unarySender is an appendSender that sends each item in its own unary RPC.
+type unarySender struct {
+	addr    string
+	client  multiraftv1.LogServiceClient
+	handler resultHandler
+	wg      *sync.WaitGroup
+	ctx     context.Context
+	cancel  context.CancelFunc
+}
+
+func newUnarySender(parent context.Context, conn *grpc.ClientConn, addr string, handler resultHandler, wg *sync.WaitGroup) *unarySender {
+	ctx, cancel := context.WithCancel(parent)
+	return &unarySender{addr: addr, client: multiraftv1.NewLogServiceClient(conn), handler: handler, wg: wg, ctx: ctx, cancel: cancel}
+}
+
+func (c *unarySender) address() string { return c.addr }
+func (c *unarySender) stop()           { c.cancel() }
+
+// send starts a goroutine for the RPC. There is at most one per partition, because a unary Producer
+// has one batch in flight per partition.
+func (c *unarySender) send(item *multiraftv1.AppendItem) {
+	c.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(c.ctx, appendTimeout)
+		defer cancel()
+		receipt, e := appendOnce(ctx, c.client, item)
+		c.handler.handleResults(c, []appendResult{{requestID: item.GetRequestId(), receipt: receipt, err: e}})
+	})
+}
+
+// appendOnce makes one unary append RPC. If the RPC never got a connection, the error is marked as
+// unsent.
+func appendOnce(ctx context.Context, client multiraftv1.LogServiceClient, item *multiraftv1.AppendItem) (*multiraftv1.Receipt, *Error) {
+	var p peer.Peer
+	resp, err := client.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item}, grpc.Peer(&p))
+	if err == nil {
+		return resp.GetReceipt(), nil
+	}
+	e := fromStatus("append", err)
+	e.unsent = e.unreachable() && p.Addr == nil
+	return nil, e
+}
