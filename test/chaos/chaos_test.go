@@ -14,14 +14,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestScenariosInLittleLoseNothing is `make chaos ARGS="snapshot strangers"` in little: real processes, a stream that is
-// cut and spoilt, a moment of some floods.
-func TestScenariosInLittleLoseNothing(t *testing.T) {
+// This is a small version of `make chaos ARGS="snapshot strangers"` on real processes: a snapshot
+// stream is cut and corrupted, and a few floods run briefly.
+func TestSmallScenariosLoseNothing(t *testing.T) {
 	testkit.Long(t, "builds five programs and floods real processes")
 	bin := t.TempDir()
 	for cgo, what := range [][]string{{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"}, append(buildFlags, "../../cmd/multiraftd")} {
 		build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", bin + "/"}, what...)...)
-		build.Env = append(os.Environ(), fmt.Sprint("CGO_ENABLED=", cgo)) // the race detector needs it
+		// The race detector needs cgo.
+		build.Env = append(os.Environ(), fmt.Sprint("CGO_ENABLED=", cgo))
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("building: %v\n%s", err, out)
 		}
@@ -30,26 +31,26 @@ func TestScenariosInLittleLoseNothing(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	chosen, err := choose([]string{"snapshot", "strangers"})
+	chosen, err := selectScenarios([]string{"snapshot", "strangers"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := run(ctx, options{bin: bin, small: true, partitions: 3, flooding: 100 * time.Millisecond, floods: []string{"headers", "garbage", "refused-frames"}}, chosen); err != nil {
+	if err := run(ctx, options{bin: bin, small: true, partitions: 3, floodTime: 100 * time.Millisecond, floods: []string{"headers", "garbage", "refused-frames"}}, chosen); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestAScenarioThatDoesNotExistIsRefused(t *testing.T) {
-	if _, err := choose([]string{"rolling", "stones"}); err == nil || !strings.Contains(err.Error(), "stones") {
+func TestSelectScenariosRejectsUnknown(t *testing.T) {
+	if _, err := selectScenarios([]string{"rolling", "stones"}); err == nil || !strings.Contains(err.Error(), "stones") {
 		t.Errorf("got %v", err)
 	}
-	if all, err := choose(nil); err != nil || len(all) != len(scenarios) {
+	if all, err := selectScenarios(nil); err != nil || len(all) != len(scenarios) {
 		t.Errorf("got %d scenarios, %v", len(all), err)
 	}
 }
 
-func TestOptionsThatMakeNoSenseAreRefused(t *testing.T) {
-	good := options{partitions: 1, pairs: 1, rounds: 1, groups: 1, idle: 1, flooding: 1, floods: floodKinds}
+func TestOptionsRejectInvalidValues(t *testing.T) {
+	good := options{partitions: 1, restartPairs: 1, rounds: 1, groups: 1, idleTime: 1, floodTime: 1, floods: floodKinds}
 	if err := good.check(); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,7 @@ func TestOptionsThatMakeNoSenseAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheCommandsOfARemedyAreTakenAsPrinted(t *testing.T) {
+func TestCommandsOfExtractsCommands(t *testing.T) {
 	for try, want := range map[string][]string{
 		"restart node 2. If it fails again, replace it: mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3": {
 			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3"},
@@ -79,7 +80,7 @@ func TestTheCommandsOfARemedyAreTakenAsPrinted(t *testing.T) {
 	}
 }
 
-func TestALineThatIsMissingDoubledOrChangedIsFound(t *testing.T) {
+func TestCompareLinesDetectsBadRecords(t *testing.T) {
 	read := func(numbers ...int) *bytes.Buffer {
 		b := new(bytes.Buffer)
 		for _, n := range numbers {
@@ -99,7 +100,7 @@ func TestALineThatIsMissingDoubledOrChangedIsFound(t *testing.T) {
 	}
 }
 
-func TestWhatProcSaysIsRead(t *testing.T) {
+func TestProcReportsCPUAndMemory(t *testing.T) {
 	if d, err := cpuTime(os.Getpid()); err != nil || d < 0 {
 		t.Errorf("got %v, %v", d, err)
 	}
@@ -108,21 +109,22 @@ func TestWhatProcSaysIsRead(t *testing.T) {
 	}
 }
 
-func TestAStopIsPutDownToWhatItTouches(t *testing.T) {
+func TestAttributeStallsByOverlap(t *testing.T) {
 	at := time.Unix(1000, 0)
 	after := func(ms int) time.Time { return at.Add(time.Duration(ms) * time.Millisecond) }
-	restarts := []restart{{ended: after(1000), started: after(2000), back: after(2500)}, {ended: after(3500), started: after(4500), back: after(5000)}}
-	w := attribute([]stop{
-		{Millis: 90, At: after(100)}, {Millis: 30, At: after(2600)}, // calm
-		{Millis: 40, At: after(980)}, {Millis: 50, At: after(4490)}, // at an end, though the second goes on into a start
-		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // at a start
+	restarts := []restartTimes{{signaled: after(1000), started: after(2000), healthy: after(2500)}, {signaled: after(3500), started: after(4500), healthy: after(5000)}}
+	w := attributeStalls([]stall{
+		{Millis: 90, At: after(100)}, {Millis: 30, At: after(2600)}, // outside any restart
+		// During a shutdown; the second one also overlaps a startup.
+		{Millis: 40, At: after(980)}, {Millis: 50, At: after(4490)},
+		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // during a startup
 	}, restarts)
-	if want := (worst{end: 50 * time.Millisecond, start: 70 * time.Millisecond, calm: 90 * time.Millisecond}); w != want {
+	if want := (longestStalls{shutdown: 50 * time.Millisecond, startup: 70 * time.Millisecond, steady: 90 * time.Millisecond}); w != want {
 		t.Errorf("got %v, want %v", w, want)
 	}
 }
 
-func TestTheMedianOfAnEvenNumberIsInTheMiddle(t *testing.T) {
+func TestMedianOfEvenCount(t *testing.T) {
 	if m := median([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
 		t.Errorf("got %v", m)
 	}

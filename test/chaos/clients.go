@@ -17,16 +17,18 @@ const (
 	clientsPartitions = 6
 	clientsProducers  = 3
 	clientsConsumers  = 2
-	clientsPadding    = 200     // bytes of a record, beside its numbers
-	clientsQuota      = "100kB" // a second on each node; the producers want several times as much
-	// The first producer restarts its sequences after so many records in each partition. It flushes
-	// each, so the partition has forgotten its first batch, which a new one could not be told from.
-	clientsRestartIn = 50
+	clientsPadding    = 200 // filler bytes per record
+	// Per second and node; the producers try to send several times as much.
+	clientsQuota = "100kB"
+	// The first producer restarts its sequence numbers after this many records per partition. It
+	// flushes each record, so by then the partition no longer remembers its first batch, and cannot
+	// mistake the new first batch for a duplicate.
+	sequenceRestartRecords = 50
 )
 
-// clients runs unmodified franz-go clients through leader transfers, kills and a produce quota. The
-// producers are idempotent, and the consumers may not reset their offsets.
-func clients(ctx context.Context, st *stage) (figures string, err error) {
+// runClients runs unmodified franz-go clients through leader transfers, kills and a produce quota.
+// The producers are idempotent, and the consumers may not reset their offsets.
+func runClients(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, addrs, err := st.newKafkaCluster()
 	if err != nil {
 		return "", err
@@ -44,17 +46,17 @@ func clients(ctx context.Context, st *stage) (figures string, err error) {
 	defer consuming.Wait()
 	defer cancel(nil)
 	for id := range clientsProducers {
-		producing.Go(func() { failWith(cancel, t.produce(ctx, id)) })
+		producing.Go(func() { cancelOnError(cancel, t.produce(ctx, id)) })
 	}
 	for id := range clientsConsumers {
-		consuming.Go(func() { failWith(cancel, t.consume(ctx, id)) })
+		consuming.Go(func() { cancelOnError(cancel, t.consume(ctx, id)) })
 	}
 	for round := 0; round < st.rounds && ctx.Err() == nil; round++ {
-		failWith(cancel, c.disturb(ctx, round))
+		cancelOnError(cancel, c.disturb(ctx, round))
 	}
 	t.stop.Store(true)
 	producing.Wait()
-	if err := until(ctx, "the consumers have every acknowledged record", t.complete); err != nil || ctx.Err() != nil {
+	if err := waitUntil(ctx, "the consumers have every acknowledged record", t.allConsumed); err != nil || ctx.Err() != nil {
 		return "", errors.Join(context.Cause(ctx), err)
 	}
 	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: 0 lost, duplicated, reordered or skipped; "+
@@ -62,13 +64,14 @@ func clients(ctx context.Context, st *stage) (figures string, err error) {
 		t.acknowledged.Load(), clientsProducers, clientsConsumers, st.rounds*clientsPartitions, st.rounds, (st.rounds+1)/2, t.restarts.Load()), nil
 }
 
-func failWith(cancel context.CancelCauseFunc, err error) {
+func cancelOnError(cancel context.CancelCauseFunc, err error) {
 	if err != nil {
 		cancel(err)
 	}
 }
 
-// disturb moves every partition's leader and then kills a node. Every other round has a quota.
+// disturb transfers every partition's leadership and then kills and restarts a node. Every other
+// round has a quota.
 func (c *cluster) disturb(ctx context.Context, round int) error {
 	if _, err := c.ctl(ctx, "user", "quota", "--all", "--append", []string{clientsQuota, "1GB"}[round%2]); err != nil {
 		return err
@@ -87,14 +90,14 @@ func (c *cluster) disturb(ctx context.Context, round int) error {
 	if _, err := c.Kill(victim); err != nil {
 		return err
 	}
-	if err := errors.Join(pause(ctx, consumersDown), c.Start(victim)); err != nil {
+	if err := errors.Join(pause(ctx, nodeDowntime), c.Start(victim)); err != nil {
 		return err
 	}
-	return errors.Join(c.healthy(ctx), pause(ctx, time.Second))
+	return errors.Join(c.waitHealthy(ctx), pause(ctx, time.Second))
 }
 
-// traffic is what the clients have written and read. Each producer numbers its records in each
-// partition from 0, so a consumer can tell a lost, duplicated or reordered one.
+// traffic counts the records that the clients have written and read. Each producer numbers its
+// records in each partition from 0, so a consumer can detect a lost, duplicated or reordered one.
 type traffic struct {
 	addrs                  []string
 	stop                   atomic.Bool
@@ -102,7 +105,7 @@ type traffic struct {
 	consumed               [clientsConsumers]atomic.Int64
 }
 
-func (t *traffic) complete() (bool, error) {
+func (t *traffic) allConsumed() (bool, error) {
 	for i := range t.consumed {
 		if t.consumed[i].Load() != t.acknowledged.Load() {
 			return false, nil
@@ -129,7 +132,7 @@ func (t *traffic) produce(ctx context.Context, id int) error {
 				done(r, err)
 			})
 		}
-		if id == 0 && cl.Flush(ctx) == nil && n%clientsRestartIn == clientsRestartIn-1 {
+		if id == 0 && cl.Flush(ctx) == nil && n%sequenceRestartRecords == sequenceRestartRecords-1 {
 			cl.PurgeTopicsFromClient(clientsTopic)
 			t.restarts.Add(1)
 		}

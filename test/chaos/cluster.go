@@ -19,14 +19,14 @@ const (
 	healthWaitMax = 90 * time.Second
 )
 
-// cluster is a localcluster that is asked through mrctl.
+// cluster wraps a localcluster.Cluster with queries and operations that run mrctl.
 type cluster struct {
 	*localcluster.Cluster
 	dir string
 }
 
-// newCluster makes one for nodes and joiners that has not been started.
-func (st *stage) newCluster(nodes, joiners int, flags ...string) (*cluster, error) {
+// newCluster returns an unstarted cluster, with ports for joiners additional nodes.
+func (st *scenarioEnv) newCluster(nodes, joiners int, flags ...string) (*cluster, error) {
 	c, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: nodes, Joiners: joiners, Flags: flags})
 	if err != nil {
 		return nil, err
@@ -34,8 +34,8 @@ func (st *stage) newCluster(nodes, joiners int, flags ...string) (*cluster, erro
 	return &cluster{c, st.dir}, nil
 }
 
-// newKafkaCluster makes a cluster of three nodes with Kafka listeners, and returns their addresses.
-func (st *stage) newKafkaCluster() (c *cluster, addrs []string, err error) {
+// newKafkaCluster returns an unstarted three-node cluster and its Kafka listener addresses.
+func (st *scenarioEnv) newKafkaCluster() (c *cluster, addrs []string, err error) {
 	port, err := localcluster.FreePorts(3)
 	if err != nil {
 		return nil, nil, err
@@ -52,21 +52,21 @@ func (st *stage) newKafkaCluster() (c *cluster, addrs []string, err error) {
 	return &cluster{l, st.dir}, addrs, nil
 }
 
-// start starts all nodes but the joiners, and waits for health.
+// start starts all nodes except the joiners, and waits until the cluster is healthy.
 func (c *cluster) start(ctx context.Context) error {
 	if err := c.StartAll(); err != nil {
 		return err
 	}
-	return c.healthy(ctx)
+	return c.waitHealthy(ctx)
 }
 
-func (c *cluster) healthy(ctx context.Context) error {
+func (c *cluster) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
 	return c.Healthy(ctx)
 }
 
-// close ends the nodes; err stands if it is set.
+// close kills the nodes, and stores the result in *err unless that already holds an error.
 func (c *cluster) close(err *error) {
 	if closed := c.Close(); *err == nil {
 		*err = closed
@@ -75,12 +75,12 @@ func (c *cluster) close(err *error) {
 
 // ctl runs mrctl, which must succeed, and returns its stdout.
 func (c *cluster) ctl(ctx context.Context, args ...string) (string, error) {
-	out, err := c.ctlCode(ctx, 0, args...)
+	out, err := c.ctlExpectExit(ctx, 0, args...)
 	return string(out), err
 }
 
-// ctlCode runs mrctl, which must end with one code, and returns its stdout.
-func (c *cluster) ctlCode(ctx context.Context, code int, args ...string) ([]byte, error) {
+// ctlExpectExit runs mrctl, which must exit with the given code, and returns its stdout.
+func (c *cluster) ctlExpectExit(ctx context.Context, code int, args ...string) ([]byte, error) {
 	cmd := c.Ctl(ctx, args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -91,9 +91,9 @@ func (c *cluster) ctlCode(ctx context.Context, code int, args ...string) ([]byte
 	return out, fmt.Errorf("mrctl %s: %v, not exit %d: %s%s", strings.Join(args, " "), err, code, out, stderr.Bytes())
 }
 
-// ask runs mrctl with -o json and decodes what it prints.
-func (c *cluster) ask(ctx context.Context, into any, args ...string) error {
-	out, err := c.ctlCode(ctx, 0, append(args, "-o", "json")...)
+// ctlJSON runs mrctl with -o json and decodes its output.
+func (c *cluster) ctlJSON(ctx context.Context, into any, args ...string) error {
+	out, err := c.ctlExpectExit(ctx, 0, append(args, "-o", "json")...)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (c *cluster) ask(ctx context.Context, into any, args ...string) error {
 	return nil
 }
 
-type partition struct {
+type partitionInfo struct {
 	Partition     int    `json:"partition"`
 	Group         uint64 `json:"group"`
 	Leader        int    `json:"leader"`
@@ -114,13 +114,13 @@ type partition struct {
 	LogStart      int64  `json:"log_start"`
 }
 
-func (c *cluster) describe(ctx context.Context, topic string) ([]partition, error) {
-	var d struct{ Partitions []partition }
-	err := c.ask(ctx, &d, "topic", "describe", topic)
+func (c *cluster) describe(ctx context.Context, topic string) ([]partitionInfo, error) {
+	var d struct{ Partitions []partitionInfo }
+	err := c.ctlJSON(ctx, &d, "topic", "describe", topic)
 	return d.Partitions, err
 }
 
-type status struct {
+type clusterStatus struct {
 	MetadataLeader int `json:"metadata_leader"`
 	Nodes          []struct {
 		ID       int
@@ -132,17 +132,17 @@ type status struct {
 	Leaderless []uint64
 }
 
-func (c *cluster) status(ctx context.Context) (s status, err error) {
-	err = c.ask(ctx, &s, "cluster", "status")
+func (c *cluster) status(ctx context.Context) (s clusterStatus, err error) {
+	err = c.ctlJSON(ctx, &s, "cluster", "status")
 	return s, err
 }
 
-// until asks until the answer is yes. An error ends it.
-func until(ctx context.Context, what string, yes func() (bool, error)) error {
+// waitUntil polls done until it returns true or an error, or until ctx is done.
+func waitUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		ok, err := yes()
+		ok, err := done()
 		if err != nil || ok {
 			return err
 		}
@@ -154,7 +154,7 @@ func until(ctx context.Context, what string, yes func() (bool, error)) error {
 	}
 }
 
-// pause waits.
+// pause sleeps for d or until ctx is done.
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -166,16 +166,17 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// onlyOn waits until every partition of a topic has exactly these many replicas, no learner, and all on nodes.
-func (c *cluster) onlyOn(ctx context.Context, topic string, replicas int, nodes ...int) error {
-	var last []partition
-	err := until(ctx, fmt.Sprintf("topic %s has %d replicas of each partition on nodes %v", topic, replicas, nodes), func() (bool, error) {
+// waitPlacement waits until every partition of the topic has a leader, no learners, and exactly the
+// given number of replicas, all on the given nodes.
+func (c *cluster) waitPlacement(ctx context.Context, topic string, replicas int, nodes ...int) error {
+	var last []partitionInfo
+	err := waitUntil(ctx, fmt.Sprintf("topic %s has %d replicas of each partition on nodes %v", topic, replicas, nodes), func() (bool, error) {
 		parts, err := c.describe(ctx, topic)
 		if err != nil {
 			return false, err
 		}
 		last = parts
-		return !slices.ContainsFunc(parts, func(p partition) bool {
+		return !slices.ContainsFunc(parts, func(p partitionInfo) bool {
 			return len(p.Replicas) != replicas || len(p.Learners) > 0 || p.Leader == 0 ||
 				slices.ContainsFunc(p.Replicas, func(n int) bool { return !slices.Contains(nodes, n) })
 		}), nil
@@ -186,14 +187,13 @@ func (c *cluster) onlyOn(ctx context.Context, topic string, replicas int, nodes 
 	return nil
 }
 
-func commas(ids []int) string {
+func joinIDs(ids []int) string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint(ids), " ", ","), "[]")
 }
 
-// waitLog waits until a node's log says something.
+// waitLog waits until the end of a node's log contains the text what.
 func (c *cluster) waitLog(ctx context.Context, id int, what string) error {
-	return until(ctx, fmt.Sprintf("node %d logs %q", id, what), func() (bool, error) { return strings.Contains(c.Tail(id), what), nil })
+	return waitUntil(ctx, fmt.Sprintf("node %d logs %q", id, what), func() (bool, error) { return strings.Contains(c.Tail(id), what), nil })
 }
 
-// seconds is for people.
-func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
+func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

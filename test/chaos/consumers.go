@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	consumersTopic    = "shared"
-	consumersCount    = 6
-	consumersRate     = 2000            // records a second, over all partitions
-	consumersDown     = 2 * time.Second // a node stays away
-	consumersMemberIn = 3               // every so many rounds a member is killed too
+	consumersTopic   = "shared"
+	consumersCount   = 6
+	consumersRate    = 2000            // records per second, over all partitions
+	nodeDowntime     = 2 * time.Second // how long a killed node stays down
+	memberKillRounds = 3               // a member is also killed every this many rounds
 )
 
-// consumers has a group read what is written meanwhile, while the node that coordinates it, and leads a third of the partitions, is
-// killed again and again, and members too.
-func consumers(ctx context.Context, st *stage) (figures string, err error) {
-	return withReaders(ctx, st, func(c *cluster, g *readerGroup) (string, error) { return g.survive(ctx, c, st) })
+// runConsumers has a consumer group read a topic that is being written, while its coordinator is
+// killed repeatedly. That node also leads a third of the partitions. Some members are killed too.
+func runConsumers(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) { return g.runKillRounds(ctx, c, st) })
 }
 
-// withReaders starts a cluster, and a group of the classic protocol that reads a topic, and ends them when what is to happen to them
-// has happened.
-func withReaders(ctx context.Context, st *stage, happens func(*cluster, *readerGroup) (string, error)) (figures string, err error) {
+// withConsumerGroup starts a cluster and a classic-protocol consumer group that reads a topic,
+// calls body, and then stops both.
+func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster, *consumerGroup) (string, error)) (result string, err error) {
 	c, addrs, err := st.newKafkaCluster()
 	if err != nil {
 		return "", err
@@ -45,29 +45,29 @@ func withReaders(ctx context.Context, st *stage, happens func(*cluster, *readerG
 	if _, err := c.ctl(ctx, "topic", "create", consumersTopic, "--partitions", fmt.Sprint(st.partitions*2), "--replicas", "3"); err != nil {
 		return "", err
 	}
-	g := &readerGroup{addrs: strings.Join(addrs, ","), readings: newReadings(st.partitions * 2), members: map[int]*exec.Cmd{}, protocol: classicProtocol}
-	defer g.end()
+	g := &consumerGroup{addrs: strings.Join(addrs, ","), checker: newReadChecker(st.partitions * 2), members: map[int]*exec.Cmd{}, protocol: classicProtocol}
+	defer g.killAll()
 	for range consumersCount {
-		if err := g.add(); err != nil {
+		if err := g.addMember(); err != nil {
 			return "", err
 		}
 	}
-	return happens(c, g)
+	return body(c, g)
 }
 
-// readerGroup are the members that live.
-type readerGroup struct {
-	addrs    string
-	readings *readings
-	members  map[int]*exec.Cmd
-	born     int
-	protocol string // of those who are born
-	reading  sync.WaitGroup
+// consumerGroup manages the running member processes of a consumer group.
+type consumerGroup struct {
+	addrs         string
+	checker       *readChecker
+	members       map[int]*exec.Cmd
+	started       int
+	protocol      string // group protocol for new members
+	outputReaders sync.WaitGroup
 }
 
-func (g *readerGroup) add() error {
+func (g *consumerGroup) addMember() error {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), readerEnv+"="+g.addrs+" "+consumersTopic+" "+g.protocol), os.Stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), memberEnv+"="+g.addrs+" "+consumersTopic+" "+g.protocol), os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -75,39 +75,39 @@ func (g *readerGroup) add() error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting a member: %w", err)
 	}
-	g.born++
-	id := g.born
+	g.started++
+	id := g.started
 	g.members[id] = cmd
-	g.reading.Go(func() {
+	g.outputReaders.Go(func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			g.readings.note(id, lines.Text())
+			g.checker.handleLine(id, lines.Text())
 		}
 	})
 	return nil
 }
 
-// kill ends the oldest member, which says nothing to the others.
-func (g *readerGroup) kill() error {
-	id, cmd := g.oldest()
+// kill kills the oldest member, so it does not leave the group cleanly.
+func (g *consumerGroup) kill() error {
+	id, cmd := g.popOldest()
 	progress("member %d is killed", id)
 	if err := cmd.Process.Kill(); err != nil {
 		return err
 	}
-	_ = cmd.Wait() // it was killed
+	_ = cmd.Wait() // The error only reports the kill.
 	return nil
 }
 
-// dismiss has the oldest member leave the group.
-func (g *readerGroup) dismiss() error {
-	id, cmd := g.oldest()
+// stopOldest makes the oldest member leave the group cleanly.
+func (g *consumerGroup) stopOldest() error {
+	id, cmd := g.popOldest()
 	progress("member %d leaves", id)
 	return errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
 }
 
-// oldest is taken from the members.
-func (g *readerGroup) oldest() (id int, cmd *exec.Cmd) {
-	id = g.born
-	for other := range g.members { // the smallest: the order does not matter
+// popOldest removes the oldest member from g.members and returns it.
+func (g *consumerGroup) popOldest() (id int, cmd *exec.Cmd) {
+	id = g.started
+	for other := range g.members { // The order does not affect the minimum.
 		id = min(id, other)
 	}
 	cmd = g.members[id]
@@ -115,44 +115,44 @@ func (g *readerGroup) oldest() (id int, cmd *exec.Cmd) {
 	return id, cmd
 }
 
-func (g *readerGroup) end() {
+func (g *consumerGroup) killAll() {
 	for len(g.members) > 0 {
 		if err := g.kill(); err != nil {
 			progress("%v", err)
 			return
 		}
 	}
-	g.reading.Wait()
+	g.outputReaders.Wait()
 }
 
-// survive kills, while there is something to read.
-func (g *readerGroup) survive(ctx context.Context, c *cluster, st *stage) (string, error) {
-	total, err := g.readOn(ctx, st, func(cl *kgo.Client) error {
+// runKillRounds runs all rounds of kills while records are produced, and returns the result line.
+func (g *consumerGroup) runKillRounds(ctx context.Context, c *cluster, st *scenarioEnv) (string, error) {
+	total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {
 		for round := 1; round <= st.rounds; round++ {
-			if err := g.round(ctx, c, cl, round); err != nil {
+			if err := g.killCoordinator(ctx, c, cl, round); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	r := g.readings
+	r := g.checker
 	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-		consumersCount, len(r.partitions), st.rounds, g.born-consumersCount, total, r.records-total, r.longest.Round(time.Millisecond), r.standstill.Round(time.Millisecond)), err
+		consumersCount, len(r.partitions), st.rounds, g.started-consumersCount, total, r.records-total, r.longestStall.Round(time.Millisecond), r.partitionStall.Round(time.Millisecond)), err
 }
 
-// readOn writes while something happens, and wants everything to have been read in the end.
-func (g *readerGroup) readOn(ctx context.Context, st *stage, happens func(*kgo.Client) error) (total int64, err error) {
+// produceDuring produces records while body runs, and then waits until the group has read them all.
+func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error) (total int64, err error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.addrs, ",")...), kgo.DefaultProduceTopic(consumersTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return 0, err
 	}
 	defer cl.Close()
-	w := &writing{cl: cl, written: make([]int64, st.partitions*2)}
+	w := &offsetProducer{cl: cl, written: make([]int64, st.partitions*2)}
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	var done sync.WaitGroup
 	done.Go(func() { w.run(writing) })
-	if err := happens(cl); err != nil {
+	if err := body(cl); err != nil {
 		return 0, err
 	}
 	stop()
@@ -160,8 +160,8 @@ func (g *readerGroup) readOn(ctx context.Context, st *stage, happens func(*kgo.C
 	if err := errors.Join(cl.Flush(ctx), w.err()); err != nil {
 		return 0, err
 	}
-	err = until(ctx, "everything is read", func() (bool, error) {
-		read, err := g.readings.state()
+	err = waitUntil(ctx, "everything is read", func() (bool, error) {
+		read, err := g.checker.state()
 		for p, n := range read {
 			if n < w.written[p] {
 				return false, err
@@ -169,13 +169,14 @@ func (g *readerGroup) readOn(ctx context.Context, st *stage, happens func(*kgo.C
 		}
 		return true, err
 	})
-	_, wrong := g.readings.state()
+	_, wrong := g.checker.state()
 	return w.acked.Load(), errors.Join(err, wrong)
 }
 
-// round kills the node that coordinates the group, and now and then a member.
-func (g *readerGroup) round(ctx context.Context, c *cluster, cl *kgo.Client, round int) error {
-	if err := pause(ctx, consumersDown); err != nil {
+// killCoordinator kills and restarts the group's coordinator node. In some rounds it also replaces
+// a member.
+func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo.Client, round int) error {
+	if err := pause(ctx, nodeDowntime); err != nil {
 		return err
 	}
 	id, err := coordinatorNode(ctx, cl)
@@ -186,28 +187,28 @@ func (g *readerGroup) round(ctx context.Context, c *cluster, cl *kgo.Client, rou
 	if _, err := c.Kill(id); err != nil {
 		return err
 	}
-	if round%consumersMemberIn == 0 {
-		if err := errors.Join(g.kill(), g.add()); err != nil {
+	if round%memberKillRounds == 0 {
+		if err := errors.Join(g.kill(), g.addMember()); err != nil {
 			return err
 		}
 	}
-	if err := pause(ctx, consumersDown); err != nil {
+	if err := pause(ctx, nodeDowntime); err != nil {
 		return err
 	}
 	if err := c.Start(id); err != nil {
 		return err
 	}
-	if err := c.healthy(ctx); err != nil {
+	if err := c.waitHealthy(ctx); err != nil {
 		return err
 	}
 	back := time.Now()
-	return until(ctx, "all partitions are read again", func() (bool, error) { return g.readings.allSince(back) })
+	return waitUntil(ctx, "all partitions are read again", func() (bool, error) { return g.checker.allReadSince(back) })
 }
 
 func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
-	err = until(ctx, "the group has a coordinator", func() (bool, error) {
+	err = waitUntil(ctx, "the group has a coordinator", func() (bool, error) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = readersGroup, []string{readersGroup}
+		req.CoordinatorKey, req.CoordinatorKeys = memberGroup, []string{memberGroup}
 		resp, err := cl.Request(ctx, req)
 		if err != nil {
 			return false, err
@@ -222,22 +223,23 @@ func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 	return id, err
 }
 
-// writing writes records whose value is their offset: nobody else writes, and none is doubled.
-type writing struct {
+// offsetProducer produces records whose value is their expected offset. The two match as long as it
+// is the only producer and no record is duplicated.
+type offsetProducer struct {
 	cl      *kgo.Client
-	written []int64 // by partition
+	written []int64 // records produced, by partition
 	acked   atomic.Int64
 	mu      sync.Mutex
 	failed  error
 }
 
-func (w *writing) run(ctx context.Context) {
+func (w *offsetProducer) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second / 100)
 	defer tick.Stop()
 	for p := 0; ; {
 		for range consumersRate / 100 {
 			p = (p + 1) % len(w.written)
-			w.cl.Produce(context.Background(), &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.written[p])}, w.told)
+			w.cl.Produce(context.Background(), &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.written[p])}, w.onProduced)
 			w.written[p]++
 		}
 		select {
@@ -248,7 +250,7 @@ func (w *writing) run(ctx context.Context) {
 	}
 }
 
-func (w *writing) told(r *kgo.Record, err error) {
+func (w *offsetProducer) onProduced(r *kgo.Record, err error) {
 	if err == nil && string(r.Value) != fmt.Sprint(r.Offset) {
 		err = fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset)
 	}
@@ -261,7 +263,7 @@ func (w *writing) told(r *kgo.Record, err error) {
 	w.acked.Add(1)
 }
 
-func (w *writing) err() error {
+func (w *offsetProducer) err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failed

@@ -14,35 +14,36 @@ import (
 )
 
 const (
-	controllerPartitions = 6
-	controllerRate       = 3000 // records of 1 KiB per second
-	controllerReplace    = 6 * time.Second
-	controllerData       = 3 * time.Second // of load come first: so much has to be moved that it takes its time
+	controllerPartitions   = 6
+	controllerRate         = 3000 // records of 1 KiB per second
+	controllerReplaceAfter = 6 * time.Second
+	controllerWarmup       = 3 * time.Second // load before the moves, so that they take a while
 )
 
-// regency is a cluster whose controller is killed in the middle of whatever it does, by the end of its node.
-type regency struct {
+// controllerKiller runs operations on a cluster and kills the controller's node during each.
+type controllerKiller struct {
 	*cluster
-	topic string
-	said  []string // figures
+	topic   string
+	results []string // parts of the result line
 }
 
-// controller lets nodes join, partitions move, a node be drained, one be replaced and a follower be filled, and kills
-// the node that leads the metadata group, and so runs the controller, in the middle of each.
-func controller(ctx context.Context, st *stage) (string, error) {
-	members, err := st.reign(ctx, "members", 3, 3, controllerReplace, (*regency).changes)
+// runController runs joins, partition moves, a drain, a node replacement and a snapshot transfer.
+// During each it kills the metadata leader, which runs the controller.
+func runController(ctx context.Context, st *scenarioEnv) (string, error) {
+	members, err := st.withControllerKiller(ctx, "members", 3, 3, controllerReplaceAfter, (*controllerKiller).changeMembership)
 	if err != nil {
 		return "", err
 	}
-	// A follower that stays away for so long would be replaced there.
-	filled, err := st.reign(ctx, "snapshot", 5, 0, 0, (*regency).fills)
+	// The snapshot needs its own cluster, because the first one would replace a follower that stays
+	// down this long.
+	filled, err := st.withControllerKiller(ctx, "snapshot", 5, 0, 0, (*controllerKiller).installSnapshot)
 	return "the controller's node killed with -9 in the middle: " + members + "; " + filled, err
 }
 
-// reign gives a cluster in a folder of its own to an act.
-func (st *stage) reign(ctx context.Context, folder string, nodes, joiners int, replaceAfter time.Duration, act func(*regency, context.Context) error) (said string, err error) {
+// withControllerKiller starts a cluster in a subdirectory, runs act on it, and returns the results.
+func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, nodes, joiners int, replaceAfter time.Duration, act func(*controllerKiller, context.Context) error) (result string, err error) {
 	own := *st
-	own.dir = filepath.Join(st.dir, folder)
+	own.dir = filepath.Join(st.dir, subdir)
 	if err := os.Mkdir(own.dir, 0o755); err != nil {
 		return "", fmt.Errorf("making a scratch folder: %w", err)
 	}
@@ -51,21 +52,21 @@ func (st *stage) reign(ctx context.Context, folder string, nodes, joiners int, r
 		return "", err
 	}
 	defer c.close(&err)
-	r := &regency{cluster: c, topic: "kept"}
+	r := &controllerKiller{cluster: c, topic: "kept"}
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
 	err = act(r, ctx)
-	return strings.Join(r.said, ", "), err
+	return strings.Join(r.results, ", "), err
 }
 
-// changes is all that the controller does, under load.
-func (r *regency) changes(ctx context.Context) error {
+// changeMembership runs every kind of controller operation, under load.
+func (r *controllerKiller) changeMembership(ctx context.Context) error {
 	l, err := r.startLoad(ctx, r.topic, controllerPartitions, "--size", "1024", "--rate", fmt.Sprint(controllerRate), "--window", "65536")
 	if err != nil {
 		return err
 	}
-	for _, act := range []func(*regency, context.Context) error{(*regency).joins, (*regency).moves, (*regency).drains, (*regency).replaces} {
+	for _, act := range []func(*controllerKiller, context.Context) error{(*controllerKiller).joinNodes, (*controllerKiller).movePartitions, (*controllerKiller).drainNode, (*controllerKiller).replaceDeadNode} {
 		if err := act(r, ctx); err != nil {
 			return err
 		}
@@ -74,23 +75,23 @@ func (r *regency) changes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.said = append(r.said, fmt.Sprintf("%d records verified, 0 missing, doubled, changed or reordered, longest stop of a partition %.0f ms",
+	r.results = append(r.results, fmt.Sprintf("%d records verified, 0 missing, doubled, changed or reordered, longest stop of a partition %.0f ms",
 		rep.Verify.Acknowledged, rep.Stops.Partitions[0].Millis))
 	return nil
 }
 
-// behead kills the node that runs the controller.
-func (r *regency) behead(ctx context.Context, what string, done func() (bool, error)) error {
+// killController finds the node that runs the controller and calls failOver for it.
+func (r *controllerKiller) killController(ctx context.Context, what string, done func() (bool, error)) error {
 	s, err := r.status(ctx)
 	if err != nil {
 		return err
 	}
-	return r.succeed(ctx, what, s.MetadataLeader, done)
+	return r.failOver(ctx, what, s.MetadataLeader, done)
 }
 
-// succeed kills a node, which runs the controller, waits until another one does, and starts it again. Whatever is under
-// way must not be done at the moment of the kill.
-func (r *regency) succeed(ctx context.Context, what string, controller int, done func() (bool, error)) error {
+// failOver kills the controller's node, waits until another node takes over, and restarts the
+// killed one. It fails if done reports that the operation finished before the kill.
+func (r *controllerKiller) failOver(ctx context.Context, what string, controller int, done func() (bool, error)) error {
 	if over, err := done(); err != nil || over {
 		return errors.Join(err, fmt.Errorf("%s was over before the controller's node could be killed", what))
 	}
@@ -98,54 +99,54 @@ func (r *regency) succeed(ctx context.Context, what string, controller int, done
 		return err
 	}
 	began := time.Now()
-	err := until(ctx, "another controller", func() (bool, error) {
+	err := waitUntil(ctx, "another controller", func() (bool, error) {
 		now, err := r.status(ctx)
 		return err == nil && now.MetadataLeader != 0 && now.MetadataLeader != controller, nil
 	})
 	if err != nil {
 		return err
 	}
-	progress("%s: node %d, which ran the controller, killed; another one after %s", what, controller, seconds(time.Since(began)))
+	progress("%s: node %d, which ran the controller, killed; another one after %s", what, controller, formatSeconds(time.Since(began)))
 	return r.Start(controller)
 }
 
-func (r *regency) note(what string, began time.Time) {
-	r.said = append(r.said, fmt.Sprintf("%s %s", what, seconds(time.Since(began))))
+func (r *controllerKiller) recordResult(what string, began time.Time) {
+	r.results = append(r.results, fmt.Sprintf("%s %s", what, formatSeconds(time.Since(began))))
 	progress("%s: done", what)
 }
 
-func (r *regency) joins(ctx context.Context) error {
+func (r *controllerKiller) joinNodes(ctx context.Context) error {
 	for id := 4; id <= 5; id++ {
 		began := time.Now()
 		joined := fmt.Sprintf("as node %d", id)
-		s, err := r.status(ctx) // asked first: joining is quick
+		s, err := r.status(ctx) // Query first, because a join finishes quickly.
 		if err != nil {
 			return err
 		}
 		if err := r.Join(id, strings.Join([]string{r.PeerAddr(1), r.PeerAddr(2), r.PeerAddr(3)}, ",")); err != nil {
 			return err
 		}
-		if err := r.succeed(ctx, "join", s.MetadataLeader, func() (bool, error) { return strings.Contains(r.Tail(id), joined), nil }); err != nil {
+		if err := r.failOver(ctx, "join", s.MetadataLeader, func() (bool, error) { return strings.Contains(r.Tail(id), joined), nil }); err != nil {
 			return err
 		}
-		if err := errors.Join(r.waitLog(ctx, id, joined), r.healthy(ctx)); err != nil {
+		if err := errors.Join(r.waitLog(ctx, id, joined), r.waitHealthy(ctx)); err != nil {
 			return err
 		}
-		r.note("join", began)
+		r.recordResult("join", began)
 	}
 	return nil
 }
 
-// operation is a running mrctl.
-type operation struct {
-	cmd   *exec.Cmd
-	said  bytes.Buffer
-	ended chan error
+// ctlProcess is an mrctl command that runs in the background.
+type ctlProcess struct {
+	cmd    *exec.Cmd
+	output bytes.Buffer
+	ended  chan error
 }
 
-func (c *cluster) operate(ctx context.Context, args ...string) (*operation, error) {
-	o := &operation{cmd: c.Ctl(ctx, append(args, "--timeout", operationTime)...), ended: make(chan error, 1)}
-	o.cmd.Stdout, o.cmd.Stderr = &o.said, &o.said
+func (c *cluster) startCtl(ctx context.Context, args ...string) (*ctlProcess, error) {
+	o := &ctlProcess{cmd: c.Ctl(ctx, append(args, "--timeout", operationTimeout)...), ended: make(chan error, 1)}
+	o.cmd.Stdout, o.cmd.Stderr = &o.output, &o.output
 	if err := o.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrctl: %w", err)
 	}
@@ -153,18 +154,18 @@ func (c *cluster) operate(ctx context.Context, args ...string) (*operation, erro
 	return o, nil
 }
 
-func (o *operation) over() (bool, error) { return len(o.ended) > 0, nil }
+func (o *ctlProcess) exited() (bool, error) { return len(o.ended) > 0, nil }
 
-func (o *operation) finish() error {
+func (o *ctlProcess) wait() error {
 	if err := <-o.ended; err != nil {
-		return fmt.Errorf("mrctl %v: %w: %s", o.cmd.Args[1:], err, o.said.String())
+		return fmt.Errorf("mrctl %v: %w: %s", o.cmd.Args[1:], err, o.output.String())
 	}
 	return nil
 }
 
-// moves moves two partitions to nodes that have none of their replicas.
-func (r *regency) moves(ctx context.Context) error {
-	if err := pause(ctx, controllerData); err != nil {
+// movePartitions moves two partitions, each to two nodes that have none of its replicas.
+func (r *controllerKiller) movePartitions(ctx context.Context) error {
+	if err := pause(ctx, controllerWarmup); err != nil {
 		return err
 	}
 	for p := range 2 {
@@ -174,71 +175,73 @@ func (r *regency) moves(ctx context.Context) error {
 			return err
 		}
 		to := []int{4, 5, parts[p].Replicas[p]}
-		o, err := r.operate(ctx, "partition", "move", r.topic, fmt.Sprint(p), "--to", commas(to))
+		o, err := r.startCtl(ctx, "partition", "move", r.topic, fmt.Sprint(p), "--to", joinIDs(to))
 		if err != nil {
 			return err
 		}
-		if err := r.filling(ctx, p); err != nil {
+		if err := r.waitLearners(ctx, p); err != nil {
 			return err
 		}
-		if err := r.behead(ctx, "move", o.over); err != nil {
+		if err := r.killController(ctx, "move", o.exited); err != nil {
 			return err
 		}
-		if err := errors.Join(o.finish(), r.healthy(ctx)); err != nil {
+		if err := errors.Join(o.wait(), r.waitHealthy(ctx)); err != nil {
 			return err
 		}
-		r.note("move", began)
+		r.recordResult("move", began)
 	}
 	return nil
 }
 
-// filling waits until a partition has learners.
-func (r *regency) filling(ctx context.Context, p int) error {
-	return until(ctx, "the move is under way", func() (bool, error) {
+// waitLearners waits until partition p has learners, which shows that a move is in progress.
+func (r *controllerKiller) waitLearners(ctx context.Context, p int) error {
+	return waitUntil(ctx, "the move is under way", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
 		return err == nil && len(parts[p].Learners) > 0, err
 	})
 }
 
-// subject is a node other than the controller's, of those given.
-func (r *regency) subject(ctx context.Context, nodes ...int) (int, error) {
+// pickNonController returns the first of nodes that does not run the controller.
+func (r *controllerKiller) pickNonController(ctx context.Context, nodes ...int) (int, error) {
 	s, err := r.status(ctx)
 	i := slices.IndexFunc(nodes, func(n int) bool { return n != s.MetadataLeader })
 	return nodes[max(i, 0)], err
 }
 
-func (r *regency) drains(ctx context.Context) error {
+func (r *controllerKiller) drainNode(ctx context.Context) error {
 	began := time.Now()
-	n, err := r.subject(ctx, 4, 5)
+	n, err := r.pickNonController(ctx, 4, 5)
 	if err != nil {
 		return err
 	}
-	o, err := r.operate(ctx, "node", "drain", fmt.Sprint(n))
+	o, err := r.startCtl(ctx, "node", "drain", fmt.Sprint(n))
 	if err != nil {
 		return err
 	}
-	if err := until(ctx, "the drain is under way", func() (bool, error) {
+	if err := waitUntil(ctx, "the drain is under way", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
-		return err == nil && slices.ContainsFunc(parts, func(p partition) bool { return len(p.Learners) > 0 }), err
+		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {
 		return err
 	}
-	if err := r.behead(ctx, "drain", o.over); err != nil {
+	if err := r.killController(ctx, "drain", o.exited); err != nil {
 		return err
 	}
-	if err := errors.Join(o.finish(), r.healthy(ctx)); err != nil {
+	if err := errors.Join(o.wait(), r.waitHealthy(ctx)); err != nil {
 		return err
 	}
-	if _, err := r.ctl(ctx, "node", "drain", fmt.Sprint(n), "--cancel"); err != nil { // it is of use again
+	// Return the node to service.
+	if _, err := r.ctl(ctx, "node", "drain", fmt.Sprint(n), "--cancel"); err != nil {
 		return err
 	}
-	r.note("drain", began)
+	r.recordResult("drain", began)
 	return nil
 }
 
-// replaces kills a node for good, and the controller when it has begun to replace that.
-func (r *regency) replaces(ctx context.Context) error {
-	n, err := r.subject(ctx, 1, 2)
+// replaceDeadNode kills a node permanently, and kills the controller once it has started to replace
+// that node.
+func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
+	n, err := r.pickNonController(ctx, 1, 2)
 	if err != nil {
 		return err
 	}
@@ -259,27 +262,28 @@ func (r *regency) replaces(ctx context.Context) error {
 		}
 		return left == 0 && learners == 0 && len(parts) > 0, err
 	}
-	if err := until(ctx, "the replacement is under way", func() (bool, error) {
+	if err := waitUntil(ctx, "the replacement is under way", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
-		return err == nil && slices.ContainsFunc(parts, func(p partition) bool { return len(p.Learners) > 0 }), err
+		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {
 		return err
 	}
-	if err := r.behead(ctx, "replacement", done); err != nil {
+	if err := r.killController(ctx, "replacement", done); err != nil {
 		return err
 	}
-	if err := until(ctx, fmt.Sprintf("node %d is replaced", n), done); err != nil {
+	if err := waitUntil(ctx, fmt.Sprintf("node %d is replaced", n), done); err != nil {
 		return err
 	}
-	r.note("replacement (--replace-after "+controllerReplace.String()+")", began)
+	r.recordResult("replacement (--replace-after "+controllerReplaceAfter.String()+")", began)
 	if _, err := r.ctl(ctx, "node", "remove", fmt.Sprint(n), "--force"); err != nil {
 		return err
 	}
-	return r.healthy(ctx)
+	return r.waitHealthy(ctx)
 }
 
-// fills lets a follower stay away for too long, and kills the controller's node while it is filled by a snapshot.
-func (r *regency) fills(ctx context.Context) error {
+// installSnapshot keeps a follower down until it needs a snapshot, and kills the controller's node
+// during the transfer.
+func (r *controllerKiller) installSnapshot(ctx context.Context) error {
 	const keeps, lines = 12 << 20, 24000
 	if _, err := r.ctl(ctx, "topic", "create", "snap", "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(keeps)); err != nil {
 		return err
@@ -288,7 +292,7 @@ func (r *regency) fills(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := r.subject(ctx, parts[0].Replicas...)
+	n, err := r.pickNonController(ctx, parts[0].Replicas...)
 	if err != nil {
 		return err
 	}
@@ -298,7 +302,7 @@ func (r *regency) fills(ctx context.Context) error {
 	if err := r.appendLines(ctx, "snap", 0, lines); err != nil {
 		return err
 	}
-	if err := until(ctx, "the log is truncated", func() (bool, error) {
+	if err := waitUntil(ctx, "the log is truncated", func() (bool, error) {
 		parts, err := r.describe(ctx, "snap")
 		return err == nil && parts[0].LogStart > 0, err
 	}); err != nil {
@@ -310,25 +314,25 @@ func (r *regency) fills(ctx context.Context) error {
 	}
 	const received, installed = "multiraft_transport_snapshot_chunks_received_total", "multiraft_replica_snapshots_installed_total"
 	count := func(name string) float64 {
-		v, err := r.sum(ctx, name, n)
-		if err != nil { // it does not serve yet
+		v, err := r.sumMetric(ctx, name, n)
+		if err != nil { // The node does not serve metrics yet.
 			return 0
 		}
 		return v
 	}
-	if err := until(ctx, "a snapshot is on its way", func() (bool, error) { return count(received) > 1, nil }); err != nil {
+	if err := waitUntil(ctx, "a snapshot is on its way", func() (bool, error) { return count(received) > 1, nil }); err != nil {
 		return err
 	}
-	if err := r.behead(ctx, "snapshot", func() (bool, error) { return count(installed) > 0, nil }); err != nil {
+	if err := r.killController(ctx, "snapshot", func() (bool, error) { return count(installed) > 0, nil }); err != nil {
 		return err
 	}
-	if err := errors.Join(r.healthy(ctx), r.sameEverywhere(ctx, parts[0].Group, 3)); err != nil {
+	if err := errors.Join(r.waitHealthy(ctx), r.waitReplicasEqual(ctx, parts[0].Group, 3)); err != nil {
 		return err
 	}
 	if count(installed) == 0 {
 		return errors.New("no snapshot was installed")
 	}
 	_, err = r.checkLines(ctx, "snap", n, lines)
-	r.note("snapshot", began)
+	r.recordResult("snapshot", began)
 	return err
 }

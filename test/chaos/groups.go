@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	createTime    = "120s" // for one topic
-	partitionsMax = 1000   // of one topic
+	createTimeout = "120s" // timeout for creating one topic
+	partitionsMax = 1000   // per topic
 )
 
-// groups makes many groups on one machine, and measures how soon they go quiet and what they cost then, how long all
-// nodes take to start again, and how long groups are without a leader when one node is killed.
-func groups(ctx context.Context, st *stage) (figures string, err error) {
+// runManyGroups creates many Raft groups on one machine. It measures how soon they quiesce, their
+// idle cost, the time to restart all nodes, and the failover time after one node is killed.
+func runManyGroups(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	nodes, err := st.newCluster(3, 0)
 	if err != nil {
 		return "", err
@@ -23,28 +23,28 @@ func groups(ctx context.Context, st *stage) (figures string, err error) {
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	before, err := c.resident(3)
+	before, err := c.totalResident(3)
 	if err != nil {
 		return "", err
 	}
 	began := time.Now()
 	for left := st.groups; left > 0; left -= partitionsMax {
-		if _, err := c.ctl(ctx, "topic", "create", fmt.Sprintf("many-%d", left), "--partitions", fmt.Sprint(min(left, partitionsMax)), "--replicas", "3", "--timeout", createTime); err != nil {
+		if _, err := c.ctl(ctx, "topic", "create", fmt.Sprintf("many-%d", left), "--partitions", fmt.Sprint(min(left, partitionsMax)), "--replicas", "3", "--timeout", createTimeout); err != nil {
 			return "", err
 		}
 	}
 	created := time.Since(began)
-	progress("created in %s", seconds(created))
-	if err := c.quiet(ctx, st.groups); err != nil {
+	progress("created in %s", formatSeconds(created))
+	if err := c.waitQuiesced(ctx, st.groups); err != nil {
 		return "", err
 	}
 	quiet := time.Since(began) - created
-	progress("quiet after %s", seconds(quiet))
-	cores, err := c.idle(ctx, st.idle)
+	progress("quiet after %s", formatSeconds(quiet))
+	cores, err := c.idleCores(ctx, st.idleTime)
 	if err != nil {
 		return "", err
 	}
-	after, err := c.resident(3)
+	after, err := c.totalResident(3)
 	if err != nil {
 		return "", err
 	}
@@ -52,30 +52,30 @@ func groups(ctx context.Context, st *stage) (figures string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := c.quiet(ctx, st.groups); err != nil {
+	if err := c.waitQuiesced(ctx, st.groups); err != nil {
 		return "", err
 	}
-	led, most, err := c.ledAfterKill(ctx, st.groups)
+	led, most, err := c.measureFailover(ctx, st.groups)
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%d groups x 3 replicas: created in %s, quiet %s later; %.1f KiB of memory per group and node; idle over %s: %.3f cores per node; all 3 nodes restarted and healthy after %s; "+
-		"kill -9 of a node that led %d: all led by others after %s", st.groups, seconds(created), seconds(quiet), float64(after-before)/float64(3*st.groups)/1024, seconds(st.idle), cores/3, seconds(restarted), most, seconds(led)), nil
+		"kill -9 of a node that led %d: all led by others after %s", st.groups, formatSeconds(created), formatSeconds(quiet), float64(after-before)/float64(3*st.groups)/1024, formatSeconds(st.idleTime), cores/3, formatSeconds(restarted), most, formatSeconds(led)), nil
 }
 
 // groupsMeter takes the measurements of the groups scenario on a three-node cluster.
 type groupsMeter struct{ *cluster }
 
-// quiet waits until all replicas of so many groups are.
-func (c *groupsMeter) quiet(ctx context.Context, groups int) error {
-	return until(ctx, "all groups are quiet", func() (bool, error) {
-		n, err := c.sum(ctx, "multiraft_replicas_quiet", 1, 2, 3)
+// waitQuiesced waits until all replicas of the given number of groups are quiesced.
+func (c *groupsMeter) waitQuiesced(ctx context.Context, groups int) error {
+	return waitUntil(ctx, "all groups are quiet", func() (bool, error) {
+		n, err := c.sumMetric(ctx, "multiraft_replicas_quiet", 1, 2, 3)
 		return int(n) >= 3*groups, err
 	})
 }
 
-// resident is the memory of nodes 1 to n together.
-func (c *groupsMeter) resident(n int) (sum int64, err error) {
+// totalResident returns the total resident memory of nodes 1 to n, in bytes.
+func (c *groupsMeter) totalResident(n int) (sum int64, err error) {
 	for id := 1; id <= n; id++ {
 		bytes, err := residentBytes(c.PID(id))
 		if err != nil {
@@ -86,24 +86,24 @@ func (c *groupsMeter) resident(n int) (sum int64, err error) {
 	return sum, nil
 }
 
-// idle is how many cores the three nodes use together while nothing happens.
-func (c *groupsMeter) idle(ctx context.Context, d time.Duration) (cores float64, err error) {
-	if err := c.healthy(ctx); err != nil {
+// idleCores returns the total number of cores that the three idle nodes use, averaged over d.
+func (c *groupsMeter) idleCores(ctx context.Context, d time.Duration) (cores float64, err error) {
+	if err := c.waitHealthy(ctx); err != nil {
 		return 0, err
 	}
-	before, err := c.cpu(3)
+	before, err := c.totalCPU(3)
 	if err != nil {
 		return 0, err
 	}
 	if err := pause(ctx, d); err != nil {
 		return 0, err
 	}
-	after, err := c.cpu(3)
+	after, err := c.totalCPU(3)
 	progress("idle: %.3f cores", float64(after-before)/float64(d))
 	return float64(after-before) / float64(d), err
 }
 
-func (c *groupsMeter) cpu(n int) (sum time.Duration, err error) {
+func (c *groupsMeter) totalCPU(n int) (sum time.Duration, err error) {
 	for id := 1; id <= n; id++ {
 		t, err := cpuTime(c.PID(id))
 		if err != nil {
@@ -114,7 +114,8 @@ func (c *groupsMeter) cpu(n int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// restartAll stops all nodes, and returns how long they take from their start until the cluster is healthy.
+// restartAll kills and restarts all nodes, and returns the time from their start until the cluster
+// is healthy.
 func (c *groupsMeter) restartAll(ctx context.Context) (time.Duration, error) {
 	for id := 1; id <= 3; id++ {
 		if _, err := c.Kill(id); err != nil {
@@ -123,13 +124,13 @@ func (c *groupsMeter) restartAll(ctx context.Context) (time.Duration, error) {
 	}
 	began := time.Now()
 	err := c.start(ctx)
-	progress("restarted in %s", seconds(time.Since(began)))
+	progress("restarted in %s", formatSeconds(time.Since(began)))
 	return time.Since(began), err
 }
 
-// ledAfterKill kills the node that leads most groups, and returns how many that were, and how long it takes until the
-// other two lead all n and the metadata group.
-func (c *groupsMeter) ledAfterKill(ctx context.Context, n int) (time.Duration, int, error) {
+// measureFailover kills the node that leads the most groups. It returns the time until the other
+// two lead all n groups and the metadata group, and the number of groups that the killed node led.
+func (c *groupsMeter) measureFailover(ctx context.Context, n int) (time.Duration, int, error) {
 	s, err := c.status(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -145,13 +146,13 @@ func (c *groupsMeter) ledAfterKill(ctx context.Context, n int) (time.Duration, i
 		return 0, 0, err
 	}
 	var led time.Duration
-	err = until(ctx, "all groups are led again", func() (bool, error) {
+	err = waitUntil(ctx, "all groups are led again", func() (bool, error) {
 		leading := 0.0
 		for id := 1; id <= 3; id++ {
 			if id == victim {
 				continue
 			}
-			v, err := c.sum(ctx, "multiraft_replicas_leading", id)
+			v, err := c.sumMetric(ctx, "multiraft_replicas_leading", id)
 			if err != nil {
 				return false, err
 			}
@@ -160,6 +161,6 @@ func (c *groupsMeter) ledAfterKill(ctx context.Context, n int) (time.Duration, i
 		led = time.Since(killed)
 		return int(leading) >= n+1, nil
 	})
-	progress("node %d, which led %d groups, killed: all led after %s", victim, most, seconds(led))
+	progress("node %d, which led %d groups, killed: all led after %s", victim, most, formatSeconds(led))
 	return led, most, err
 }

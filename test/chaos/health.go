@@ -11,22 +11,23 @@ import (
 	"strings"
 )
 
-// reason is one that cluster health gives.
-type reason struct{ What, Why, Try string }
+// healthReason is one problem that `mrctl cluster health` reports, with its cause and suggested
+// fix.
+type healthReason struct{ What, Why, Try string }
 
-type health struct {
+type healthReport struct {
 	Healthy bool
-	Reasons []reason
+	Reasons []healthReason
 }
 
-const exitNo = 10 // unhealthy
+const exitUnhealthy = 10 // exit code of `mrctl cluster health`
 
-// reasons asks for health, whatever it is.
-func (c *cluster) reasons(ctx context.Context) (h health, err error) {
+// queryHealth returns the output of `mrctl cluster health`. An unhealthy cluster is not an error.
+func (c *cluster) queryHealth(ctx context.Context) (h healthReport, err error) {
 	cmd := c.Ctl(ctx, "cluster", "health", "-o", "json", "--timeout", "5s")
 	out, err := cmd.Output()
 	code := cmd.ProcessState.ExitCode()
-	if code != 0 && code != exitNo {
+	if code != 0 && code != exitUnhealthy {
 		return h, fmt.Errorf("mrctl cluster health: %w", err)
 	}
 	if err := json.Unmarshal(out, &h); err != nil {
@@ -38,15 +39,16 @@ func (c *cluster) reasons(ctx context.Context) (h health, err error) {
 	return h, nil
 }
 
-// ill waits until health gives a reason whose what matches.
-func (c *cluster) ill(ctx context.Context, what string) (found reason, err error) {
+// waitProblem waits until the health check reports a problem that matches the regular expression
+// what.
+func (c *cluster) waitProblem(ctx context.Context, what string) (found healthReason, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
 	re := regexp.MustCompile(what)
-	var last health
-	err = until(ctx, fmt.Sprintf("health says %q", what), func() (bool, error) {
-		h, err := c.reasons(ctx)
-		if err != nil { // the node that was asked may be the one in trouble
+	var last healthReport
+	err = waitUntil(ctx, fmt.Sprintf("health says %q", what), func() (bool, error) {
+		h, err := c.queryHealth(ctx)
+		if err != nil { // The queried node may be the faulty one.
 			return false, nil
 		}
 		last = h
@@ -65,7 +67,8 @@ func (c *cluster) ill(ctx context.Context, what string) (found reason, err error
 	return found, nil
 }
 
-// commandsOf finds the command lines in a remedy: from the name of one of the binaries to the end of the phrase.
+// commandsOf extracts the commands from a suggested fix. Each one runs from the name of a binary to
+// the end of the phrase.
 func commandsOf(try string) (all []string) {
 	for {
 		i := strings.Index(try, "mrctl ")
@@ -87,8 +90,8 @@ func commandsOf(try string) (all []string) {
 	}
 }
 
-// typeIn runs a command line of a remedy in a shell, as it is printed, but for what it leaves to the reader.
-func (c *cluster) typeIn(ctx context.Context, bin, line string, fill ...string) error {
+// runRemedy runs a suggested command in a shell. fill holds pairs of a placeholder and its value.
+func (c *cluster) runRemedy(ctx context.Context, bin, line string, fill ...string) error {
 	bin, err := filepath.Abs(bin)
 	if err != nil {
 		return err

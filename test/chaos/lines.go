@@ -13,14 +13,16 @@ import (
 	"strings"
 )
 
-// lineMark stands in every line.
+// lineMark appears in every line, so that the proxy can find record payloads in a stream.
 var lineMark = []byte("all work and no play makes jack a dull boy")
 
 const lineBytes = 1000
 
-// line is the n-th record of a topic with one partition. It hardly compresses: what is stored takes its space.
+// line returns record n of a single-partition topic. It is mostly random, so that compression
+// barely reduces its size on disk.
 func line(n int) []byte {
-	const printable = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+/" // 64: six bits each
+	// 64 characters, 6 bits each.
+	const printable = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+/"
 	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, lineMark), make([]byte, lineBytes)...)[:lineBytes]
 	random := rand.NewPCG(uint64(n), 0)
 	for i := 12 + len(lineMark); i < lineBytes; {
@@ -31,7 +33,7 @@ func line(n int) []byte {
 	return l
 }
 
-// appendLines appends lines from to to-1 with mrctl.
+// appendLines appends the lines numbered [from, to) with mrctl.
 func (c *cluster) appendLines(ctx context.Context, topic string, from, to int) error {
 	cmd := c.Ctl(ctx, "append", topic, "--partition", "0")
 	var stderr bytes.Buffer
@@ -43,7 +45,7 @@ func (c *cluster) appendLines(ctx context.Context, topic string, from, to int) e
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting mrctl append: %w", err)
 	}
-	w := bufio.NewWriterSize(in, proxyBytes)
+	w := bufio.NewWriterSize(in, copyBufferBytes)
 	for n := from; n < to && err == nil; n++ {
 		_, err = w.Write(append(line(n), '\n'))
 	}
@@ -54,8 +56,9 @@ func (c *cluster) appendLines(ctx context.Context, topic string, from, to int) e
 	return err
 }
 
-// checkLines reads a topic's only partition from its start to its end, from one node, which must lead it, and wants
-// the lines up to n-1, each at its offset. It returns how many there are.
+// checkLines makes node the leader of a single-partition topic and reads the whole partition from
+// it. Each line must be at its own offset, and the last must be line n-1. It returns the line
+// count.
 func (c *cluster) checkLines(ctx context.Context, topic string, node, n int) (int, error) {
 	if _, err := c.ctl(ctx, "partition", "transfer-leader", topic, "0", "--to", fmt.Sprint(node)); err != nil {
 		return 0, err
@@ -72,7 +75,7 @@ func (c *cluster) checkLines(ctx context.Context, topic string, node, n int) (in
 	}
 	first, got, bad := compareLines(out)
 	if bad != nil {
-		bad = errors.Join(bad, killed(cmd))
+		bad = errors.Join(bad, killProcess(cmd))
 	}
 	if err := cmd.Wait(); err != nil || bad != nil {
 		return 0, errors.Join(bad, fmt.Errorf("mrctl read: %w: %s", err, stderr.String()))
@@ -83,9 +86,10 @@ func (c *cluster) checkLines(ctx context.Context, topic string, node, n int) (in
 	return got, nil
 }
 
-func killed(cmd *exec.Cmd) error { return cmd.Process.Kill() }
+func killProcess(cmd *exec.Cmd) error { return cmd.Process.Kill() }
 
-// compareLines wants lines whose offsets are their numbers, one after the other, and returns the first and how many.
+// compareLines checks that the offsets are consecutive and that each holds the line of that number.
+// It returns the first offset and the line count.
 func compareLines(r io.Reader) (first, got int, err error) {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {

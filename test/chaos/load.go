@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// load is a running `mrbench append --verify`, which reads everything back at its end.
+// load is a running `mrbench append --verify`, which reads all records back before it exits.
 type load struct {
 	stdin          io.Closer
-	stdout, stderr bytes.Buffer  // to be read after ended
-	ended          chan struct{} // closed at the end of mrbench; err is set before
+	stdout, stderr bytes.Buffer  // read these only after ended is closed
+	ended          chan struct{} // closed when mrbench has exited and err is set
 	err            error
 }
 
-// report is what mrbench prints with -o json.
-type report struct {
+// benchReport is the output of `mrbench -o json`.
+type benchReport struct {
 	Append struct {
 		Records   uint64
 		PerSecond float64 `json:"records_per_s"`
@@ -29,22 +29,23 @@ type report struct {
 		Latency   struct{ P99, Max float64 } `json:"latency_ms"`
 	}
 	Stops struct {
-		All        stop
-		Partitions []stop
-		Listed     []stop
+		All        stall
+		Partitions []stall
+		Listed     []stall
 	}
 	Verify *struct{ Acknowledged, Missing, Doubled, Changed, Reordered uint64 }
 }
 
-type stop struct {
+type stall struct {
 	Partition int
 	Millis    float64 `json:"ms"`
 	At        time.Time
 }
 
-func (s stop) length() time.Duration { return time.Duration(s.Millis * float64(time.Millisecond)) }
+func (s stall) length() time.Duration { return time.Duration(s.Millis * float64(time.Millisecond)) }
 
-// startLoad appends to a topic, which is made, until finish; it returns when records are being stored.
+// startLoad creates a topic and appends to it until finish is called. It returns once every
+// partition has records.
 func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, args ...string) (*load, error) {
 	all := append([]string{"append", "--addr", c.Addr(), "--topic", topic, "--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
 		"--until-eof", "--verify", "-o", "json"}, args...)
@@ -60,7 +61,7 @@ func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, a
 		return nil, fmt.Errorf("starting mrbench: %w", err)
 	}
 	go l.wait(cmd)
-	return l, l.begun(ctx, c, topic)
+	return l, l.waitStarted(ctx, c, topic)
 }
 
 func (l *load) wait(cmd *exec.Cmd) {
@@ -70,9 +71,9 @@ func (l *load) wait(cmd *exec.Cmd) {
 
 var errLoadEnded = errors.New("the load ended by itself")
 
-// begun waits until every partition has records.
-func (l *load) begun(ctx context.Context, c *cluster, topic string) error {
-	return until(ctx, "the load is under way", func() (bool, error) {
+// waitStarted waits until every partition has records.
+func (l *load) waitStarted(ctx context.Context, c *cluster, topic string) error {
+	return waitUntil(ctx, "the load is under way", func() (bool, error) {
 		select {
 		case <-l.ended:
 			return false, fmt.Errorf("%w: %w: %s", errLoadEnded, l.err, l.stderr.String())
@@ -80,7 +81,7 @@ func (l *load) begun(ctx context.Context, c *cluster, topic string) error {
 		}
 		parts, err := c.describe(ctx, topic)
 		if err != nil && ctx.Err() == nil && strings.Contains(err.Error(), "UNKNOWN_TOPIC") {
-			return false, nil // it is being made
+			return false, nil // The topic is still being created.
 		}
 		for _, p := range parts {
 			if p.HighWatermark == 0 {
@@ -91,8 +92,9 @@ func (l *load) begun(ctx context.Context, c *cluster, topic string) error {
 	})
 }
 
-// finish ends the load and returns its figures. Every acknowledged record was read back, once and in order.
-func (l *load) finish() (*report, error) {
+// finish stops the load and returns its report. It fails unless every acknowledged record was read
+// back exactly once and in order.
+func (l *load) finish() (*benchReport, error) {
 	select {
 	case <-l.ended:
 		return nil, fmt.Errorf("%w: %w: %s", errLoadEnded, l.err, l.stderr.String())
@@ -116,16 +118,16 @@ func (l *load) finish() (*report, error) {
 	return r, nil
 }
 
-func readReport(out []byte) (*report, error) {
-	r := new(report)
+func readReport(out []byte) (*benchReport, error) {
+	r := new(benchReport)
 	if err := json.Unmarshal(out, r); err != nil {
 		return nil, fmt.Errorf("reading mrbench's report %q: %w", out, err)
 	}
 	return r, nil
 }
 
-// peak is how many records of 16 B per second the cluster takes for a few seconds.
-func (c *cluster) peak(ctx context.Context, partitions int, d time.Duration) (float64, error) {
+// measurePeak returns the cluster's maximum rate of 16 B records per second, measured over d.
+func (c *cluster) measurePeak(ctx context.Context, partitions int, d time.Duration) (float64, error) {
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", "peak", "--create", "--partitions", fmt.Sprint(partitions),
 		"--replicas", "3", "--size", "16", "--duration", d.String(), "-o", "json").Output()
 	if err != nil {

@@ -14,55 +14,55 @@ import (
 	"time"
 )
 
-// scenarioTimeMax bounds one scenario: what hangs is a failure.
+// scenarioTimeMax limits one scenario, so that a hang becomes a failure.
 const scenarioTimeMax = 6 * time.Minute
 
-// scenario is something that happens to a cluster of its own. Its result is one line of figures.
+// scenario is a fault test on its own cluster. Its run function returns a one-line result.
 type scenario struct {
-	name, about string
-	run         func(context.Context, *stage) (string, error)
+	name, description string
+	run               func(context.Context, *scenarioEnv) (string, error)
 }
 
 var scenarios = []scenario{
-	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", life},
-	{"snapshot", "a follower that was away for too long is filled anew, also with its stream cut and with flipped bits", snapshot},
-	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", controller},
-	{"remedies", "each illness that cluster health knows, caused, named and cured as it says", remedies},
-	{"bits", "one bit flipped in each kind of file of a node", bits},
-	{"recover", "2 of 3 disks lost under load, and the way out that multiraftd recover prints", worstDay(3, 2)},
-	{"recover5", "3 of 5 disks lost, likewise", worstDay(5, 3)},
-	{"disks", "a node's disk tears what is written, fails, and lies", disks},
-	{"rolling", "rolling restarts with SIGTERM and with SIGKILL, in turn", rolling},
-	{"strangers", "one node flooded in every way there is, beside a normal load", strangers},
-	{"consumers", "a group reads on while its coordinator, leaders and members are killed", consumers},
-	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back", protocols},
-	{"clients", "idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota", clients},
-	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node", groups},
+	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", runLifecycle},
+	{"snapshot", "a follower that was away for too long is filled anew, also with its stream cut and with flipped bits", runSnapshot},
+	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", runController},
+	{"remedies", "each illness that cluster health knows, caused, named and cured as it says", runRemedies},
+	{"bits", "one bit flipped in each kind of file of a node", runBitFlips},
+	{"recover", "2 of 3 disks lost under load, and the way out that multiraftd recover prints", recoverScenario(3, 2)},
+	{"recover5", "3 of 5 disks lost, likewise", recoverScenario(5, 3)},
+	{"disks", "a node's disk tears what is written, fails, and lies", runDiskFaults},
+	{"rolling", "rolling restarts with SIGTERM and with SIGKILL, in turn", runRolling},
+	{"strangers", "one node flooded in every way there is, beside a normal load", runFloods},
+	{"consumers", "a group reads on while its coordinator, leaders and members are killed", runConsumers},
+	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back", runProtocols},
+	{"clients", "idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota", runClients},
+	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node", runManyGroups},
 }
 
-// stage is what a scenario works with.
-type stage struct {
+// scenarioEnv holds the options and the working directory of one scenario run.
+type scenarioEnv struct {
 	options
-	dir string // an empty one of its own
+	dir string // initially empty
 }
 
 type options struct {
-	bin        string
-	keep       bool
-	small      bool // everything in little: for tests
-	partitions int
-	pairs      int           // of rolling restarts
-	rounds     int           // of killing who coordinates consumers
-	groups     int           // of the scenario with many
-	idle       time.Duration // over which idle processors are measured
-	flooding   time.Duration // by each kind of flood
-	floodNice  int           // its priority, as nice takes it
-	floods     []string      // the kinds
+	bin          string
+	keep         bool
+	small        bool // use small sizes, for tests
+	partitions   int
+	restartPairs int           // number of SIGTERM and SIGKILL rolling restart pairs
+	rounds       int           // number of kill rounds in the Kafka client scenarios
+	groups       int           // number of Raft groups in the groups and recover scenarios
+	idleTime     time.Duration // how long idle CPU use is measured
+	floodTime    time.Duration // how long each kind of flood lasts
+	floodNice    int           // nice value of the flood process
+	floods       []string      // kinds of flood to run
 }
 
 func main() {
-	if what := os.Getenv(readerEnv); what != "" {
-		if err := beReader(what); err != nil {
+	if what := os.Getenv(memberEnv); what != "" {
+		if err := runMember(what); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos: a member of the group:", err)
 			os.Exit(1)
 		}
@@ -72,17 +72,17 @@ func main() {
 	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench")
 	flag.BoolVar(&o.keep, "keep", false, "keep data and logs")
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
-	flag.IntVar(&o.pairs, "pairs", 3, "rolling restarts with each signal")
+	flag.IntVar(&o.restartPairs, "pairs", 3, "rolling restarts with each signal")
 	flag.IntVar(&o.rounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
 	flag.IntVar(&o.groups, "groups", 1000, "how many groups, where many are made")
-	flag.DurationVar(&o.idle, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
-	flag.DurationVar(&o.flooding, "flooding", 5*time.Second, "how long each kind of flood lasts")
+	flag.DurationVar(&o.idleTime, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
+	flag.DurationVar(&o.floodTime, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.IntVar(&o.floodNice, "flood-nice", 19, "priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
 	flag.Parse()
 	o.floods = strings.Split(*floods, ",")
-	chosen, err := choose(flag.Args())
+	chosen, err := selectScenarios(flag.Args())
 	if err == nil {
 		err = o.check()
 	}
@@ -101,7 +101,7 @@ func main() {
 }
 
 func (o *options) check() error {
-	if o.partitions < 1 || o.pairs < 1 || o.rounds < 1 || o.groups < 1 || o.idle <= 0 || o.flooding <= 0 {
+	if o.partitions < 1 || o.restartPairs < 1 || o.rounds < 1 || o.groups < 1 || o.idleTime <= 0 || o.floodTime <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floods {
@@ -115,12 +115,12 @@ func (o *options) check() error {
 func usage() {
 	fmt.Fprintln(os.Stderr, "usage: chaos [flags] [scenario ...]; without a scenario all of them:")
 	for _, s := range scenarios {
-		fmt.Fprintf(os.Stderr, "  %-11s %s\n", s.name, s.about)
+		fmt.Fprintf(os.Stderr, "  %-11s %s\n", s.name, s.description)
 	}
 	flag.PrintDefaults()
 }
 
-func choose(names []string) (chosen []scenario, err error) {
+func selectScenarios(names []string) (chosen []scenario, err error) {
 	if len(names) == 0 {
 		return scenarios, nil
 	}
@@ -134,7 +134,7 @@ func choose(names []string) (chosen []scenario, err error) {
 	return chosen, nil
 }
 
-// run plays the scenarios one after the other, also after one that failed.
+// run runs the scenarios in order, and continues after a failure.
 func run(ctx context.Context, o options, chosen []scenario) error {
 	dir, err := os.MkdirTemp("", "multiraftd-chaos-")
 	if err != nil {
@@ -142,7 +142,7 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 	}
 	var failed []string
 	for _, s := range chosen {
-		if err := play(ctx, o, s, filepath.Join(dir, s.name)); err != nil {
+		if err := runScenario(ctx, o, s, filepath.Join(dir, s.name)); err != nil {
 			fmt.Printf("%s: FAILED: %v\n", s.name, err)
 			failed = append(failed, s.name)
 		}
@@ -160,19 +160,19 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 	return os.RemoveAll(dir)
 }
 
-func play(ctx context.Context, o options, s scenario, dir string) error {
+func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("making a scratch folder: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax)
 	defer cancel()
 	began := time.Now()
-	progress("== %s: %s", s.name, s.about)
-	figures, err := s.run(ctx, &stage{options: o, dir: dir})
+	progress("== %s: %s", s.name, s.description)
+	result, err := s.run(ctx, &scenarioEnv{options: o, dir: dir})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%s: %s (%.0f s)\n", s.name, figures, time.Since(began).Seconds())
+	fmt.Printf("%s: %s (%.0f s)\n", s.name, result, time.Since(began).Seconds())
 	if o.keep {
 		return nil
 	}

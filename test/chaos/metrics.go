@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// sum adds a metric up over nodes.
-func (c *cluster) sum(ctx context.Context, name string, ids ...int) (float64, error) {
+// sumMetric returns the sum of a metric over the given nodes.
+func (c *cluster) sumMetric(ctx context.Context, name string, ids ...int) (float64, error) {
 	all, err := c.Metrics(ctx, ids...)
 	if err != nil {
 		return 0, err

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// cpuTime is what a process has used of processors so far, in user and kernel mode.
+// cpuTime returns the total user and system CPU time of a process.
 func cpuTime(pid int) (time.Duration, error) {
 	stat, err := procStat(pid)
 	return time.Duration(stat.CPUTime() * float64(time.Second)), err
 }
 
-// residentBytes is how much of a process is in memory.
+// residentBytes returns the resident set size of a process.
 func residentBytes(pid int) (int64, error) {
 	stat, err := procStat(pid)
 	return int64(stat.ResidentMemory()), err

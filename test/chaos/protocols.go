@@ -9,43 +9,45 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// protocols replaces the members of a group one by one by members that speak the other protocol, and back, while the topic is written.
-// In between, when the coordinator assigns, it is killed.
-func protocols(ctx context.Context, st *stage) (figures string, err error) {
-	return withReaders(ctx, st, func(c *cluster, g *readerGroup) (string, error) {
-		total, err := g.readOn(ctx, st, func(cl *kgo.Client) error {
-			if err := g.allRead(ctx); err != nil {
+// runProtocols migrates a consumer group from the classic protocol to the consumer protocol and
+// back, one member at a time, while the topic is being written. In between it kills the
+// coordinator.
+func runProtocols(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) {
+		total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {
+			if err := g.waitAllRead(ctx); err != nil {
 				return err
 			}
-			if err := g.rollOver(ctx, cl, balancedProtocol); err != nil {
+			if err := g.switchProtocol(ctx, cl, consumerProtocol); err != nil {
 				return err
 			}
-			if err := g.round(ctx, c, cl, consumersMemberIn); err != nil {
+			if err := g.killCoordinator(ctx, c, cl, memberKillRounds); err != nil {
 				return err
 			}
-			return g.rollOver(ctx, cl, classicProtocol)
+			return g.switchProtocol(ctx, cl, classicProtocol)
 		})
-		r := g.readings
+		r := g.checker
 		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-			consumersCount, len(r.partitions), total, r.records-total, r.longest.Round(time.Millisecond), r.standstill.Round(time.Millisecond)), err
+			consumersCount, len(r.partitions), total, r.records-total, r.longestStall.Round(time.Millisecond), r.partitionStall.Round(time.Millisecond)), err
 	})
 }
 
-// rollOver replaces all members, the next one when all partitions are read again, and wants the group to be of the other kind then.
-func (g *readerGroup) rollOver(ctx context.Context, cl *kgo.Client, protocol string) error {
+// switchProtocol replaces the members one by one, and waits after each until all partitions are
+// read again. The group must then have the new protocol type.
+func (g *consumerGroup) switchProtocol(ctx context.Context, cl *kgo.Client, protocol string) error {
 	g.protocol = protocol
 	for range consumersCount {
-		if err := g.dismiss(); err != nil {
+		if err := g.stopOldest(); err != nil {
 			return err
 		}
-		if err := g.add(); err != nil {
+		if err := g.addMember(); err != nil {
 			return err
 		}
-		if err := g.allRead(ctx); err != nil {
+		if err := g.waitAllRead(ctx); err != nil {
 			return err
 		}
 	}
-	return until(ctx, "the group is of the protocol "+protocol, func() (bool, error) {
+	return waitUntil(ctx, "the group is of the protocol "+protocol, func() (bool, error) {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.TypesFilter = []string{protocol}
 		for _, shard := range cl.RequestSharded(ctx, req) {
@@ -57,8 +59,8 @@ func (g *readerGroup) rollOver(ctx context.Context, cl *kgo.Client, protocol str
 	})
 }
 
-// allRead waits until something has been read of every partition.
-func (g *readerGroup) allRead(ctx context.Context) error {
+// waitAllRead waits until new records have been read from every partition.
+func (g *consumerGroup) waitAllRead(ctx context.Context) error {
 	since := time.Now()
-	return until(ctx, "all partitions are read", func() (bool, error) { return g.readings.allSince(since) })
+	return waitUntil(ctx, "all partitions are read", func() (bool, error) { return g.checker.allReadSince(since) })
 }

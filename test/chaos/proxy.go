@@ -12,35 +12,38 @@ import (
 )
 
 const (
-	cutBytesMin = 64 << 10 // a chunk has 256 KiB
-	proxyBytes  = 32 << 10 // read at once
-	// flipBytes lie between two flips: more than is under way before the first has been noticed.
-	flipBytes = 8 << 20
+	cutBytesMin     = 64 << 10 // a snapshot chunk is 256 KiB
+	copyBufferBytes = 32 << 10 // size of the copy buffer
+	// flipGapBytes is the distance between two flips. It exceeds the data that can be in flight
+	// before the node detects the first one.
+	flipGapBytes = 8 << 20
 )
 
-// proxy stands between a node and its peers. It passes everything on, but for connections that carry a snapshot to
-// the node: those it cuts, or flips bits in, as often as it is told.
+// proxy forwards the connections from a node's peers to the node. It cuts those that carry a
+// snapshot, or flips bits in them, as often as setFaults requests.
 type proxy struct {
 	listener net.Listener
 	to       string
-	mark     []byte // in it a bit may be flipped
+	mark     []byte // bits are flipped only inside this byte sequence
 	running  sync.WaitGroup
 
-	mu       sync.Mutex
-	closed   bool
-	conns    map[net.Conn]bool
-	cutsLeft int
-	cutMax   int // bytes of a snapshot after which a connection is cut at the latest
-	flipLeft int
-	cuts     int
-	flips    int
-	calm     int // bytes until the next flip
+	mu             sync.Mutex
+	closed         bool
+	conns          map[net.Conn]bool
+	cutsLeft       int
+	cutBytesMax    int // a connection is cut after at most this many snapshot bytes
+	flipsLeft      int
+	cuts           int
+	flips          int
+	bytesUntilFlip int
 }
 
-// installPath is how a client names the stream of a snapshot in the headers of a new HTTP/2 connection.
+// installPath is the InstallSnapshot method as it is encoded in the first headers of an HTTP/2
+// connection.
 var installPath = hpack.AppendHuffmanString(nil, "/multiraft.raft.v1.RaftService/InstallSnapshot")
 
-// newProxy listens in the place of the address to. The mark is what the payload consists of.
+// newProxy starts a proxy for the address to. mark is a byte sequence that occurs in record
+// payloads.
 func newProxy(to string, mark []byte) (*proxy, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,17 +56,17 @@ func newProxy(to string, mark []byte) (*proxy, error) {
 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-// spoil orders cuts, and flips after them, of a snapshot of some bytes, and forgets those before. All cuts together
-// fall into its first half.
-func (p *proxy) spoil(bytes, cuts, flips int) {
+// setFaults schedules cuts, followed by flips, for a snapshot of the given size, and resets the
+// counters. All cuts fall within the first half of the snapshot.
+func (p *proxy) setFaults(bytes, cuts, flips int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cutMax = bytes / 2 / max(cuts, 1)
-	p.cutsLeft, p.flipLeft, p.cuts, p.flips, p.calm = cuts, flips, 0, 0, 0
+	p.cutBytesMax = bytes / 2 / max(cuts, 1)
+	p.cutsLeft, p.flipsLeft, p.cuts, p.flips, p.bytesUntilFlip = cuts, flips, 0, 0, 0
 }
 
-// done returns how many cuts and flips there were.
-func (p *proxy) done() (cuts, flips int) {
+// faultCounts returns the number of cuts and flips since setFaults.
+func (p *proxy) faultCounts() (cuts, flips int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.cuts, p.flips
@@ -75,7 +78,7 @@ func (p *proxy) close() error {
 	p.mu.Lock()
 	p.closed = true
 	for c := range p.conns {
-		_ = c.Close() // the other end of its goroutine may have done so
+		_ = c.Close() // Its goroutine may have closed it already.
 	}
 	p.mu.Unlock()
 	p.running.Wait()
@@ -86,40 +89,41 @@ func (p *proxy) accept() {
 	for {
 		in, err := p.listener.Accept()
 		if err != nil {
-			return // closed
+			return // The listener is closed.
 		}
 		out, err := net.Dial("tcp", p.to)
 		if err != nil {
-			_ = in.Close() // the node is down: so is its address
+			_ = in.Close() // The node is down, so the proxy drops the connection too.
 			continue
 		}
-		if p.keep(in, out) {
+		if p.track(in, out) {
 			p.running.Go(func() { p.forward(in, out) })
 		}
 	}
 }
 
-// keep notes connections for close; no means that it is too late.
-func (p *proxy) keep(in, out net.Conn) bool {
+// track registers connections for close. If the proxy is already closed, it closes them and returns
+// false.
+func (p *proxy) track(in, out net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		_, _ = in.Close(), out.Close() // nobody uses them
+		_, _ = in.Close(), out.Close() // They were never used.
 		return false
 	}
 	p.conns[in], p.conns[out] = true, true
 	return true
 }
 
-// forward copies both ways until one of them ends.
+// forward copies in both directions until one of them ends.
 func (p *proxy) forward(in, out net.Conn) {
 	var back sync.WaitGroup
 	back.Go(func() {
-		_, _ = io.Copy(in, out) // its end is what counts
-		_ = in.Close()          // so that inward ends too, which may have closed it already
+		_, _ = io.Copy(in, out) // An error is handled like the end of the stream.
+		_ = in.Close()          // Unblock copyToNode. The connection may be closed already.
 	})
-	p.inward(in, out)
-	_, _ = in.Close(), out.Close() // also when they are closed already
+	p.copyToNode(in, out)
+	_, _ = in.Close(), out.Close() // They may be closed already.
 	back.Wait()
 	p.mu.Lock()
 	delete(p.conns, in)
@@ -127,15 +131,15 @@ func (p *proxy) forward(in, out net.Conn) {
 	p.mu.Unlock()
 }
 
-// inward copies what peers send to the node.
-func (p *proxy) inward(in io.Reader, out io.Writer) {
-	buf := make([]byte, proxyBytes)
-	snapshot, budget := false, p.budget()
+// copyToNode copies a peer's data to the node, and injects faults if it carries a snapshot.
+func (p *proxy) copyToNode(in io.Reader, out io.Writer) {
+	buf := make([]byte, copyBufferBytes)
+	snapshot, budget := false, p.pickCutPoint()
 	for {
 		n, err := in.Read(buf)
 		if n > 0 {
 			if snapshot = snapshot || bytes.Contains(buf[:n], installPath); snapshot {
-				if budget -= n; p.touch(buf[:n], budget) {
+				if budget -= n; p.injectFault(buf[:n], budget) {
 					return
 				}
 			}
@@ -149,15 +153,17 @@ func (p *proxy) inward(in io.Reader, out io.Writer) {
 	}
 }
 
-// budget is after how many bytes a new connection is cut, if it carries a snapshot and there are cuts left.
-func (p *proxy) budget() int {
+// pickCutPoint returns the random number of snapshot bytes after which a new connection is cut, if
+// any cuts remain.
+func (p *proxy) pickCutPoint() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return cutBytesMin + rand.IntN(max(p.cutMax-cutBytesMin, 1))
+	return cutBytesMin + rand.IntN(max(p.cutBytesMax-cutBytesMin, 1))
 }
 
-// touch flips a bit of data if one is due, and says whether to cut. What is flipped is not cut off: it has to arrive.
-func (p *proxy) touch(data []byte, budget int) (cut bool) {
+// injectFault reports whether to cut the connection, or flips a bit in data if a flip is due. Flips
+// start only after the last cut, so that every flipped bit reaches the node.
+func (p *proxy) injectFault(data []byte, budget int) (cut bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cutsLeft > 0 {
@@ -168,12 +174,12 @@ func (p *proxy) touch(data []byte, budget int) (cut bool) {
 		p.cuts++
 		return true
 	}
-	p.calm -= len(data)
-	if at := bytes.Index(data, p.mark); p.flipLeft > 0 && p.calm <= 0 && at >= 0 {
+	p.bytesUntilFlip -= len(data)
+	if at := bytes.Index(data, p.mark); p.flipsLeft > 0 && p.bytesUntilFlip <= 0 && at >= 0 {
 		data[at+rand.IntN(len(p.mark))] ^= 1 << rand.IntN(8)
-		p.flipLeft--
+		p.flipsLeft--
 		p.flips++
-		p.calm = flipBytes
+		p.bytesUntilFlip = flipGapBytes
 	}
 	return false
 }

@@ -2,5 +2,6 @@
 
 package main
 
-// buildFlags make the nodes under test report races too; a race ends the node (GORACE), and so the scenario.
+// buildFlags builds the nodes with the race detector too. With GORACE=halt_on_error=1, a race stops
+// the node and fails the scenario.
 var buildFlags = []string{"-race"}

@@ -17,60 +17,60 @@ import (
 )
 
 const (
-	recoverTopic  = "worst"
-	recoverBefore = 8 * time.Second // of load, with all nodes
-	recoverLag    = 3 * time.Second // that the nodes whose disks are lost live on, without the others
-	recoverGrown  = 100             // partitions that are awaited with all their copies
-	exitRefused   = 3               // multiraftd's
+	recoverTopic    = "worst"
+	recoverWarmup   = 8 * time.Second // load with all nodes up
+	recoverLag      = 3 * time.Second // how long the nodes that will lose their disks run alone
+	rereplicatedMin = 100             // partitions that must become fully replicated again
+	exitRefused     = 3               // multiraftd's exit code when it refuses a data directory
 )
 
-// worstDay takes most disks of a cluster away under load, and goes on from the others by what multiraftd recover prints. Then the old disks
-// come back.
-func worstDay(nodes, lost int) func(context.Context, *stage) (string, error) {
-	return func(ctx context.Context, st *stage) (figures string, err error) {
+// recoverScenario returns a scenario that removes most disks of a cluster under load, and recovers
+// from the rest with the commands that `multiraftd recover` prints. Then the old disks come back.
+func recoverScenario(nodes, lost int) func(context.Context, *scenarioEnv) (string, error) {
+	return func(ctx context.Context, st *scenarioEnv) (result string, err error) {
 		d, err := newDisaster(st, nodes, lost)
 		if err != nil {
 			return "", err
 		}
 		defer d.close(&err)
-		if err := d.strike(ctx); err != nil {
+		if err := d.loseDisks(ctx); err != nil {
 			return "", err
 		}
 		if err := d.recover(ctx); err != nil {
 			return "", err
 		}
-		kept, err := d.compare(ctx)
+		kept, err := d.checkLosses(ctx)
 		if err != nil {
 			return "", err
 		}
-		refused, err := d.ghosts(ctx)
+		refused, err := d.restartOldDisks(ctx)
 		if err != nil {
 			return "", err
 		}
-		grown, err := d.grow(ctx)
+		grown, err := d.replaceLostNodes(ctx)
 		if err != nil {
 			return "", err
 		}
 		return fmt.Sprintf("%d of %d disks lost under load with %d partitions: the report took %s, and every partition took appends again %s after the first line was typed, and a consumer that had been there all the time had them after %s; %s; %s; %s",
-			lost, nodes, st.groups, seconds(d.reported), seconds(d.appended), seconds(d.consumed), kept, refused, grown), nil
+			lost, nodes, st.groups, formatSeconds(d.reportTime), formatSeconds(d.appendTime), formatSeconds(d.consumeTime), kept, refused, grown), nil
 	}
 }
 
-// disaster is a cluster of which the first nodes lose their disks, and the others are left.
+// disaster is a cluster whose first nodes lose their disks.
 type disaster struct {
 	*cluster
-	brokers    []string // by node
-	lost, left []int
-	partitions int
-	load       *ledger
-	reported   time.Duration // until the report was there
-	appended   time.Duration // until all partitions took appends again
-	consumed   time.Duration // until the consumer from before had gone on in all of them
-	said       map[int]claim // what the report has said, by partition
+	brokers         []string // Kafka addresses, in node order
+	lost, survivors []int
+	partitions      int
+	load            *recoveryLoad
+	reportTime      time.Duration         // time until the recovery report was written
+	appendTime      time.Duration         // time until all partitions accepted appends again
+	consumeTime     time.Duration         // time until the existing consumer had resumed on all of them
+	reportedRanges  map[int]reportedRange // from the recovery report, by partition
 }
 
-// newDisaster has room for as many new nodes as are lost.
-func newDisaster(st *stage, nodes, lost int) (*disaster, error) {
+// newDisaster returns an unstarted cluster with one spare node for each node that will be lost.
+func newDisaster(st *scenarioEnv, nodes, lost int) (*disaster, error) {
 	port, err := localcluster.FreePorts(nodes + lost)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func newDisaster(st *stage, nodes, lost int) (*disaster, error) {
 		if id <= lost {
 			d.lost = append(d.lost, id)
 		} else if id <= nodes {
-			d.left = append(d.left, id)
+			d.survivors = append(d.survivors, id)
 		}
 	}
 	l, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: nodes, Joiners: lost, NodeFlags: flags})
@@ -91,27 +91,28 @@ func newDisaster(st *stage, nodes, lost int) (*disaster, error) {
 	return d, err
 }
 
-// strike loads the cluster, and takes the disks away. Those that are left stop first, and miss what comes then: that is the worst case.
-func (d *disaster) strike(ctx context.Context) (err error) {
+// loseDisks starts the cluster and the load, and removes the disks. The surviving nodes stop first
+// and so miss the latest writes, which is the worst case.
+func (d *disaster) loseDisks(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
 	}
-	if _, err := d.ctl(ctx, "topic", "create", recoverTopic, "--partitions", fmt.Sprint(d.partitions), "--replicas", "3", "--timeout", createTime); err != nil {
+	if _, err := d.ctl(ctx, "topic", "create", recoverTopic, "--partitions", fmt.Sprint(d.partitions), "--replicas", "3", "--timeout", createTimeout); err != nil {
 		return err
 	}
-	if d.load, err = newLedger(d.brokers[:len(d.lost)+len(d.left)], d.partitions); err != nil {
+	if d.load, err = newRecoveryLoad(d.brokers[:len(d.lost)+len(d.survivors)], d.partitions); err != nil {
 		return err
 	}
-	d.load.begin(ctx)
-	if err := pause(ctx, recoverBefore); err != nil {
+	d.load.start(ctx)
+	if err := pause(ctx, recoverWarmup); err != nil {
 		return err
 	}
-	for _, id := range d.left {
+	for _, id := range d.survivors {
 		if _, err := d.Kill(id); err != nil {
 			return err
 		}
 	}
-	progress("nodes %v have stopped; the others go on", d.left)
+	progress("nodes %v have stopped; the others go on", d.survivors)
 	if err := pause(ctx, recoverLag); err != nil {
 		return err
 	}
@@ -128,67 +129,69 @@ func (d *disaster) strike(ctx context.Context) (err error) {
 	return d.load.err()
 }
 
-// recover types what is printed.
+// recover runs `multiraftd recover` and the commands that it prints, and waits until producers and
+// consumers work again.
 func (d *disaster) recover(ctx context.Context) error {
 	began := time.Now()
-	first := d.left[0]
-	out, err := d.typed(ctx, first, "multiraftd recover --data-dir DIR --report "+reportFile(first))
+	first := d.survivors[0]
+	out, err := d.runOnNode(ctx, first, "multiraftd recover --data-dir DIR --report "+reportFile(first))
 	if err != nil {
 		return err
 	}
-	d.reported = time.Since(began)
-	progress("the report is there after %s", seconds(d.reported))
-	if len(d.left) > 1 {
+	d.reportTime = time.Since(began)
+	progress("the report is there after %s", formatSeconds(d.reportTime))
+	if len(d.survivors) > 1 {
 		if out, err = d.reportOthers(ctx, out); err != nil {
 			return err
 		}
 	}
-	if d.said, err = claims(out); err != nil {
+	if d.reportedRanges, err = parseReport(out); err != nil {
 		return err
 	}
 	if err := d.apply(ctx, out); err != nil {
 		return err
 	}
-	for _, id := range d.left {
+	for _, id := range d.survivors {
 		if err := d.Start(id); err != nil {
 			return err
 		}
 	}
-	if err := d.load.again(ctx, d.brokers[first-1]); err != nil {
+	if err := d.load.appendMarkers(ctx, d.brokers[first-1]); err != nil {
 		return fmt.Errorf("%w\n%s", err, d.Tail(first))
 	}
-	d.appended = time.Since(began)
-	progress("all partitions take appends again after %s", seconds(d.appended))
+	d.appendTime = time.Since(began)
+	progress("all partitions take appends again after %s", formatSeconds(d.appendTime))
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
-	if err := d.load.consumes(waiting); err != nil {
-		return fmt.Errorf("%w: not in %v", err, d.load.missed())
+	if err := d.load.waitConsumerResumed(waiting); err != nil {
+		return fmt.Errorf("%w: not in %v", err, d.load.notResumed())
 	}
-	d.consumed = time.Since(began)
-	progress("the consumer that was there before has gone on everywhere after %s", seconds(d.consumed))
+	d.consumeTime = time.Since(began)
+	progress("the consumer that was there before has gone on everywhere after %s", formatSeconds(d.consumeTime))
 	return nil
 }
 
-// reportOthers has the other machines write their reports, and returns what the first one says of all.
+// reportOthers writes the reports of the other survivors, and returns the output of combining all
+// reports on the first one.
 func (d *disaster) reportOthers(ctx context.Context, out string) (string, error) {
-	for _, id := range d.left[1:] {
-		line, err := printed(out, "--report "+reportFile(id))
+	for _, id := range d.survivors[1:] {
+		line, err := findCommand(out, "--report "+reportFile(id))
 		if err != nil {
 			return "", err
 		}
-		if _, err := d.typed(ctx, id, line); err != nil {
+		if _, err := d.runOnNode(ctx, id, line); err != nil {
 			return "", err
 		}
 	}
-	line, err := printed(out, "--reports")
+	line, err := findCommand(out, "--reports")
 	if err != nil {
 		return "", err
 	}
-	return d.typed(ctx, d.left[0], d.existing(line))
+	return d.runOnNode(ctx, d.survivors[0], d.dropMissingReports(line))
 }
 
-// existing leaves out the files of a line that nobody could write.
-func (d *disaster) existing(line string) string {
+// dropMissingReports removes the files that do not exist from the --reports list of a command.
+func (d *disaster) dropMissingReports(line string) string {
 	words := strings.Fields(line)
 	i := slices.Index(words, "--reports") + 1
 	words[i] = strings.Join(slices.DeleteFunc(strings.Split(words[i], ","), func(file string) bool {
@@ -199,17 +202,17 @@ func (d *disaster) existing(line string) string {
 }
 
 func (d *disaster) apply(ctx context.Context, out string) error {
-	line, err := printed(out, "--apply")
+	line, err := findCommand(out, "--apply")
 	if err != nil {
 		return err
 	}
-	for i, id := range d.left {
+	for i, id := range d.survivors {
 		if i > 0 {
-			if line, err = printed(out, "--apply"); err != nil {
+			if line, err = findCommand(out, "--apply"); err != nil {
 				return err
 			}
 		}
-		if out, err = d.typed(ctx, id, line); err != nil {
+		if out, err = d.runOnNode(ctx, id, line); err != nil {
 			return err
 		}
 	}
@@ -218,8 +221,8 @@ func (d *disaster) apply(ctx context.Context, out string) error {
 
 func reportFile(id int) string { return fmt.Sprintf("node-%d.json", id) }
 
-// printed returns the last line to be typed that has some words in it.
-func printed(out, words string) (line string, err error) {
+// findCommand returns the last multiraftd command in out that contains words.
+func findCommand(out, words string) (line string, err error) {
 	for l := range strings.Lines(out) {
 		if strings.HasPrefix(l, "    multiraftd ") && strings.Contains(l+" ", words) {
 			line = strings.TrimSpace(l)
@@ -231,8 +234,9 @@ func printed(out, words string) (line string, err error) {
 	return line, nil
 }
 
-// typed runs a line as it stands there, on the machine of a node, whose directory is where the line leaves it open.
-func (d *disaster) typed(ctx context.Context, id int, line string) (string, error) {
+// runOnNode runs a printed command, with the placeholder DIR replaced by the data directory of node
+// id.
+func (d *disaster) runOnNode(ctx context.Context, id int, line string) (string, error) {
 	progress("on the machine of node %d: %s", id, line)
 	words := strings.Fields(line)
 	for i, w := range words {
@@ -253,55 +257,58 @@ func (d *disaster) typed(ctx context.Context, id int, line string) (string, erro
 	return string(out), nil
 }
 
-// claim is what the report says of a partition.
-type claim struct{ sure, end int64 }
+// reportedRange is a partition's row in the recovery report. All records below offset guaranteed
+// survive.
+type reportedRange struct{ guaranteed, end int64 }
 
-var claimed = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
+var reportRow = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
 
-func claims(out string) (map[int]claim, error) {
-	said := map[int]claim{}
+func parseReport(out string) (map[int]reportedRange, error) {
+	reported := map[int]reportedRange{}
 	for l := range strings.Lines(out) {
-		m := claimed.FindStringSubmatch(l)
+		m := reportRow.FindStringSubmatch(l)
 		if m == nil {
 			continue
 		}
 		var p int
-		var c claim
-		if _, err := fmt.Sscan(strings.Join(m[1:], " "), &p, &c.sure, &c.end); err != nil {
+		var c reportedRange
+		if _, err := fmt.Sscan(strings.Join(m[1:], " "), &p, &c.guaranteed, &c.end); err != nil {
 			return nil, err
 		}
-		said[p] = c
+		reported[p] = c
 	}
-	if len(said) == 0 {
+	if len(reported) == 0 {
 		return nil, fmt.Errorf("the report names no partition:\n%s", out)
 	}
-	return said, nil
+	return reported, nil
 }
 
-// compare reads what is there, and holds it against what had been acknowledged and what the report has said.
-func (d *disaster) compare(ctx context.Context) (string, error) {
-	there, err := d.load.read(ctx, d.brokers[d.left[0]-1])
+// checkLosses compares the surviving records with the acknowledged ones and with the recovery
+// report.
+func (d *disaster) checkLosses(ctx context.Context) (string, error) {
+	keptEnds, err := d.load.readKept(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
 	}
 	var gone, partitions int64
-	for p, kept := range there {
-		acked := d.load.ends[p].Load()
-		said, cut := d.said[p]
+	for p, kept := range keptEnds {
+		acked := d.load.endOffsets[p].Load()
+		reported, cut := d.reportedRanges[p]
 		switch {
-		case cut && kept < min(said.sure, acked):
-			return "", fmt.Errorf("partition %d: the report said that all below offset %d is there, and it is only up to %d", p, said.sure, kept)
+		case cut && kept < min(reported.guaranteed, acked):
+			return "", fmt.Errorf("partition %d: the report said that all below offset %d is there, and it is only up to %d", p, reported.guaranteed, kept)
 		case !cut && kept < acked:
 			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d", p, kept, acked)
 		case kept < acked:
 			gone, partitions = gone+acked-kept, partitions+1
 		}
 	}
-	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets that the report had named for %d partitions", d.load.acked.Load(), gone, partitions, len(d.said)), nil
+	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets that the report had named for %d partitions", d.load.acked.Load(), gone, partitions, len(d.reportedRanges)), nil
 }
 
-// ghosts starts the old disks again, all at once.
-func (d *disaster) ghosts(ctx context.Context) (string, error) {
+// restartOldDisks restarts all lost nodes together on their old disks, and checks that they are
+// refused.
+func (d *disaster) restartOldDisks(ctx context.Context) (string, error) {
 	began := time.Now()
 	for _, id := range d.lost {
 		if err := errors.Join(os.Rename(d.DataDir(id)+".lost", d.DataDir(id)), d.Start(id)); err != nil {
@@ -318,38 +325,38 @@ func (d *disaster) ghosts(ctx context.Context) (string, error) {
 		}
 	}
 	took := time.Since(began)
-	progress("the old disks are refused after %s", seconds(took))
-	there, err := d.load.read(ctx, d.brokers[d.left[0]-1])
+	progress("the old disks are refused after %s", formatSeconds(took))
+	keptEnds, err := d.load.readKept(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as they were", len(d.lost), exitRefused, seconds(took), len(there)), nil
+	return fmt.Sprintf("the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as they were", len(d.lost), exitRefused, formatSeconds(took), len(keptEnds)), nil
 }
 
-// grow has other nodes take the places of those that are lost, and waits until some partitions that had one copy have three again. All of
-// 1,000 take minutes.
-func (d *disaster) grow(ctx context.Context) (string, error) {
+// replaceLostNodes joins new nodes, and waits until some of the recovered partitions have three
+// replicas again. Waiting for all 1,000 would take minutes.
+func (d *disaster) replaceLostNodes(ctx context.Context) (string, error) {
 	began := time.Now()
 	for i := range d.lost {
-		if err := d.join(ctx, len(d.lost)+len(d.left)+i+1, d.left[0]); err != nil {
+		if err := d.join(ctx, len(d.lost)+len(d.survivors)+i+1, d.survivors[0]); err != nil {
 			return "", err
 		}
 	}
-	some := min(recoverGrown, len(d.said))
-	err := until(ctx, fmt.Sprintf("%d partitions have three copies again", some), func() (bool, error) {
+	some := min(rereplicatedMin, len(d.reportedRanges))
+	err := waitUntil(ctx, fmt.Sprintf("%d partitions have three copies again", some), func() (bool, error) {
 		parts, err := d.describe(ctx, recoverTopic)
 		whole := 0
 		for _, p := range parts {
-			if _, cut := d.said[p.Partition]; cut && len(p.Replicas) == 3 && len(p.Learners) == 0 {
+			if _, cut := d.reportedRanges[p.Partition]; cut && len(p.Replicas) == 3 && len(p.Learners) == 0 {
 				whole++
 			}
 		}
 		return whole >= some, err
 	})
-	return fmt.Sprintf("with %d new nodes %d of these had 3 copies again after %s", len(d.lost), some, seconds(time.Since(began))), err
+	return fmt.Sprintf("with %d new nodes %d of these had 3 copies again after %s", len(d.lost), some, formatSeconds(time.Since(began))), err
 }
 
-// clientOf is a client of one node, which tells it the others.
-func clientOf(broker string, opts ...kgo.Opt) (*kgo.Client, error) {
+// newKafkaClient returns a client with a single seed broker.
+func newKafkaClient(broker string, opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(broker)}, opts...)...)
 }

@@ -12,76 +12,79 @@ import (
 )
 
 const (
-	remedyElection = time.Second
-	rollBacksMax   = 5
-	// bulkLines are more than the files of a node's write-ahead log hold, which it keeps for use.
+	remedyElectionTimeout = time.Second
+	rollbackTriesMax      = 5
+	// bulkLines exceeds the size of the write-ahead log files that a node keeps for reuse, so that
+	// deleting these records frees disk space.
 	bulkLines = 400 << 20 / lineBytes
 )
 
-// ward is the cluster on which illnesses are caused and cured. Node 2 has a disk of its own, which can be filled and
-// stalled. Topic "t" has four partitions, topic "log" one, of lines.
-type ward struct {
+// remedyCluster is the cluster on which faults are caused and fixed. Node 2 has its own disk, which
+// can be filled and stalled. Topic "t" has four partitions. Topic "log" has one, with numbered
+// lines.
+type remedyCluster struct {
 	*cluster
-	bin   string
-	disk  *disk
-	lines int
-	third int // the node that is replaced: 3, then those that joined in its place
+	bin    string
+	disk   *loopDisk
+	lines  int
+	victim int // the node to replace next: 3, then its latest replacement
 }
 
-// illness causes something that health has a reason for, and does what the reason says.
-type illness struct {
+// remedyCase causes a problem that the health check reports, and applies the suggested fix.
+type remedyCase struct {
 	name string
-	cure func(*ward, context.Context) error
+	run  func(*remedyCluster, context.Context) error
 }
 
-var illnesses = []illness{
-	{"dead node", (*ward).deadNode},
-	{"group without quorum", (*ward).noQuorum},
-	{"stalled disk", (*ward).stalledDisk},
-	{"nearly full disk", (*ward).fullDisk},
-	{"lagging follower", (*ward).lagging},
-	{"stuck drain", (*ward).stuckDrain},
-	{"replica back in time", (*ward).replicaBackInTime},
-	{"wiped node", (*ward).wipedNode},
-	{"disk back in time", (*ward).backInTime},
+var remedyCases = []remedyCase{
+	{"dead node", (*remedyCluster).deadNode},
+	{"group without quorum", (*remedyCluster).noQuorum},
+	{"stalled disk", (*remedyCluster).stalledDisk},
+	{"nearly full disk", (*remedyCluster).fullDisk},
+	{"lagging follower", (*remedyCluster).laggingFollower},
+	{"stuck drain", (*remedyCluster).stuckDrain},
+	{"replica back in time", (*remedyCluster).replicaRolledBack},
+	{"wiped node", (*remedyCluster).wipedNode},
+	{"disk back in time", (*remedyCluster).nodeRolledBack},
 }
 
-// remedies causes each illness that cluster health knows, and does what it says.
-func remedies(ctx context.Context, st *stage) (figures string, err error) {
-	c, err := st.newCluster(3, 3, "--election-timeout", remedyElection.String(), "--replace-after", "0", "--snapshot-rate", "2MiB")
+// runRemedies causes each problem that `mrctl cluster health` can report, and applies the suggested
+// fix.
+func runRemedies(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, err := st.newCluster(3, 3, "--election-timeout", remedyElectionTimeout.String(), "--replace-after", "0", "--snapshot-rate", "2MiB")
 	if err != nil {
 		return "", err
 	}
-	d, err := newDisk(ctx, c.DataDir(2))
+	d, err := newLoopDisk(ctx, c.DataDir(2))
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, d.remove(context.WithoutCancel(ctx))) }()
 	defer c.close(&err)
 	defer func() { err = errors.Join(err, d.thaw(context.WithoutCancel(ctx))) }()
-	w := &ward{cluster: c, bin: st.bin, disk: d, third: 3}
-	if err := w.admit(ctx); err != nil {
+	w := &remedyCluster{cluster: c, bin: st.bin, disk: d, victim: 3}
+	if err := w.setUp(ctx); err != nil {
 		return "", err
 	}
 	var all []string
-	for _, i := range illnesses {
+	for _, i := range remedyCases {
 		began := time.Now()
-		if err := i.cure(w, ctx); err != nil {
+		if err := i.run(w, ctx); err != nil {
 			return "", fmt.Errorf("%s: %w", i.name, err)
 		}
-		if err := c.healthy(ctx); err != nil {
+		if err := c.waitHealthy(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 		progress("%s: healthy again", i.name)
-		all = append(all, fmt.Sprintf("%s %s", i.name, seconds(time.Since(began))))
-		if err := w.sound(ctx); err != nil {
+		all = append(all, fmt.Sprintf("%s %s", i.name, formatSeconds(time.Since(began))))
+		if err := w.verifyLog(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 	}
 	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, and all %d appended lines are intact: %s", w.lines, strings.Join(all, ", ")), nil
 }
 
-func (w *ward) admit(ctx context.Context) error {
+func (w *remedyCluster) setUp(ctx context.Context) error {
 	if err := w.start(ctx); err != nil {
 		return err
 	}
@@ -90,18 +93,18 @@ func (w *ward) admit(ctx context.Context) error {
 			return err
 		}
 	}
-	return w.more(ctx, 1000)
+	return w.appendMore(ctx, 1000)
 }
 
-// more appends lines to the log.
-func (w *ward) more(ctx context.Context, n int) error {
+// appendMore appends n more lines to the topic "log".
+func (w *remedyCluster) appendMore(ctx context.Context, n int) error {
 	w.lines += n
 	return w.appendLines(ctx, "log", w.lines-n, w.lines)
 }
 
-// sound appends something and reads all lines.
-func (w *ward) sound(ctx context.Context) error {
-	if err := w.more(ctx, 100); err != nil {
+// verifyLog appends a few lines to the topic "log" and checks that all of its lines are intact.
+func (w *remedyCluster) verifyLog(ctx context.Context) error {
+	if err := w.appendMore(ctx, 100); err != nil {
 		return err
 	}
 	parts, err := w.describe(ctx, "log")
@@ -115,13 +118,13 @@ func (w *ward) sound(ctx context.Context) error {
 	return err
 }
 
-// deadNode kills a node: groups are under-replicated, too.
-func (w *ward) deadNode(ctx context.Context) error {
+// deadNode kills a node, which also leaves its Raft groups under-replicated.
+func (w *remedyCluster) deadNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
 	for _, what := range []string{"^node 3 is not alive", `^Raft group \d+ .*under-replicated`} {
-		r, err := w.ill(ctx, what)
+		r, err := w.waitProblem(ctx, what)
 		if err != nil {
 			return err
 		}
@@ -132,13 +135,13 @@ func (w *ward) deadNode(ctx context.Context) error {
 	return w.Start(3)
 }
 
-func (w *ward) noQuorum(ctx context.Context) error {
+func (w *remedyCluster) noQuorum(ctx context.Context) error {
 	for _, id := range []int{1, 3} {
 		if _, err := w.Kill(id); err != nil {
 			return err
 		}
 	}
-	r, err := w.ill(ctx, `^Raft group \d+ .*has no leader`)
+	r, err := w.waitProblem(ctx, `^Raft group \d+ .*has no leader`)
 	if err != nil {
 		return err
 	}
@@ -148,28 +151,30 @@ func (w *ward) noQuorum(ctx context.Context) error {
 	return errors.Join(w.Start(1), w.Start(3))
 }
 
-// stalledDisk freezes the disk of node 2: appends go on without it. Then the disk goes on, as after a repair.
-func (w *ward) stalledDisk(ctx context.Context) error {
+// stalledDisk freezes the disk of node 2, checks that appends still succeed, and thaws the disk.
+func (w *remedyCluster) stalledDisk(ctx context.Context) error {
 	if err := w.disk.freeze(ctx); err != nil {
 		return err
 	}
 	ends := make(chan error, 1)
-	go func() { ends <- w.more(ctx, 1000) }() // without something to write no disk stalls
-	_, err := w.ill(ctx, "^the disk of node 2 has stalled")
+	// A disk only stalls when there is something to write.
+	go func() { ends <- w.appendMore(ctx, 1000) }()
+	_, err := w.waitProblem(ctx, "^the disk of node 2 has stalled")
 	if err := errors.Join(err, <-ends); err != nil {
 		return err
 	}
 	return w.disk.thaw(ctx)
 }
 
-// fullDisk fills the disk of node 2 twice: what somebody else left there is deleted, and less is kept.
-func (w *ward) fullDisk(ctx context.Context) error {
+// fullDisk fills the disk of node 2 twice. The first fix deletes an unrelated file, and the second
+// reduces the data that a topic retains.
+func (w *remedyCluster) fullDisk(ctx context.Context) error {
 	const left = diskBytes / 5
 	file, err := w.disk.fill(left)
 	if err != nil {
 		return err
 	}
-	r, err := w.ill(ctx, "^the disk of node 2 is nearly full")
+	r, err := w.waitProblem(ctx, "^the disk of node 2 is nearly full")
 	if err != nil {
 		return err
 	}
@@ -179,32 +184,32 @@ func (w *ward) fullDisk(ctx context.Context) error {
 	if err := os.Remove(file); err != nil {
 		return err
 	}
-	if err := w.healthy(ctx); err != nil {
+	if err := w.waitHealthy(ctx); err != nil {
 		return err
 	}
 	if _, err := w.ctl(ctx, "topic", "create", "bulk", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	if err := w.appendLines(ctx, "bulk", 0, bulkLines); err != nil { // to be given back
+	if err := w.appendLines(ctx, "bulk", 0, bulkLines); err != nil { // The fix frees this space.
 		return err
 	}
 	if file, err = w.disk.fill(left); err != nil {
 		return err
 	}
-	if r, err = w.ill(ctx, "^the disk of node 2 is nearly full"); err != nil {
+	if r, err = w.waitProblem(ctx, "^the disk of node 2 is nearly full"); err != nil {
 		return err
 	}
 	for _, line := range commandsOf(r.Try) {
-		if err := w.typeIn(ctx, w.bin, line, "NAME", "bulk", "SIZE", "16MiB"); err != nil {
+		if err := w.runRemedy(ctx, w.bin, line, "NAME", "bulk", "SIZE", "16MiB"); err != nil {
 			return err
 		}
 	}
-	err = w.healthy(ctx)
+	err = w.waitHealthy(ctx)
 	return errors.Join(err, os.Remove(file))
 }
 
-// lagging fills a follower slowly: snapshots are limited to 2 MiB a second here.
-func (w *ward) lagging(ctx context.Context) error {
+// laggingFollower makes a follower catch up slowly, through a snapshot that is limited to 2 MiB/s.
+func (w *remedyCluster) laggingFollower(ctx context.Context) error {
 	if _, err := w.ctl(ctx, "topic", "create", "short", "--partitions", "1", "--replicas", "3", "--retention-bytes", "12MiB"); err != nil {
 		return err
 	}
@@ -214,7 +219,7 @@ func (w *ward) lagging(ctx context.Context) error {
 	if err := w.appendLines(ctx, "short", 0, 30000); err != nil {
 		return err
 	}
-	if err := until(ctx, "the log is truncated", func() (bool, error) {
+	if err := waitUntil(ctx, "the log is truncated", func() (bool, error) {
 		parts, err := w.describe(ctx, "short")
 		return err == nil && parts[0].LogStart > 0, err
 	}); err != nil {
@@ -223,28 +228,29 @@ func (w *ward) lagging(ctx context.Context) error {
 	if err := w.Start(3); err != nil {
 		return err
 	}
-	r, err := w.ill(ctx, `^the replica of Raft group \d+ .*on node 3 lags behind`)
+	r, err := w.waitProblem(ctx, `^the replica of Raft group \d+ .*on node 3 lags behind`)
 	if err != nil {
 		return err
 	}
 	for _, line := range commandsOf(r.Try) {
-		if err := w.typeIn(ctx, w.bin, line); err != nil {
+		if err := w.runRemedy(ctx, w.bin, line); err != nil {
 			return err
 		}
 	}
-	if err := w.healthy(ctx); err != nil {
+	if err := w.waitHealthy(ctx); err != nil {
 		return err
 	}
 	_, err = w.checkLines(ctx, "short", 3, 30000)
 	return err
 }
 
-// stuckDrain drains one of three nodes where every partition has three replicas.
-func (w *ward) stuckDrain(ctx context.Context) error {
-	if _, err := w.ctlCode(ctx, 1, "node", "drain", "3", "--timeout", "3s"); err != nil {
+// stuckDrain drains one of three nodes. That cannot finish, because every partition has three
+// replicas.
+func (w *remedyCluster) stuckDrain(ctx context.Context) error {
+	if _, err := w.ctlExpectExit(ctx, 1, "node", "drain", "3", "--timeout", "3s"); err != nil {
 		return err
 	}
-	r, err := w.ill(ctx, `replicas cannot be moved off node 3`)
+	r, err := w.waitProblem(ctx, `replicas cannot be moved off node 3`)
 	if err != nil {
 		return err
 	}
@@ -252,14 +258,15 @@ func (w *ward) stuckDrain(ctx context.Context) error {
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
-	if err := w.typeIn(ctx, w.bin, lines[1]); err != nil { // the cancelling one; the other is typed for the wiped node
+	// Cancel the drain. The other command, a join, is covered by wipedNode.
+	if err := w.runRemedy(ctx, w.bin, lines[1]); err != nil {
 		return err
 	}
-	return w.healthy(ctx)
+	return w.waitHealthy(ctx)
 }
 
-// empty removes what a directory holds.
-func empty(dir string) error {
+// emptyDir removes the contents of a directory.
+func emptyDir(dir string) error {
 	all, err := os.ReadDir(dir)
 	for _, e := range all {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
@@ -267,10 +274,10 @@ func empty(dir string) error {
 	return err
 }
 
-var joinAt = regexp.MustCompile(`^multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join (\S+)$`)
+var joinCommand = regexp.MustCompile(`^multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join (\S+)$`)
 
-// wipedNode empties the data directory of node 3: it must not come back under its old id.
-func (w *ward) wipedNode(ctx context.Context) error {
+// wipedNode deletes the data directory of node 3, which must then refuse to start under its old ID.
+func (w *remedyCluster) wipedNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
@@ -283,29 +290,29 @@ func (w *ward) wipedNode(ctx context.Context) error {
 	if code, err := w.Wait(ctx, 3); err != nil || code != 3 {
 		return fmt.Errorf("the wiped node ended with %d, %w:\n%s", code, err, w.Tail(3))
 	}
-	r, err := w.ill(ctx, "^node 3 is not alive")
+	r, err := w.waitProblem(ctx, "^node 3 is not alive")
 	if err != nil {
 		return err
 	}
 	return w.rejoin(ctx, r)
 }
 
-// rejoin types in what is printed for a node whose data are lost.
-func (w *ward) rejoin(ctx context.Context, r reason) error {
+// rejoin runs the suggested fix for a node whose data is lost: remove it, and join a new node.
+func (w *remedyCluster) rejoin(ctx context.Context, r healthReason) error {
 	lines := commandsOf(r.Try)
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
-	if err := w.typeIn(ctx, w.bin, lines[0]); err != nil {
+	if err := w.runRemedy(ctx, w.bin, lines[0]); err != nil {
 		return err
 	}
-	at := joinAt.FindStringSubmatch(lines[1])
+	at := joinCommand.FindStringSubmatch(lines[1])
 	if at == nil {
 		return fmt.Errorf("the remedy's second command is %q", lines[1])
 	}
 	progress("typed: %s", lines[1])
-	id := w.third + 1
-	w.third = id
+	id := w.victim + 1
+	w.victim = id
 	if err := w.Join(id, at[1]); err != nil {
 		return err
 	}

@@ -9,9 +9,10 @@ import (
 	"syscall"
 )
 
-// replicaBackInTime lets the disk of node 2 go back in time, as one restored from an image does: the replica of the log is
-// behind what it has acknowledged. It never runs again, and another one takes its place, by itself.
-func (w *ward) replicaBackInTime(ctx context.Context) error {
+// replicaRolledBack restores the disk of node 2 from an older copy, so that its replica of "log"
+// lacks entries that it has acknowledged. That replica must never run again, and is replaced
+// automatically.
+func (w *remedyCluster) replicaRolledBack(ctx context.Context) error {
 	for tries := 1; ; tries++ {
 		done, err := w.rollBack(ctx, 2)
 		if err != nil {
@@ -20,33 +21,36 @@ func (w *ward) replicaBackInTime(ctx context.Context) error {
 		if done {
 			break
 		}
-		if tries == rollBacksMax {
+		if tries == rollbackTriesMax {
 			return fmt.Errorf("leadership or the metadata changed in each of %d tries", tries)
 		}
-		if err := errors.Join(w.Start(2), w.healthy(ctx)); err != nil {
+		if err := errors.Join(w.Start(2), w.waitHealthy(ctx)); err != nil {
 			return err
 		}
 	}
-	known := strings.Count(w.Tail(2), behindItsWord)
+	known := strings.Count(w.Tail(2), lostEntriesMessage)
 	if err := w.Start(2); err != nil {
 		return err
 	}
-	return until(ctx, "node 2 sees what its disk has lost", func() (bool, error) {
-		return strings.Count(w.Tail(2), behindItsWord) > known, nil
+	return waitUntil(ctx, "node 2 sees what its disk has lost", func() (bool, error) {
+		return strings.Count(w.Tail(2), lostEntriesMessage) > known, nil
 	})
 }
 
-// behindItsWord is what a node logs of such a replica.
-const behindItsWord = "its log is missing entries that it had acknowledged"
+// lostEntriesMessage is what a node logs about a replica that has lost acknowledged entries.
+const lostEntriesMessage = "its log is missing entries that it had acknowledged"
 
-// rollBack kills node 2, whose disk can be frozen, and puts its data back to what they were some acknowledgements ago,
-// of the log and of nothing else. It is not done when that cannot be: another leader of the log does not know
-// what the replica has acknowledged, and fills it up again; with the metadata gone back, it is another illness.
-func (w *ward) rollBack(ctx context.Context, n int) (done bool, err error) {
+// rollBack kills node n, which must be the node with the freezable disk, and restores an older copy
+// of its data in which only the topic "log" is out of date.
+//
+// It returns false, and restores nothing, if the term of "log" or the metadata changed in between.
+// A new leader would not know what the replica had acknowledged and would simply resend it, and
+// rolled-back metadata is a different fault.
+func (w *remedyCluster) rollBack(ctx context.Context, n int) (done bool, err error) {
 	if _, err := w.ctl(ctx, "partition", "transfer-leader", "log", "0", "--to", "1"); err != nil {
 		return false, err
 	}
-	before, err := w.whatCounts(ctx)
+	before, err := w.position(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -55,55 +59,56 @@ func (w *ward) rollBack(ctx context.Context, n int) (done bool, err error) {
 		return false, err
 	}
 	copied := os.CopyFS(back, os.DirFS(w.DataDir(n)))
-	if err := errors.Join(copied, w.disk.thaw(ctx), w.more(ctx, 500), w.healthy(ctx), w.caughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendMore(ctx, 500), w.waitHealthy(ctx), w.waitCaughtUp(ctx, "log")); err != nil {
 		return false, err
 	}
 	if _, err := w.Kill(n); err != nil {
 		return false, err
 	}
-	after, err := w.whatCounts(ctx)
+	after, err := w.position(ctx)
 	if err != nil || after != before {
 		return false, errors.Join(err, os.RemoveAll(back))
 	}
-	if err := errors.Join(empty(w.DataDir(n)), os.CopyFS(w.DataDir(n), os.DirFS(back)), os.RemoveAll(back)); err != nil {
+	if err := errors.Join(emptyDir(w.DataDir(n)), os.CopyFS(w.DataDir(n), os.DirFS(back)), os.RemoveAll(back)); err != nil {
 		return false, fmt.Errorf("restoring a data directory: %w", err)
 	}
 	return true, nil
 }
 
-// caughtUp waits until all replicas of a topic's first partition have acknowledged all of its log: before that the disk of
-// one may go back in time, and nothing that it has acknowledged is lost.
-func (w *ward) caughtUp(ctx context.Context, topic string) error {
+// waitCaughtUp waits until all replicas of a topic's first partition have acknowledged its whole
+// log. A rollback before that might not lose any acknowledged entry.
+func (w *remedyCluster) waitCaughtUp(ctx context.Context, topic string) error {
 	parts, err := w.describe(ctx, topic)
 	if err != nil {
 		return err
 	}
-	return w.acknowledged(ctx, parts[0].Group)
+	return w.waitLogAcked(ctx, parts[0].Group)
 }
 
-func (w *ward) acknowledged(ctx context.Context, group uint64) error {
-	return until(ctx, "all replicas have acknowledged the log", func() (bool, error) {
-		var g struct{ Replicas []acknowledging }
-		if err := w.ask(ctx, &g, "group", "describe", fmt.Sprint(group)); err != nil {
+func (w *remedyCluster) waitLogAcked(ctx context.Context, group uint64) error {
+	return waitUntil(ctx, "all replicas have acknowledged the log", func() (bool, error) {
+		var g struct{ Replicas []replicaProgress }
+		if err := w.ctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group)); err != nil {
 			return false, err
 		}
 		for _, r := range g.Replicas {
 			if r.Role == "leader" {
-				return r.all(), nil
+				return r.allMatch(), nil
 			}
 		}
 		return false, nil
 	})
 }
 
-// acknowledging is what the leader of a group knows of its members.
-type acknowledging struct {
+// replicaProgress is a replica in the output of `mrctl group describe`. On the leader, Detail holds
+// each member's match index.
+type replicaProgress struct {
 	Role   string
 	Last   uint64 `json:"last_index"`
 	Detail *struct{ Members []struct{ Match uint64 } }
 }
 
-func (a *acknowledging) all() bool {
+func (a *replicaProgress) allMatch() bool {
 	if a.Detail == nil {
 		return false
 	}
@@ -117,16 +122,16 @@ func (a *acknowledging) all() bool {
 
 const metadataGroup = 1
 
-// reigns are the term of the log's leader, and how much is committed in the metadata group.
-type reigns struct{ term, commit uint64 }
+// raftPosition holds the term of the topic "log" and the commit index of the metadata group.
+type raftPosition struct{ term, commit uint64 }
 
-func (w *ward) whatCounts(ctx context.Context) (r reigns, err error) {
+func (w *remedyCluster) position(ctx context.Context) (r raftPosition, err error) {
 	parts, err := w.describe(ctx, "log")
 	if err != nil {
 		return r, err
 	}
 	var meta struct{ Replicas []struct{ Commit uint64 } }
-	if err := w.ask(ctx, &meta, "group", "describe", fmt.Sprint(metadataGroup)); err != nil {
+	if err := w.ctlJSON(ctx, &meta, "group", "describe", fmt.Sprint(metadataGroup)); err != nil {
 		return r, err
 	}
 	r.term = parts[0].Term
@@ -136,13 +141,14 @@ func (w *ward) whatCounts(ctx context.Context) (r reigns, err error) {
 	return r, nil
 }
 
-// failsAgain starts a node, waits for a reason, and does what it says first: it starts the node again.
-func (w *ward) failsAgain(ctx context.Context, id int, what string) (r reason, err error) {
+// expectRepeatedFailure starts a node and waits for the problem what. It then applies the first
+// suggested fix, a restart, and checks that the problem returns.
+func (w *remedyCluster) expectRepeatedFailure(ctx context.Context, id int, what string) (r healthReason, err error) {
 	for range 2 {
 		if err := w.Start(id); err != nil {
 			return r, err
 		}
-		if r, err = w.ill(ctx, what); err != nil {
+		if r, err = w.waitProblem(ctx, what); err != nil {
 			return r, err
 		}
 		if !strings.Contains(r.Try, fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, ", id)) {
@@ -155,11 +161,12 @@ func (w *ward) failsAgain(ctx context.Context, id int, what string) (r reason, e
 	return r, w.Start(id)
 }
 
-// backInTime restores an older copy of the data directory of a node, as a snapshot of a virtual machine does: made while
-// it ran, and it has not been started again since, or the copy would be told from it at once. Its replica of the metadata
-// group is quarantined as well, so that another node has to come.
-func (w *ward) backInTime(ctx context.Context) error {
-	n := w.third
+// nodeRolledBack restores an older copy of a node's data directory, like a virtual machine
+// snapshot. The copy is taken while the node runs, and the node is not restarted before the
+// restore, because the copy would then be detected as stale immediately. The node's metadata
+// replica is quarantined too, so a new node must replace it.
+func (w *remedyCluster) nodeRolledBack(ctx context.Context) error {
+	n := w.victim
 	back := w.DataDir(n) + ".back"
 	if err := syscall.Kill(w.PID(n), syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("pausing node %d: %w", n, err)
@@ -168,13 +175,14 @@ func (w *ward) backInTime(ctx context.Context) error {
 	if err = errors.Join(err, syscall.Kill(w.PID(n), syscall.SIGCONT)); err != nil {
 		return fmt.Errorf("copying a data directory: %w", err)
 	}
-	if err := errors.Join(w.healthy(ctx), w.more(ctx, 500)); err != nil {
+	if err := errors.Join(w.waitHealthy(ctx), w.appendMore(ctx, 500)); err != nil {
 		return err
 	}
-	if _, err := w.ctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil { // something in the metadata's log
+	// This adds entries to the metadata log.
+	if _, err := w.ctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	if err := errors.Join(w.healthy(ctx), w.acknowledged(ctx, metadataGroup), w.caughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(w.waitHealthy(ctx), w.waitLogAcked(ctx, metadataGroup), w.waitCaughtUp(ctx, "log")); err != nil {
 		return err
 	}
 	if _, err := w.Kill(n); err != nil {
@@ -183,11 +191,11 @@ func (w *ward) backInTime(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(w.DataDir(n)), os.Rename(back, w.DataDir(n))); err != nil {
 		return err
 	}
-	r, err := w.failsAgain(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
+	r, err := w.expectRepeatedFailure(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
 	if err != nil {
 		return err
 	}
-	if _, err := w.Kill(n); err != nil { // stop it, it says
+	if _, err := w.Kill(n); err != nil { // The suggested fix starts with stopping the node.
 		return err
 	}
 	return w.rejoin(ctx, r)

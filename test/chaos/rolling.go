@@ -8,24 +8,26 @@ import (
 	"time"
 )
 
-// rollingRate is low enough that no window fills up while a partition stands still: each stop is one partition's own.
+// rollingRate is so low that the window never fills while a partition stalls. One partition's stall
+// therefore does not delay the others.
 const (
 	rollingRate   = 20000
 	rollingWindow = 1 << 20
-	// apart lies between the end of a node and its start, and between its return and the end of the next: so that it is
-	// known what stands still because of what.
-	apart = time.Second
+	// restartGap separates a node's shutdown from its startup, and its recovery from the next
+	// shutdown, so that each stall can be attributed to one event.
+	restartGap = time.Second
 )
 
-// restart is when a node was told to end, was started, and was back.
-type restart struct{ ended, started, back time.Time }
+// restartTimes records when a node was signaled, when it was started, and when the cluster was
+// healthy again.
+type restartTimes struct{ signaled, started, healthy time.Time }
 
-// worst is the longest stop of a partition in one rolling restart: because a node ended, because one started, and,
-// for comparison, while nothing happened at all.
-type worst struct{ end, start, calm time.Duration }
+// longestStalls holds the longest partition stalls of one rolling restart: during a shutdown,
+// during a startup and, for comparison, outside both.
+type longestStalls struct{ shutdown, startup, steady time.Duration }
 
-// rolling restarts three nodes, one after the other, under load: with SIGTERM, with SIGKILL, in turn.
-func rolling(ctx context.Context, st *stage) (figures string, err error) {
+// runRolling restarts three nodes one by one under load, alternately with SIGTERM and with SIGKILL.
+func runRolling(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, err := st.newCluster(3, 0)
 	if err != nil {
 		return "", err
@@ -34,29 +36,29 @@ func rolling(ctx context.Context, st *stage) (figures string, err error) {
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	var term, kill []worst
-	for i := range st.pairs {
-		t, err := c.rollOnce(ctx, fmt.Sprintf("term-%d", i), st.partitions, c.endSoftly)
+	var term, kill []longestStalls
+	for i := range st.restartPairs {
+		t, err := c.rollOnce(ctx, fmt.Sprintf("term-%d", i), st.partitions, c.stopGracefully)
 		if err != nil {
 			return "", err
 		}
-		k, err := c.rollOnce(ctx, fmt.Sprintf("kill-%d", i), st.partitions, c.endHard)
+		k, err := c.rollOnce(ctx, fmt.Sprintf("kill-%d", i), st.partitions, c.killNode)
 		if err != nil {
 			return "", err
 		}
 		term, kill = append(term, t), append(kill, k)
 	}
 	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; longest stop of a partition: SIGTERM %s; SIGKILL %s",
-		st.partitions, rollingRate, summary(term), summary(kill)), nil
+		st.partitions, rollingRate, formatStalls(term), formatStalls(kill)), nil
 }
 
-// rollOnce restarts all nodes once.
-func (c *cluster) rollOnce(ctx context.Context, topic string, partitions int, end func(context.Context, int) error) (w worst, err error) {
+// rollOnce restarts every node once under load, using end to stop it.
+func (c *cluster) rollOnce(ctx context.Context, topic string, partitions int, end func(context.Context, int) error) (w longestStalls, err error) {
 	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRate), "--window", fmt.Sprint(rollingWindow))
 	if err != nil {
 		return w, err
 	}
-	var all []restart
+	var all []restartTimes
 	for id := 1; id <= 3; id++ {
 		r, err := c.restart(ctx, id, end)
 		if err != nil {
@@ -64,40 +66,40 @@ func (c *cluster) rollOnce(ctx context.Context, topic string, partitions int, en
 		}
 		all = append(all, r)
 	}
-	if err := pause(ctx, apart); err != nil {
+	if err := pause(ctx, restartGap); err != nil {
 		return w, err
 	}
 	r, err := l.finish()
 	if err != nil {
 		return w, err
 	}
-	w = attribute(r.Stops.Listed, all)
-	progress("%s: longest stop at a node's end %v, at its start %v, else %v", topic, w.end, w.start, w.calm)
+	w = attributeStalls(r.Stops.Listed, all)
+	progress("%s: longest stop at a node's end %v, at its start %v, else %v", topic, w.shutdown, w.startup, w.steady)
 	_, err = c.ctl(ctx, "topic", "delete", topic)
 	return w, err
 }
 
-func (c *cluster) restart(ctx context.Context, id int, end func(context.Context, int) error) (r restart, err error) {
-	if err := pause(ctx, apart); err != nil {
+func (c *cluster) restart(ctx context.Context, id int, end func(context.Context, int) error) (r restartTimes, err error) {
+	if err := pause(ctx, restartGap); err != nil {
 		return r, err
 	}
-	r.ended = time.Now()
+	r.signaled = time.Now()
 	if err := end(ctx, id); err != nil {
 		return r, err
 	}
-	if err := pause(ctx, apart); err != nil {
+	if err := pause(ctx, restartGap); err != nil {
 		return r, err
 	}
 	r.started = time.Now()
 	if err := c.Start(id); err != nil {
 		return r, err
 	}
-	err = c.healthy(ctx)
-	r.back = time.Now()
+	err = c.waitHealthy(ctx)
+	r.healthy = time.Now()
 	return r, err
 }
 
-func (c *cluster) endSoftly(_ context.Context, id int) error {
+func (c *cluster) stopGracefully(_ context.Context, id int) error {
 	code, err := c.Stop(id)
 	if err != nil {
 		return err
@@ -108,21 +110,22 @@ func (c *cluster) endSoftly(_ context.Context, id int) error {
 	return nil
 }
 
-func (c *cluster) endHard(_ context.Context, id int) error {
+func (c *cluster) killNode(_ context.Context, id int) error {
 	_, err := c.Kill(id)
 	return err
 }
 
-// attribute finds the longest stops. One that touches a node's end counts there, whatever else it touches.
-func attribute(stops []stop, restarts []restart) (w worst) {
+// attributeStalls finds the longest stall of each category. A stall that overlaps a shutdown counts
+// as a shutdown stall, even if it also overlaps a startup.
+func attributeStalls(stops []stall, restarts []restartTimes) (w longestStalls) {
 	for _, s := range stops {
-		longest := &w.calm
+		longest := &w.steady
 		for _, r := range restarts {
 			switch until := s.At.Add(s.length()); {
-			case s.At.Before(r.started) && until.After(r.ended):
-				longest = &w.end
-			case s.At.Before(r.back) && until.After(r.started) && longest == &w.calm:
-				longest = &w.start
+			case s.At.Before(r.started) && until.After(r.signaled):
+				longest = &w.shutdown
+			case s.At.Before(r.healthy) && until.After(r.started) && longest == &w.steady:
+				longest = &w.startup
 			}
 		}
 		*longest = max(*longest, s.length())
@@ -130,16 +133,17 @@ func attribute(stops []stop, restarts []restart) (w worst) {
 	return w
 }
 
-func summary(all []worst) string {
+func formatStalls(all []longestStalls) string {
 	var ends, starts, calms []time.Duration
 	for _, w := range all {
-		ends, starts, calms = append(ends, w.end), append(starts, w.start), append(calms, w.calm)
+		ends, starts, calms = append(ends, w.shutdown), append(starts, w.startup), append(calms, w.steady)
 	}
-	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", millis(ends), median(ends), millis(starts), millis(calms))
+	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", formatMillis(ends), median(ends), formatMillis(starts), formatMillis(calms))
 }
 
-// millis lists durations; those below 20 ms were not listed by mrbench.
-func millis(ds []time.Duration) string {
+// formatMillis formats stall durations. Zero is shown as "<20", because mrbench does not list
+// stalls below 20 ms.
+func formatMillis(ds []time.Duration) string {
 	var all []string
 	for _, d := range ds {
 		if d == 0 {
@@ -151,7 +155,7 @@ func millis(ds []time.Duration) string {
 	return strings.Join(all, "/") + " ms"
 }
 
-// median of durations, in milliseconds.
+// median returns the median of ds in milliseconds.
 func median(ds []time.Duration) float64 {
 	ds = slices.Sorted(slices.Values(ds))
 	return float64(ds[(len(ds)-1)/2]+ds[len(ds)/2]) / 2 / float64(time.Millisecond)

@@ -8,108 +8,109 @@ import (
 )
 
 const (
-	snapshotRate = "32MiB" // per second
-	fastElection = "500ms" // retention looks every ten
-	awayNode     = 3       // the node that stays away
+	snapshotRate        = "32MiB" // per second
+	fastElectionTimeout = "500ms" // retention is checked every ten election timeouts
+	laggingNode         = 3       // the follower that stays down
 )
 
-// absence is how much happens while the node is away, and on its way back.
-type absence struct {
-	keeps       int // --retention-bytes: so large is a snapshot
-	lines       int // appended meanwhile: more than is kept
-	cuts, flips int
+// outageSize sets how much is appended while the follower is down, and how many faults hit its
+// snapshot.
+type outageSize struct {
+	retentionBytes int // --retention-bytes, and so the size of the snapshot
+	lines          int // appended during the outage; more than is retained
+	cuts, flips    int
 }
 
 var (
-	longAbsence   = absence{keeps: 32 << 20, lines: 60000, cuts: 20, flips: 3}
-	littleAbsence = absence{keeps: 4 << 20, lines: 6000, cuts: 2, flips: 1}
+	fullOutage  = outageSize{retentionBytes: 32 << 20, lines: 60000, cuts: 20, flips: 3}
+	smallOutage = outageSize{retentionBytes: 4 << 20, lines: 6000, cuts: 2, flips: 1}
 )
 
-// behind is one time that node 3 was away for too long.
-type behind struct {
-	cluster *cluster
-	proxy   *proxy
-	topic   string
-	so      int // lines so far
-	absence
+// laggingFollower keeps node 3 down until it needs a snapshot, and checks its recovery.
+type laggingFollower struct {
+	cluster       *cluster
+	proxy         *proxy
+	topic         string
+	linesAppended int
+	outageSize
 }
 
-// snapshot lets a follower stay away until the log that it needs is gone, and come back through InstallSnapshot: as
-// it is, with the stream cut, and with bits flipped.
-func snapshot(ctx context.Context, st *stage) (figures string, err error) {
-	c, err := st.newCluster(3, 0, "--election-timeout", fastElection, "--snapshot-rate", snapshotRate)
+// runSnapshot keeps a follower down until the log that it needs is truncated, so that it catches up
+// through InstallSnapshot. This runs three times: without faults, with cuts, and with bit flips.
+func runSnapshot(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, err := st.newCluster(3, 0, "--election-timeout", fastElectionTimeout, "--snapshot-rate", snapshotRate)
 	if err != nil {
 		return "", err
 	}
 	defer c.close(&err)
-	p, err := newProxy(c.PeerAddr(awayNode), lineMark)
+	p, err := newProxy(c.PeerAddr(laggingNode), lineMark)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	c.AdvertisePeer(awayNode, p.addr())
+	c.AdvertisePeer(laggingNode, p.addr())
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	b := &behind{cluster: c, proxy: p, topic: "snap", absence: longAbsence}
+	b := &laggingFollower{cluster: c, proxy: p, topic: "snap", outageSize: fullOutage}
 	if st.small {
-		b.absence = littleAbsence
+		b.outageSize = smallOutage
 	}
-	if _, err := c.ctl(ctx, "topic", "create", b.topic, "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(b.keeps)); err != nil {
+	if _, err := c.ctl(ctx, "topic", "create", b.topic, "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(b.retentionBytes)); err != nil {
 		return "", err
 	}
 	if st.small {
-		return b.comeBack(ctx, b.cuts, b.flips)
+		return b.runOutage(ctx, b.cuts, b.flips)
 	}
-	plain, err := b.comeBack(ctx, 0, 0)
+	plain, err := b.runOutage(ctx, 0, 0)
 	if err != nil {
 		return "", fmt.Errorf("undisturbed: %w", err)
 	}
-	cut, err := b.comeBack(ctx, b.cuts, 0)
+	cut, err := b.runOutage(ctx, b.cuts, 0)
 	if err != nil {
 		return "", fmt.Errorf("cut: %w", err)
 	}
-	flipped, err := b.comeBack(ctx, 0, b.flips)
+	flipped, err := b.runOutage(ctx, 0, b.flips)
 	if err != nil {
 		return "", fmt.Errorf("bits flipped: %w", err)
 	}
 	return fmt.Sprintf("a follower whose log was gone came back: %s; cut: %s; flipped: %s", plain, cut, flipped), nil
 }
 
-// comeBack kills node 3, appends more than is kept, starts the node, spoils its snapshot, and checks that it has
-// everything in the end.
-func (b *behind) comeBack(ctx context.Context, cuts, flips int) (string, error) {
+// runOutage kills node 3, appends more than is retained, and restarts the node with faults in its
+// snapshot stream. It checks that the node ends up with every retained record.
+func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (string, error) {
 	c := b.cluster
-	if err := b.away(ctx); err != nil {
+	if err := b.fallBehind(ctx); err != nil {
 		return "", err
 	}
 	before, err := b.counts(ctx)
 	if err != nil {
 		return "", err
 	}
-	b.proxy.spoil(b.keeps, cuts, flips)
+	b.proxy.setFaults(b.retentionBytes, cuts, flips)
 	began := time.Now()
-	if err := c.Start(awayNode); err != nil {
+	if err := c.Start(laggingNode); err != nil {
 		return "", err
 	}
-	if err := b.caughtUp(ctx); err != nil {
+	if err := b.waitCaughtUp(ctx); err != nil {
 		return "", err
 	}
 	took := time.Since(began)
-	cutsDone, flipsDone := b.proxy.done()
+	cutsDone, flipsDone := b.proxy.faultCounts()
 	after, err := b.counts(ctx)
 	if err != nil {
 		return "", err
 	}
-	installed, err := c.sum(ctx, "multiraft_replica_snapshots_installed_total", awayNode)
+	installed, err := c.sumMetric(ctx, "multiraft_replica_snapshots_installed_total", laggingNode)
 	if err != nil {
 		return "", err
 	}
-	refused, err := c.sum(ctx, "multiraft_replica_snapshot_chunks_refused_total", awayNode)
+	refused, err := c.sumMetric(ctx, "multiraft_replica_snapshot_chunks_refused_total", laggingNode)
 	if err != nil {
 		return "", err
 	}
-	read, err := c.checkLines(ctx, b.topic, awayNode, b.so)
+	read, err := c.checkLines(ctx, b.topic, laggingNode, b.linesAppended)
 	if err != nil {
 		return "", err
 	}
@@ -118,61 +119,61 @@ func (b *behind) comeBack(ctx context.Context, cuts, flips int) (string, error) 
 		return "", fmt.Errorf("%d of %d cuts, %d of %d flips, %v snapshots installed, %v chunks refused, %v streams resumed",
 			cutsDone, cuts, flipsDone, flips, installed, refused, resumed)
 	}
-	progress("%d cuts, %d flips: caught up after %s", cuts, flips, seconds(took))
+	progress("%d cuts, %d flips: caught up after %s", cuts, flips, formatSeconds(took))
 	return fmt.Sprintf("%d cuts, %d flips, %.0f streams resumed, %.0f chunks refused, %.0f sent, %.0f snapshots installed, %s, %d lines read there as appended",
-		cutsDone, flipsDone, resumed, refused, after.chunks-before.chunks, installed, seconds(took), read), nil
+		cutsDone, flipsDone, resumed, refused, after.chunks-before.chunks, installed, formatSeconds(took), read), nil
 }
 
-// away kills node 3 and appends until what it has not is gone.
-func (b *behind) away(ctx context.Context) error {
+// fallBehind kills node 3 and appends until the entries that it needs next are truncated.
+func (b *laggingFollower) fallBehind(ctx context.Context) error {
 	c := b.cluster
-	if _, err := c.Kill(awayNode); err != nil {
+	if _, err := c.Kill(laggingNode); err != nil {
 		return err
 	}
-	has := b.so
-	b.so += b.lines
-	if err := c.appendLines(ctx, b.topic, has, b.so); err != nil {
+	has := b.linesAppended
+	b.linesAppended += b.lines
+	if err := c.appendLines(ctx, b.topic, has, b.linesAppended); err != nil {
 		return err
 	}
-	return until(ctx, "the follower's log is truncated away", func() (bool, error) {
+	return waitUntil(ctx, "the follower's log is truncated away", func() (bool, error) {
 		parts, err := c.describe(ctx, b.topic)
 		return err == nil && parts[0].LogStart > int64(has), err
 	})
 }
 
-// sent is what the other nodes have sent.
-type sent struct{ resumed, chunks float64 }
+// senderCounts holds the snapshot metrics of the sending nodes.
+type senderCounts struct{ resumed, chunks float64 }
 
-func (b *behind) counts(ctx context.Context) (s sent, err error) {
-	if s.resumed, err = b.cluster.sum(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2); err != nil {
+func (b *laggingFollower) counts(ctx context.Context) (s senderCounts, err error) {
+	if s.resumed, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2); err != nil {
 		return s, err
 	}
-	s.chunks, err = b.cluster.sum(ctx, "multiraft_transport_snapshot_chunks_sent_total", 1, 2)
+	s.chunks, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_chunks_sent_total", 1, 2)
 	return s, err
 }
 
-// caughtUp waits until the replica on node 3 has applied what the leader has.
-func (b *behind) caughtUp(ctx context.Context) error {
-	if err := b.cluster.healthy(ctx); err != nil {
+// waitCaughtUp waits until the replica on node 3 has applied the same entries as the leader.
+func (b *laggingFollower) waitCaughtUp(ctx context.Context) error {
+	if err := b.cluster.waitHealthy(ctx); err != nil {
 		return err
 	}
 	parts, err := b.cluster.describe(ctx, b.topic)
 	if err != nil {
 		return err
 	}
-	return b.cluster.sameEverywhere(ctx, parts[0].Group, 3)
+	return b.cluster.waitReplicasEqual(ctx, parts[0].Group, 3)
 }
 
-// sameEverywhere waits until n replicas of a group have applied the same, by index and hash.
-func (c *cluster) sameEverywhere(ctx context.Context, group uint64, n int) error {
-	return until(ctx, fmt.Sprintf("%d replicas of group %d are equal", n, group), func() (bool, error) {
+// waitReplicasEqual waits until a Raft group has n replicas with the same applied index and hash.
+func (c *cluster) waitReplicasEqual(ctx context.Context, group uint64, n int) error {
+	return waitUntil(ctx, fmt.Sprintf("%d replicas of group %d are equal", n, group), func() (bool, error) {
 		var g struct {
 			Replicas []struct {
 				Applied uint64
 				Hash    string
 			}
 		}
-		err := c.ask(ctx, &g, "group", "describe", fmt.Sprint(group))
+		err := c.ctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group))
 		if err != nil || len(g.Replicas) != n {
 			return false, err
 		}

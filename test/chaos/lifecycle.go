@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	peakTime      = 5 * time.Second
-	replaceAfter  = 10 * time.Second
-	movesAtOnce   = 4
-	operationTime = "120s" // --timeout of an operation: without progress
+	peakTime         = 5 * time.Second
+	replaceAfter     = 10 * time.Second
+	concurrentMoves  = 4
+	operationTimeout = "120s" // mrctl --timeout: the longest time without progress
 )
 
-// life takes a cluster from three nodes to five and back to three, with only one of the first left, and then kills
-// one for good; all under at least half of the peak.
-func life(ctx context.Context, st *stage) (figures string, err error) {
+// runLifecycle grows a cluster from three nodes to five, and shrinks it to three with only one of
+// the original nodes, under half of the peak rate. Then it kills a node permanently.
+func runLifecycle(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, err := st.newCluster(3, 3, "--replace-after", replaceAfter.String())
 	if err != nil {
 		return "", err
@@ -26,7 +26,7 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	peak, err := c.peak(ctx, st.partitions, peakTime)
+	peak, err := c.measurePeak(ctx, st.partitions, peakTime)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 		return "", err
 	}
 	resize := &resizer{c}
-	steps, err := resize.threeFiveThree(ctx, st.partitions)
+	steps, err := resize.growAndShrink(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
@@ -44,27 +44,27 @@ func life(ctx context.Context, st *stage) (figures string, err error) {
 	if err != nil {
 		return "", err
 	}
-	replaced, err := resize.replaced(ctx, st.partitions)
+	replaced, err := resize.killAndReplace(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
 	worst := r.Stops.Partitions[0]
 	return fmt.Sprintf("peak %.0f records/s of 16 B; 3 -> 5 -> 3 nodes under %.0f/s (%.0f %% of it): %s; %d records verified, 0 missing, doubled, changed or reordered; "+
-		"longest stop: all %.0f ms, one partition %.0f ms; %s", peak, r.Append.PerSecond, 100*r.Append.PerSecond/peak, told(steps, r.Stops.Listed),
+		"longest stop: all %.0f ms, one partition %.0f ms; %s", peak, r.Append.PerSecond, 100*r.Append.PerSecond/peak, formatSteps(steps, r.Stops.Listed),
 		r.Verify.Acknowledged, r.Stops.All.Millis, worst.Millis, replaced), nil
 }
 
 // resizer grows and shrinks a cluster, and replaces a lost node, for the life scenario.
 type resizer struct{ *cluster }
 
-// step is one thing that was done while the load went on.
+// step records when one operation ran, so that stalls can be attributed to it.
 type step struct {
 	what     string
 	from, to time.Time
 }
 
-// threeFiveThree lets two nodes join, moves every partition, and takes two of the first nodes out.
-func (c *resizer) threeFiveThree(ctx context.Context, partitions int) (steps []step, err error) {
+// growAndShrink joins two nodes, moves every partition, and removes two of the original nodes.
+func (c *resizer) growAndShrink(ctx context.Context, partitions int) (steps []step, err error) {
 	for _, s := range []struct {
 		what string
 		do   func() error
@@ -83,8 +83,8 @@ func (c *resizer) threeFiveThree(ctx context.Context, partitions int) (steps []s
 	return steps, nil
 }
 
-// told says how long each step took, and the longest stop of a partition that began in it.
-func told(steps []step, stops []stop) string {
+// formatSteps lists each step's duration and the longest partition stall that began during it.
+func formatSteps(steps []step, stops []stall) string {
 	var all []string
 	for _, s := range steps {
 		longest := 0.0
@@ -93,36 +93,36 @@ func told(steps []step, stops []stop) string {
 				longest = max(longest, one.Millis)
 			}
 		}
-		all = append(all, fmt.Sprintf("%s in %s (a partition stood still for up to %.0f ms)", s.what, seconds(s.to.Sub(s.from)), longest))
+		all = append(all, fmt.Sprintf("%s in %s (a partition stood still for up to %.0f ms)", s.what, formatSeconds(s.to.Sub(s.from)), longest))
 	}
 	return strings.Join(all, ", ")
 }
 
-// moveAll moves every partition so that nodes 4 and 5 have replicas, a few at a time.
+// moveAll moves replicas of every partition to nodes 4 and 5, a few partitions at a time.
 func (c *resizer) moveAll(ctx context.Context, topic string, partitions int) error {
 	moves := make(chan int, partitions)
 	for p := range partitions {
 		moves <- p
 	}
 	close(moves)
-	ends := make(chan error, movesAtOnce)
-	for range movesAtOnce {
+	ends := make(chan error, concurrentMoves)
+	for range concurrentMoves {
 		go func() {
 			var err error
 			for p := range moves {
-				err = errors.Join(err, c.moveOn(ctx, topic, p))
+				err = errors.Join(err, c.movePartition(ctx, topic, p))
 			}
 			ends <- err
 		}()
 	}
 	var err error
-	for range movesAtOnce {
+	for range concurrentMoves {
 		err = errors.Join(err, <-ends)
 	}
 	return err
 }
 
-// join starts a node, and waits until it is a member.
+// join starts node id, which joins through node at, and waits until it is a member.
 func (c *cluster) join(ctx context.Context, id, at int) error {
 	if err := c.Join(id, c.PeerAddr(at)); err != nil {
 		return err
@@ -132,34 +132,34 @@ func (c *cluster) join(ctx context.Context, id, at int) error {
 	return err
 }
 
-// moveOn moves a partition to other nodes than it was on: one or two of its three replicas go to nodes 4 and 5.
-func (c *resizer) moveOn(ctx context.Context, topic string, p int) error {
+// movePartition moves one or two of a partition's three replicas to nodes 4 and 5.
+func (c *resizer) movePartition(ctx context.Context, topic string, p int) error {
 	old, new := []int{1, 2, 3}, []int{4, 5}
 	to := []int{new[p%2], old[p%3], old[(p+1)%3]}
 	if p%3 == 0 {
 		to[1] = new[(p+1)%2]
 	}
-	_, err := c.ctl(ctx, "partition", "move", topic, fmt.Sprint(p), "--to", commas(to), "--timeout", operationTime)
+	_, err := c.ctl(ctx, "partition", "move", topic, fmt.Sprint(p), "--to", joinIDs(to), "--timeout", operationTimeout)
 	return err
 }
 
-// shrink drains and removes the nodes 1 and 2.
+// shrink drains and removes nodes 1 and 2.
 func (c *resizer) shrink(ctx context.Context) error {
 	for id := 1; id <= 2; id++ {
-		if err := c.leave(ctx, id); err != nil {
+		if err := c.decommission(ctx, id); err != nil {
 			return err
 		}
 	}
-	if err := c.onlyOn(ctx, "life", 3, 3, 4, 5); err != nil {
+	if err := c.waitPlacement(ctx, "life", 3, 3, 4, 5); err != nil {
 		return err
 	}
-	return c.healthy(ctx)
+	return c.waitHealthy(ctx)
 }
 
-// leave takes a node out as the documentation says.
-func (c *resizer) leave(ctx context.Context, id int) error {
+// decommission drains, stops and removes a node, following the documented procedure.
+func (c *resizer) decommission(ctx context.Context, id int) error {
 	n := fmt.Sprint(id)
-	if _, err := c.ctl(ctx, "node", "drain", n, "--timeout", operationTime); err != nil {
+	if _, err := c.ctl(ctx, "node", "drain", n, "--timeout", operationTimeout); err != nil {
 		return err
 	}
 	progress("node %d is drained", id)
@@ -174,8 +174,9 @@ func (c *resizer) leave(ctx context.Context, id int) error {
 	return err
 }
 
-// replaced kills node 3 for good, where node 6 has joined, and waits until the controller has given its replicas away.
-func (c *resizer) replaced(ctx context.Context, partitions int) (string, error) {
+// killAndReplace joins node 6, kills node 3 permanently, and waits until the controller has
+// replaced its replicas.
+func (c *resizer) killAndReplace(ctx context.Context, partitions int) (string, error) {
 	if err := c.join(ctx, 6, 4); err != nil {
 		return "", err
 	}
@@ -189,7 +190,7 @@ func (c *resizer) replaced(ctx context.Context, partitions int) (string, error) 
 	}
 	progress("node 3 is killed for good")
 	for _, topic := range []string{"life", "after"} {
-		if err := c.onlyOn(ctx, topic, 3, 4, 5, 6); err != nil {
+		if err := c.waitPlacement(ctx, topic, 3, 4, 5, 6); err != nil {
 			return "", err
 		}
 	}
@@ -203,5 +204,5 @@ func (c *resizer) replaced(ctx context.Context, partitions int) (string, error) 
 		return "", err
 	}
 	return fmt.Sprintf("a node killed for good was replaced without an operator %s after the kill (--replace-after %s), %d more records verified, longest stop of a partition %.0f ms",
-		seconds(took), replaceAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.healthy(ctx)
+		formatSeconds(took), replaceAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
 }

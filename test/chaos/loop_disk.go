@@ -9,23 +9,23 @@ import (
 	"syscall"
 )
 
-// diskBytes is the size of a disk made for one node: a quarter of it is where appends are refused.
+// diskBytes is the size of a loopDisk. A node refuses appends when less than a quarter is free.
 const diskBytes = 2 << 30
 
 var errNotRoot = errors.New("this scenario makes file systems of its own, fills and freezes them: run it as root")
 
-// disk is an ext4 file system in a file, mounted where a node keeps its data.
-type disk struct {
+// loopDisk is an ext4 file system in a file, mounted at a node's data directory.
+type loopDisk struct {
 	image, dir string
 	frozen     bool
 }
 
-// newDisk mounts one at dir, which does not exist yet.
-func newDisk(ctx context.Context, dir string) (*disk, error) {
+// newLoopDisk creates a disk and mounts it at dir, which must not exist yet.
+func newLoopDisk(ctx context.Context, dir string) (*loopDisk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errNotRoot
 	}
-	d := &disk{image: dir + ".img", dir: dir}
+	d := &loopDisk{image: dir + ".img", dir: dir}
 	f, err := os.Create(d.image)
 	if err != nil {
 		return nil, fmt.Errorf("making a disk: %w", err)
@@ -34,37 +34,37 @@ func newDisk(ctx context.Context, dir string) (*disk, error) {
 		return nil, fmt.Errorf("making a disk: %w", err)
 	}
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-F", d.image}, {"mount", "-o", "loop", d.image, dir}} {
-		if err := command(ctx, args...); err != nil {
+		if err := runCommand(ctx, args...); err != nil {
 			return nil, err
 		}
 	}
 	return d, nil
 }
 
-func command(ctx context.Context, args ...string) error {
+func runCommand(ctx context.Context, args ...string) error {
 	if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", args[0], err, out)
 	}
 	return nil
 }
 
-// freeze stalls the disk: writes and syncs wait, and the processes that wait cannot even be killed, until thaw.
-func (d *disk) freeze(ctx context.Context) error {
-	err := command(ctx, "fsfreeze", "-f", d.dir)
+// freeze blocks all writes and fsyncs until thaw. A blocked process cannot even be killed.
+func (d *loopDisk) freeze(ctx context.Context) error {
+	err := runCommand(ctx, "fsfreeze", "-f", d.dir)
 	d.frozen = err == nil
 	return err
 }
 
-func (d *disk) thaw(ctx context.Context) error {
+func (d *loopDisk) thaw(ctx context.Context) error {
 	if !d.frozen {
 		return nil
 	}
 	d.frozen = false
-	return command(ctx, "fsfreeze", "-u", d.dir)
+	return runCommand(ctx, "fsfreeze", "-u", d.dir)
 }
 
-// fill takes all but some bytes of the disk, with a file that somebody else could have left there.
-func (d *disk) fill(leave int64) (file string, err error) {
+// fill creates an unrelated file that takes all free space except leave bytes.
+func (d *loopDisk) fill(leave int64) (file string, err error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(d.dir, &st); err != nil {
 		return "", fmt.Errorf("asking for free space: %w", err)
@@ -77,7 +77,7 @@ func (d *disk) fill(leave int64) (file string, err error) {
 	return file, errors.Join(syscall.Fallocate(int(f.Fd()), 0, 0, int64(st.Bavail)*st.Bsize-leave), f.Close())
 }
 
-// remove unmounts the disk, when no node runs on it any more.
-func (d *disk) remove(ctx context.Context) error {
-	return errors.Join(d.thaw(ctx), command(ctx, "umount", d.dir))
+// remove unmounts the disk. No node may still be running on it.
+func (d *loopDisk) remove(ctx context.Context) error {
+	return errors.Join(d.thaw(ctx), runCommand(ctx, "umount", d.dir))
 }

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const (
+	bitsRate         = 2000 // records per second
+	bitsRecordBytes  = 1024 // record size
+	bitsWarmup       = 5 * time.Second
+	detectionWaitMax = 45 * time.Second // for a scrub or a read to find the corruption
+	exitCorrupt      = 4                // multiraftd's exit code for corrupt storage
+)
+
+// fileKind is a kind of file in a data directory. Unless flipWhileRunning is set, the file is
+// changed while the node is down, because the node reads it at startup.
+type fileKind struct {
+	name, glob       string
+	flipWhileRunning bool
+}
+
+var fileKinds = []fileKind{
+	{"journal segment", "journal/*.seg", true},
+	{"journal segment, at a start", "journal/*.seg", false},
+	{"Pebble table", "store/*.sst", false},
+	{"Pebble manifest", "store/MANIFEST-*", false},
+	{"Pebble options", "store/OPTIONS-*", false},
+	{"reserve", "reserve", false},
+}
+
+// runBitFlips flips one bit in each kind of file on one of three nodes, under load.
+func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, err := st.newCluster(3, len(fileKinds))
+	if err != nil {
+		return "", err
+	}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitsRecordBytes), "--rate", fmt.Sprint(bitsRate), "--window", "65536")
+	if err != nil {
+		return "", err
+	}
+	r := rand.New(rand.NewPCG(1, 1))
+	victim, next := 3, 4
+	var outcomes []string
+	for _, kind := range fileKinds {
+		if err := pause(ctx, bitsWarmup); err != nil {
+			return "", err
+		}
+		outcome, exited, err := c.flipBit(ctx, victim, kind, r)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", kind.name, err)
+		}
+		if exited {
+			took, err := c.replaceNode(ctx, victim, next)
+			if err != nil {
+				return "", fmt.Errorf("%s: %w", kind.name, err)
+			}
+			outcome += fmt.Sprintf(", and another one had taken its place, by the two lines that it says, after %s", formatSeconds(took))
+			victim, next = next, next+1
+		}
+		progress("%s: %s", kind.name, outcome)
+		outcomes = append(outcomes, kind.name+": "+outcome)
+	}
+	rep, err := l.finish()
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("one bit flipped in each kind of file of one node of three, under %d records/s of %d B; %d verified, 0 missing, doubled, changed or reordered; %s",
+		bitsRate, bitsRecordBytes, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
+}
+
+// flipBit flips one bit in a file of node id and describes the outcome. exited reports whether the
+// node exited because of the corruption.
+func (c *cluster) flipBit(ctx context.Context, id int, kind fileKind, r *rand.Rand) (outcome string, exited bool, err error) {
+	if !kind.flipWhileRunning {
+		if _, err := c.Kill(id); err != nil {
+			return "", false, err
+		}
+	}
+	where, err := flipBitInFile(filepath.Join(c.DataDir(id), kind.glob), r)
+	if err != nil {
+		return "", false, err
+	}
+	progress("%s of node %d", where, id)
+	before, began := strings.Count(c.Tail(id), "replica is corrupt"), time.Now()
+	if !kind.flipWhileRunning {
+		if err := c.Start(id); err != nil {
+			return "", false, err
+		}
+	}
+	noticed := false
+	err = waitUntil(ctx, "the damage is noticed", func() (bool, error) {
+		noticed = strings.Count(c.Tail(id), "replica is corrupt") > before
+		exited = c.PID(id) == 0
+		return noticed || exited || time.Since(began) > detectionWaitMax, nil
+	})
+	switch after := time.Since(began); {
+	case err != nil:
+		return "", false, err
+	case exited:
+		return fmt.Sprintf("the node ended after %s", formatSeconds(after)), true, c.expectCorruptionExit(ctx, id)
+	case !noticed:
+		return fmt.Sprintf("nothing was wrong after %v", detectionWaitMax), false, c.waitHealthy(ctx)
+	default:
+		err = c.waitHealthy(ctx)
+		return fmt.Sprintf("noticed after %s, and repaired by itself after %s", formatSeconds(after), formatSeconds(time.Since(began))), false, err
+	}
+}
+
+// flipBitInFile flips a random bit in the largest file that matches glob, preferring a nonzero
+// byte.
+func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
+	names, err := filepath.Glob(glob)
+	if err != nil {
+		return "", err
+	}
+	var name string
+	var size int64
+	for _, n := range names {
+		// Stat fails if the file was just deleted.
+		if info, err := os.Stat(n); err == nil && info.Size() >= size {
+			name, size = n, info.Size()
+		}
+	}
+	if size == 0 {
+		return "", fmt.Errorf("no file %s with anything in it", glob)
+	}
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	b := make([]byte, 1)
+	at := int64(0)
+	for range 1000 {
+		at = r.Int64N(size)
+		if _, err := f.ReadAt(b, at); err != nil {
+			return "", err
+		}
+		if b[0] != 0 {
+			break
+		}
+	}
+	b[0] ^= 1 << r.IntN(8)
+	_, err = f.WriteAt(b, at)
+	return fmt.Sprintf("a bit of byte %d of %d in %s", at, size, filepath.Base(name)), err
+}
+
+// expectCorruptionExit checks that a node exited with exitCorrupt and logged the command that
+// removes it.
+func (c *cluster) expectCorruptionExit(ctx context.Context, id int) error {
+	code, err := c.Wait(ctx, id)
+	if err != nil {
+		return err
+	}
+	if log := c.Tail(id); code != exitCorrupt || !strings.Contains(log, "mrctl node remove ") {
+		return fmt.Errorf("node %d ended with %d, and does not say what to type:\n%s", id, code, log)
+	}
+	return nil
+}
+
+// replaceNode removes the lost node and joins node id in its place.
+func (c *cluster) replaceNode(ctx context.Context, lost, id int) (took time.Duration, err error) {
+	began := time.Now()
+	if _, err := c.ctl(ctx, "node", "remove", fmt.Sprint(lost), "--force"); err != nil {
+		return 0, err
+	}
+	if err := c.join(ctx, id, 1); err != nil {
+		return 0, err
+	}
+	err = c.waitHealthy(ctx)
+	return time.Since(began), err
+}

@@ -1,0 +1,236 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+)
+
+const (
+	disksRate         = 2000 // records per second
+	diskFaultInterval = 3 * time.Second
+	tornWriteRounds   = 5
+	// disksPartitions is small because each partition needs a repair command after lost fsyncs.
+	disksPartitions = 6
+	exitStorage     = 4 // multiraftd's exit code after a failed fsync
+)
+
+// faultyDisk controls a FUSE disk, served by bin/powercut, that injects faults on command.
+type faultyDisk struct {
+	dir     string
+	command *exec.Cmd
+	in      io.WriteCloser
+	out     *bufio.Reader
+	stderr  bytes.Buffer
+}
+
+// newFaultyDisk starts a faulty disk and links the data directory dir to it.
+func newFaultyDisk(ctx context.Context, bin, dir string) (*faultyDisk, error) {
+	if os.Geteuid() != 0 {
+		return nil, errNotRoot
+	}
+	subdir := dir + ".disk"
+	if err := os.Mkdir(subdir, 0o755); err != nil {
+		return nil, err
+	}
+	d := &faultyDisk{command: exec.CommandContext(ctx, filepath.Join(bin, "powercut"), "disk", subdir)}
+	d.command.Stderr = &d.stderr
+	in, errIn := d.command.StdinPipe()
+	out, errOut := d.command.StdoutPipe()
+	if err := errors.Join(errIn, errOut); err != nil {
+		return nil, err
+	}
+	d.in, d.out = in, bufio.NewReader(out)
+	if err := d.command.Start(); err != nil {
+		return nil, err
+	}
+	at, err := d.readReply()
+	if err != nil {
+		return nil, err
+	}
+	d.dir = at
+	return d, os.Symlink(at, dir)
+}
+
+func (d *faultyDisk) readReply() (string, error) {
+	line, err := d.out.ReadString('\n')
+	if err != nil {
+		return "", fmt.Errorf("the disk has ended: %w: %s", errors.Join(d.command.Wait()), d.stderr.String())
+	}
+	return strings.TrimSpace(line), nil
+}
+
+// send sends the disk a command (cut, tear, lie, fail or mend) and waits for its reply.
+func (d *faultyDisk) send(what string) error {
+	if _, err := fmt.Fprintln(d.in, what); err != nil {
+		return fmt.Errorf("telling the disk to %s: %w", what, err)
+	}
+	_, err := d.readReply()
+	return err
+}
+
+func (d *faultyDisk) close() error { return errors.Join(d.in.Close(), d.command.Wait()) }
+
+// faultyDiskCluster is a cluster whose node 3 has a faulty disk. That node may get replaced.
+type faultyDiskCluster struct {
+	*remedyCluster
+	disk *faultyDisk
+}
+
+// runDiskFaults runs one of three nodes, under load, on a disk that tears writes, then fails
+// fsyncs, and then acknowledges fsyncs without storing the data.
+func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, err := st.newCluster(3, 3, "--replace-after", "0")
+	if err != nil {
+		return "", err
+	}
+	d, err := newFaultyDisk(context.WithoutCancel(ctx), st.bin, c.DataDir(3))
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	l, err := c.startLoad(ctx, "disks", disksPartitions, "--size", "1024", "--rate", fmt.Sprint(disksRate), "--window", "65536")
+	if err != nil {
+		return "", err
+	}
+	p := &faultyDiskCluster{&remedyCluster{cluster: c, bin: st.bin, victim: 3}, d}
+	var outcomes []string
+	for _, f := range []func(context.Context) (string, error){p.tornWrites, p.failingFsync, p.lostFsyncs} {
+		outcome, err := f(ctx)
+		if err != nil {
+			return "", err
+		}
+		progress("%s", outcome)
+		outcomes = append(outcomes, outcome)
+	}
+	rep, err := l.finish()
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("the disk of one node of three at fault, under %d records/s of 1 KiB; %d verified, 0 missing, doubled, changed or reordered; %s",
+		disksRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
+}
+
+// tornWrites cuts the node's power repeatedly. Each time a random half of the unsynced sectors
+// survives.
+func (p *faultyDiskCluster) tornWrites(ctx context.Context) (string, error) {
+	var took []time.Duration
+	for range tornWriteRounds {
+		back, err := p.powerCut(ctx, "tear")
+		if err != nil {
+			return "", fmt.Errorf("torn: %w", err)
+		}
+		took = append(took, back)
+	}
+	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s", tornWriteRounds, median(took)/1000), nil
+}
+
+// powerCut kills the node, sends its disk the command what, and restarts the node. It returns the
+// time until the cluster is healthy.
+func (p *faultyDiskCluster) powerCut(ctx context.Context, what string) (took time.Duration, err error) {
+	if err := pause(ctx, diskFaultInterval); err != nil {
+		return 0, err
+	}
+	if _, err := p.Kill(3); err != nil {
+		return 0, err
+	}
+	if err := p.disk.send(what); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := p.Start(3); err != nil {
+		return 0, err
+	}
+	err = p.waitHealthy(ctx)
+	return time.Since(began), err
+}
+
+// failingFsync makes every fsync fail. The node must exit with exitStorage, and must recover once
+// the disk works again.
+func (p *faultyDiskCluster) failingFsync(ctx context.Context) (string, error) {
+	if err := errors.Join(pause(ctx, diskFaultInterval), p.disk.send("fail")); err != nil {
+		return "", fmt.Errorf("failing: %w", err)
+	}
+	began := time.Now()
+	code, err := p.Wait(ctx, 3)
+	ended := time.Since(began)
+	if err != nil || code != exitStorage {
+		return "", fmt.Errorf("failing: the node ended with %d, %w:\n%s", code, err, p.Tail(3))
+	}
+	if err := errors.Join(p.disk.send("cut"), p.Start(3), p.waitHealthy(ctx)); err != nil {
+		return "", fmt.Errorf("after a failure: %w", err)
+	}
+	return fmt.Sprintf("an fsync that fails: the node ended after %s, and was back when the disk was", formatSeconds(ended)), nil
+}
+
+// lostFsyncs makes the disk acknowledge writes without storing them, and then cuts the power. The
+// node loses entries that it has acknowledged, and its peers must not count it as having them. The
+// fixes that the health check suggests are run until the cluster is healthy.
+func (p *faultyDiskCluster) lostFsyncs(ctx context.Context) (string, error) {
+	if err := errors.Join(p.disk.send("lie"), pause(ctx, diskFaultInterval)); err != nil {
+		return "", fmt.Errorf("lying: %w", err)
+	}
+	if _, err := p.Kill(3); err != nil {
+		return "", err
+	}
+	began := time.Now()
+	if err := errors.Join(p.disk.send("cut"), p.Start(3)); err != nil {
+		return "", fmt.Errorf("lying: %w", err)
+	}
+	typed, err := p.applyRemedies(ctx)
+	if err != nil {
+		return "", fmt.Errorf("after the disk had lied: %w", err)
+	}
+	return fmt.Sprintf("a disk that had lied for %v: healthy after %s and %d lines that health printed", diskFaultInterval, formatSeconds(time.Since(began)), typed), nil
+}
+
+var (
+	replicaFailed  = regexp.MustCompile(`^the replica of Raft group \d+ .*on node 3 has failed`)
+	metadataFailed = regexp.MustCompile(`^the replica of the metadata Raft group on node 3 has failed`)
+)
+
+// applyRemedies runs the suggested fixes for failed replicas until the cluster is healthy. It
+// returns the number of commands.
+func (p *faultyDiskCluster) applyRemedies(ctx context.Context) (typed int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*healthWaitMax)
+	defer cancel()
+	done := map[string]bool{}
+	err = waitUntil(ctx, "the cluster is healthy", func() (bool, error) {
+		h, err := p.queryHealth(ctx)
+		if err != nil {
+			return false, nil // The queried node may be the faulty one.
+		}
+		for _, r := range h.Reasons {
+			if metadataFailed.MatchString(r.What) && p.victim == 3 {
+				_, err := p.Kill(3)
+				return false, errors.Join(err, p.rejoin(ctx, r))
+			}
+			_, replace, ok := strings.Cut(r.Try, "replace it: ")
+			if !ok || !replicaFailed.MatchString(r.What) || done[replace] {
+				continue
+			}
+			done[replace] = true
+			if err := p.runRemedy(ctx, p.bin, replace); err != nil {
+				return false, err
+			}
+		}
+		return h.Healthy, nil
+	})
+	if p.victim != 3 {
+		typed = 2
+	}
+	return typed + len(done), err
+}

@@ -1,0 +1,182 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"time"
+)
+
+const (
+	regularLoadShare     = 0.25 // the regular load, as a fraction of the peak rate
+	regularTopic         = "others"
+	memorySampleInterval = 200 * time.Millisecond
+)
+
+// floodKinds lists the kinds in test/flood, from the lowest protocol layer to the highest.
+var floodKinds = []string{
+	"silence", "connections", "streams", "resets", "pings", "headers", "garbage", "elements", "unfinished", "slow-readers", "deaf-appends",
+	"unknown-groups", "refused-frames", "empty-frames",
+}
+
+// floodResult is the effect of one kind of flood on the flooded node and on the regular load.
+type floodResult struct {
+	kind             string
+	operations       uint64      // operations that the flood performed
+	baseline, during benchReport // the regular load without and with the flood
+	cores            float64     // additional CPU use of the flooded node
+	resident         int64       // peak resident bytes of the flooded node
+}
+
+// goodput returns the regular load's rate during the flood, as a fraction of its rate without it.
+func (f floodResult) goodput() float64 {
+	return f.during.Append.PerSecond / f.baseline.Append.PerSecond
+}
+
+// runFloods floods one node with each kind of flood, while regular clients append to all nodes. The
+// floods run at the lowest priority, because a real attacker would not use the cluster's CPUs.
+func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, err := st.newCluster(3, 0)
+	if err != nil {
+		return "", err
+	}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	peak, err := c.measurePeak(ctx, st.partitions, 3*st.floodTime)
+	if err != nil {
+		return "", err
+	}
+	at, err := c.prepareFloodTarget(ctx)
+	if err != nil {
+		return "", err
+	}
+	var worst floodResult
+	for i, kind := range st.floods {
+		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)), regularLoadShare*peak)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", kind, err)
+		}
+		progress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); the node took %+.2f cores, %d MiB at most",
+			f.kind, f.operations, 100*f.goodput(), f.during.Append.Latency.P99, f.baseline.Append.Latency.P99, f.cores, f.resident>>20)
+		if worst.kind == "" || f.goodput() < worst.goodput() {
+			worst = f
+		}
+	}
+	if err := c.waitHealthy(ctx); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d floods of one node beside %.0f records/s (%.0f %% of the peak): others got at least %.1f %% (%s)",
+		len(st.floods), regularLoadShare*peak, 100*regularLoadShare, 100*worst.goodput(), worst.kind), nil
+}
+
+// prepareFloodTarget creates a topic of a few MiB, and returns the flags that point a flood at node
+// 1, the topic and its Raft group.
+func (c *cluster) prepareFloodTarget(ctx context.Context) (args []string, err error) {
+	var cl struct {
+		ID string `json:"cluster_id"`
+	}
+	if err := c.ctlJSON(ctx, &cl, "cluster", "status"); err != nil {
+		return nil, err
+	}
+	if _, err := c.ctl(ctx, "topic", "create", "big", "--partitions", "1", "--replicas", "3"); err != nil {
+		return nil, err
+	}
+	if err := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", "big", "--size", "65536", "--records", "320").Run(); err != nil {
+		return nil, fmt.Errorf("filling a topic: %w", err)
+	}
+	var topic struct {
+		ID         uint64 `json:"id"`
+		Partitions []partitionInfo
+	}
+	if err := c.ctlJSON(ctx, &topic, "topic", "describe", "big"); err != nil {
+		return nil, err
+	}
+	return []string{"-client", c.ClientAddr(1), "-peer", c.PeerAddr(1), "-node", "1", "-cluster", cl.ID,
+		"-topic", fmt.Sprint(topic.ID), "-group", fmt.Sprint(topic.Partitions[0].Group)}, nil
+}
+
+// measureFlood runs the regular load twice, the second time during a flood.
+func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string, args []string, rate float64) (f floodResult, err error) {
+	f.kind = kind
+	cores, err := c.runSteadyLoad(ctx, st, rate, &f.baseline, nil)
+	if err != nil {
+		return f, err
+	}
+	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(st.floodNice), filepath.Join(st.bin, "flood"), "-kind", kind}, args...)...)
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return f, fmt.Errorf("making a pipe: %w", err)
+	}
+	if err := cmd.Start(); err != nil {
+		return f, fmt.Errorf("starting the flood: %w", err)
+	}
+	during, err := c.runSteadyLoad(ctx, st, rate, &f.during, &f.resident)
+	err = errors.Join(err, stopFlood(cmd, in))
+	if err != nil {
+		return f, fmt.Errorf("%w: %s", err, stderr.Bytes())
+	}
+	f.cores = during - cores
+	var did struct{ Did uint64 }
+	if err := json.Unmarshal(out.Bytes(), &did); err != nil {
+		return f, fmt.Errorf("reading what the flood did, %q: %w", out.Bytes(), err)
+	}
+	if f.operations = did.Did; f.operations == 0 {
+		return f, errors.New("the flood did nothing")
+	}
+	return f, nil
+}
+
+func stopFlood(cmd *exec.Cmd, in io.Closer) error { return errors.Join(in.Close(), cmd.Wait()) }
+
+// runSteadyLoad runs the regular load at a fixed rate and returns the cores that node 1 used. It
+// stores the node's peak memory in *resident, unless that is nil.
+func (c *cluster) runSteadyLoad(ctx context.Context, st *scenarioEnv, rate float64, into *benchReport, resident *int64) (cores float64, err error) {
+	before, err := cpuTime(c.PID(1))
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	peakBytes := make(chan int64, 1)
+	go func() { peakBytes <- c.peakResident(ctx, 1) }()
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", regularTopic, "--create", "--partitions", fmt.Sprint(st.partitions),
+		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodTime.String(), "--verify", "-o", "json").Output()
+	if err != nil {
+		return 0, fmt.Errorf("mrbench: %w", err)
+	}
+	r, err := readReport(out)
+	if err != nil {
+		return 0, err
+	}
+	*into = *r
+	after, err := cpuTime(c.PID(1))
+	cores = float64(after-before) / float64(time.Since(began))
+	cancel()
+	if most := <-peakBytes; resident != nil {
+		*resident = most
+	}
+	return cores, err
+}
+
+// peakResident samples a node's resident memory until ctx is done, and returns the maximum.
+func (c *cluster) peakResident(ctx context.Context, id int) (most int64) {
+	pid := c.PID(id)
+	for {
+		if n, err := residentBytes(pid); err == nil { // Other checks detect a node that has exited.
+			most = max(most, n)
+		}
+		if pause(ctx, memorySampleInterval) != nil {
+			return most
+		}
+	}
+}

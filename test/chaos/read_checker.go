@@ -1,0 +1,114 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// readChecker validates the events that group members print. A member that is assigned a partition
+// must start at or after the committed offset, and must read without gaps.
+type readChecker struct {
+	mu             sync.Mutex
+	partitions     []partitionReads
+	lastRead       time.Time     // time of the latest read by any member
+	longestStall   time.Duration // longest time without any read
+	partitionStall time.Duration // longest time without a read of one partition
+	records        int64
+	violations     []error
+}
+
+type partitionReads struct {
+	committed int64 // highest acknowledged commit
+	read      int64 // all earlier offsets have been read
+	lastRead  time.Time
+	sessions  map[int]*readSession
+}
+
+// readSession tracks one member's assignment of a partition: the committed offset at that time, and
+// the next offset that it must read (-1 before its first read).
+type readSession struct{ from, next int64 }
+
+func newReadChecker(partitions int) *readChecker {
+	r := &readChecker{partitions: make([]partitionReads, partitions)}
+	for i := range r.partitions {
+		r.partitions[i].sessions = map[int]*readSession{}
+	}
+	return r
+}
+
+// handleLine processes one line of a member's output.
+func (r *readChecker) handleLine(member int, line string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var what string
+	var p int
+	var a, b int64
+	if n, _ := fmt.Sscan(line, &what, &p, &a, &b); n < 2 || p < 0 || p >= len(r.partitions) {
+		r.fail("member %d says %q", member, line)
+		return
+	}
+	part := &r.partitions[p]
+	switch what {
+	case "assigned":
+		part.sessions[member] = &readSession{from: part.committed, next: -1}
+	case "committed":
+		part.committed = max(part.committed, a)
+	case "read":
+		r.handleRead(member, p, a, b)
+	}
+}
+
+func (r *readChecker) handleRead(member, p int, first, last int64) {
+	part := &r.partitions[p]
+	s := part.sessions[member]
+	switch {
+	case s == nil:
+		r.fail("member %d reads partition %d, which it was not assigned", member, p)
+		return
+	case s.next < 0 && first < s.from:
+		r.fail("partition %d: member %d begins at %d, and %d was committed before: records are doubled", p, member, first, s.from)
+	case s.next < 0 && first > part.read, s.next >= 0 && first != s.next:
+		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order", p, member, first, max(s.next, part.read))
+	}
+	s.next, part.read = last+1, max(part.read, last+1)
+	r.records += last - first + 1
+	recordGap(&r.lastRead, &r.longestStall)
+	recordGap(&part.lastRead, &r.partitionStall)
+}
+
+// allReadSince reports whether every partition has been read from since t.
+func (r *readChecker) allReadSince(t time.Time) (bool, error) {
+	_, err := r.state()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !slices.ContainsFunc(r.partitions, func(p partitionReads) bool { return p.lastRead.Before(t) }), err
+}
+
+// recordGap sets *last to now, and raises *longest to the time since the previous read, if there
+// was one.
+func recordGap(last *time.Time, longest *time.Duration) {
+	now := time.Now()
+	if !last.IsZero() {
+		*longest = max(*longest, now.Sub(*last))
+	}
+	*last = now
+}
+
+func (r *readChecker) fail(format string, args ...any) {
+	r.violations = append(r.violations, fmt.Errorf(format, args...))
+}
+
+// state returns how far each partition has been read, and the first violation.
+func (r *readChecker) state() (read []int64, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.partitions {
+		read = append(read, r.partitions[i].read)
+	}
+	if len(r.violations) > 0 {
+		err = fmt.Errorf("%d faults, the first: %w", len(r.violations), r.violations[0])
+	}
+	return read, err
+}

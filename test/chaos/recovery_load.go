@@ -1,0 +1,180 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	recoverRate           = 5000                   // records per second, over all partitions
+	recoverGroup          = "ledger"               // name of the consumer group
+	recoverCommitInterval = 500 * time.Millisecond // auto-commit interval
+	recoveryMarker        = "after"                // value of the records written after the recovery
+)
+
+// recoveryLoad produces records whose value is their offset, and tracks the acknowledged end offset
+// of each partition. A consumer group reads and commits them, and keeps running through the disk
+// loss and the recovery.
+type recoveryLoad struct {
+	producer, consumer *kgo.Client
+	endOffsets         []atomic.Int64 // acknowledged end offset, by partition
+	acked              atomic.Int64
+	resumed            []atomic.Bool // by partition: the consumer has read the recovery marker
+	cancel             context.CancelFunc
+	running            sync.WaitGroup
+	mu                 sync.Mutex
+	failed             error
+}
+
+func newRecoveryLoad(brokers []string, partitions int) (*recoveryLoad, error) {
+	l := &recoveryLoad{endOffsets: make([]atomic.Int64, partitions), resumed: make([]atomic.Bool, partitions)}
+	var err, errConsumer error
+	l.producer, err = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	l.consumer, errConsumer = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(recoverTopic), kgo.ConsumerGroup(recoverGroup),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.AutoCommitInterval(recoverCommitInterval))
+	return l, errors.Join(err, errConsumer)
+}
+
+// start starts the producer, which runs until stop, and the consumer, which runs until ctx is done.
+func (l *recoveryLoad) start(ctx context.Context) {
+	go l.consume(ctx)
+	ctx, l.cancel = context.WithCancel(ctx)
+	l.running.Go(func() { l.produce(ctx) })
+}
+
+func (l *recoveryLoad) consume(ctx context.Context) {
+	for ctx.Err() == nil {
+		// Errors are ignored: a permanent one shows up as missing records.
+		l.consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+			if string(r.Value) == recoveryMarker {
+				l.resumed[r.Partition].Store(true)
+			}
+		})
+	}
+}
+
+// waitConsumerResumed waits until the consumer has read the recovery marker in every partition.
+func (l *recoveryLoad) waitConsumerResumed(ctx context.Context) error {
+	return waitUntil(ctx, "the consumer that was there before goes on in every partition", func() (bool, error) {
+		return len(l.notResumed()) == 0, nil
+	})
+}
+
+func (l *recoveryLoad) notResumed() (partitions []int) {
+	for p := range l.resumed {
+		if !l.resumed[p].Load() {
+			partitions = append(partitions, p)
+		}
+	}
+	return partitions
+}
+
+func (l *recoveryLoad) produce(ctx context.Context) {
+	tick := time.NewTicker(time.Second / 100)
+	defer tick.Stop()
+	written := make([]int64, len(l.endOffsets))
+	for p := 0; ; {
+		for range recoverRate / 100 {
+			p = (p + 1) % len(written)
+			l.producer.Produce(ctx, &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, written[p])}, l.onProduced)
+			written[p]++
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (l *recoveryLoad) onProduced(r *kgo.Record, err error) {
+	if err != nil { // The record was not acknowledged, which is expected during the outage.
+		return
+	}
+	if string(r.Value) != fmt.Sprint(r.Offset) {
+		l.mu.Lock()
+		l.failed = errors.Join(l.failed, fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
+		l.mu.Unlock()
+	}
+	l.endOffsets[r.Partition].Store(r.Offset + 1)
+	l.acked.Add(1)
+}
+
+// stop stops the producer. It closes the client in the background, because Close retries for a
+// while when no broker is up.
+func (l *recoveryLoad) stop() {
+	l.cancel()
+	l.running.Wait()
+	go l.producer.Close()
+}
+
+func (l *recoveryLoad) err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failed
+}
+
+// appendMarkers appends the recovery marker to every partition.
+func (l *recoveryLoad) appendMarkers(ctx context.Context, broker string) error {
+	cl, err := newKafkaClient(broker, kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var records []*kgo.Record
+	for p := range l.endOffsets {
+		records = append(records, &kgo.Record{Partition: int32(p), Value: []byte(recoveryMarker)})
+	}
+	return cl.ProduceSync(ctx, records...).FirstErr()
+}
+
+// readKept returns, for each partition, the end offset of the records that survived the recovery.
+// Only the recovery marker may follow them.
+func (l *recoveryLoad) readKept(ctx context.Context, broker string) (kept []int64, err error) {
+	offsets := map[int32]kgo.Offset{}
+	for p := range l.endOffsets {
+		offsets[int32(p)] = kgo.NewOffset().AtStart()
+	}
+	cl, err := newKafkaClient(broker, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{recoverTopic: offsets}))
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	kept = make([]int64, len(l.endOffsets))
+	first, ended := make([]int64, len(l.endOffsets)), 0
+	for p := range first {
+		first[p] = -1
+	}
+	for ended < len(kept) {
+		fetches := cl.PollFetches(ctx)
+		if err := errors.Join(ctx.Err(), fetches.Err0()); err != nil {
+			return nil, fmt.Errorf("reading all partitions, of which %d are read: %w", ended, err)
+		}
+		fetches.EachRecord(func(r *kgo.Record) {
+			p := r.Partition
+			if first[p] < 0 {
+				first[p] = r.Offset
+			}
+			switch {
+			case string(r.Value) == recoveryMarker:
+				kept[p] = r.Offset
+				if first[p] == r.Offset { // No earlier record survived.
+					kept[p] = 0
+				}
+				ended++
+			case string(r.Value) != fmt.Sprint(r.Offset) || first[p] != 0:
+				err = errors.Join(err, fmt.Errorf("partition %d has %q at offset %d", p, r.Value, r.Offset))
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
+}
