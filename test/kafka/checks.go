@@ -13,20 +13,21 @@ import (
 	"time"
 )
 
-// check is something that a program should do here. Its name is a sentence without spaces, as those of tests are.
+// check is one test of a client program that has no test suite of its own.
 type check struct {
 	name string
-	long bool // not in a short run
-	run  func(ctx context.Context, r *rig) error
+	long bool // skipped with -short
+	run  func(ctx context.Context, r *fixture) error
 }
 
-// checks are run one after the other.
+// checks is a suite whose checks run sequentially.
 type checks []check
 
-// checkTimeout is for one of them. Some start Java five times, which takes seconds each, and more where the machine is busy.
+// checkTimeout limits one check. Some start Java five times, and each start takes seconds, or
+// longer on a busy machine.
 const checkTimeout = 2 * time.Minute
 
-func (all checks) outcomes(ctx context.Context, r *rig, _ string) (outcomes, error) {
+func (all checks) outcomes(ctx context.Context, r *fixture, _ string) (outcomes, error) {
 	only, err := regexp.Compile(r.run)
 	if err != nil {
 		return nil, err
@@ -45,7 +46,7 @@ func (all checks) outcomes(ctx context.Context, r *rig, _ string) (outcomes, err
 	return got, output.Close()
 }
 
-func (c check) outcome(ctx context.Context, r *rig, output io.Writer) outcome {
+func (c check) outcome(ctx context.Context, r *fixture, output io.Writer) outcome {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	begun, o := time.Now(), passed
@@ -58,8 +59,8 @@ func (c check) outcome(ctx context.Context, r *rig, output io.Writer) outcome {
 	return o
 }
 
-// said is what a program prints when it is given input, and must end well.
-func (r *rig) said(ctx context.Context, input, program string, args ...string) (string, error) {
+// runProgram runs a program with input on stdin and returns its stdout. The program must succeed.
+func (r *fixture) runProgram(ctx context.Context, input, program string, args ...string) (string, error) {
 	cmd := r.command(ctx, program, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
@@ -69,7 +70,7 @@ func (r *rig) said(ctx context.Context, input, program string, args ...string) (
 	return stdout.String(), nil
 }
 
-// lines are n different ones, which can be compressed.
+// lines returns n distinct, compressible lines.
 func lines(n int) string {
 	var all strings.Builder
 	for i := range n {
@@ -78,7 +79,8 @@ func lines(n int) string {
 	return all.String()
 }
 
-// sameLines is nil where got has the lines of want, each once, in any order: partitions are read side by side.
+// sameLines checks that got has exactly the lines of want. The order is ignored, because partitions
+// are read concurrently.
 func sameLines(got, want string) error {
 	missing := map[string]int{}
 	for line := range strings.Lines(want) {

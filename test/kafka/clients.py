@@ -1,6 +1,6 @@
-"""What Debian's python3-kafka should do here. Prints what `go test -v` prints.
+"""Tests multiraftd with Debian's python3-kafka. The output has the format of `go test -v`.
 
-It does not ask which versions a server has of what it sends, so this is the test of the oldest ones.
+This client does not negotiate request versions, so it tests the oldest supported ones.
 
 usage: clients.py SEEDS [PATTERN]
 """
@@ -32,7 +32,7 @@ def produce(topic: str, codec: str | None, n: int) -> set[bytes]:
 
 
 def read_all(topic: str) -> list[bytes]:
-    """Reads what is in a topic now, without a group."""
+    """Reads the current records of a topic, without a consumer group."""
     consumer = KafkaConsumer(bootstrap_servers=SEEDS)
     partitions = [TopicPartition(topic, p) for p in consumer.partitions_for_topic(topic) or ()]
     consumer.assign(partitions)
@@ -58,7 +58,7 @@ def consumes_what_it_has_produced(codec: str | None) -> None:
 
 
 class Member(threading.Thread):
-    """A consumer that belongs to a group. It reads until it is told to stop."""
+    """A consumer group member that reads until it is stopped."""
 
     def __init__(self, topic: str, group: str) -> None:
         super().__init__(daemon=True)
@@ -83,7 +83,7 @@ def wait(holds: Callable[[], bool], what: str) -> None:
 
 
 def two_members_of_a_group_share_a_topic() -> None:
-    before = produce("python-shared", None, 10)  # creates it, with 4 partitions
+    before = produce("python-shared", None, 10)  # creates the topic, with 4 partitions
     members = [Member("python-shared", "python-readers") for _ in range(2)]
     for member in members:
         member.start()
@@ -116,7 +116,7 @@ def main() -> int:
         begun, outcome = time.monotonic(), "PASS"
         try:
             test()
-        except Exception:  # whatever it is, the others are run too
+        except Exception:  # a failure must not stop the remaining tests
             failed, outcome = True, "FAIL"
             traceback.print_exc(file=sys.stdout)
         print(f"--- {outcome}: {name} ({time.monotonic() - begun:.2f}s)", flush=True)

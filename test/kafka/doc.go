@@ -1,17 +1,17 @@
-// Command kafka runs the test suites of Kafka's clients, and programs made with them, against three real processes: `make test-kafka`
-// builds what it needs, and starts it where the network is a loopback of its own (test/tools/alone), since some of the suites dial
-// fixed addresses.
+// Command kafka runs the test suites of Kafka clients, and programs built on those clients, against
+// three real nodes. `make test-kafka` builds what it needs and runs it in a network namespace that
+// has only a loopback interface (test/tools/alone), because some suites dial fixed addresses.
 //
-// The suites are other people's, run from their packages. What fails there stands in known/SUITE.txt, each test with its reason. A
-// run fails when a test fails that is not listed, and when a listed one passes.
+// The suites are third-party code, run from their published packages. known/SUITE.txt lists each
+// expected failure with its reason. A run fails if an unlisted test fails or a listed test passes.
 //
-//	suites    which there are, and how each is run
-//	rig       a cluster, new for each suite
-//	guarded   the same with certificates, users and rules, and what clients do as those
-//	gotests   a client's own tests, as a compiled test binary
-//	checks    programs that have no tests of their own, and what they should do
-//	outcomes  what became of each test
-//	verdict   that, held against the list
+//	suites.go     the suites, and how each is run
+//	fixture.go    a new cluster for each suite
+//	auth.go       certificates, users and ACLs for the suites that need authorization
+//	gotests.go    runs a client's own tests from a compiled test binary
+//	checks.go     checks for programs that have no tests of their own
+//	outcomes.go   parses the outcome of each test
+//	known.go      compares the outcomes with the expected failures
 //
-// It knows the binaries and their command lines, and none of the project's code.
+// The command uses only the binaries' command lines and imports no product code.
 package main

@@ -1,8 +1,9 @@
-"""What a user may do with Debian's python3-kafka, and what not. Exits with 0 where all is right.
+"""Tests allowed and denied requests with Debian's python3-kafka. Exits with 0 on success.
 
 usage: guarded.py SEEDS PROTOCOL MECHANISM USER CA TOKEN
 
-USER is also its password, the topic that it may read and write, and the group in which it may. TOKEN is for OAUTHBEARER.
+USER is also the password, and the name of the topic and the group that the user may use.
+TOKEN is for OAUTHBEARER.
 """
 
 import sys

@@ -9,45 +9,46 @@ import (
 	"strings"
 )
 
-// java runs one of Apache Kafka's own tools. They take some 100 MB each, and no more.
-func (r *rig) java(ctx context.Context, input, class string, args ...string) (string, error) {
-	return r.said(ctx, input, "java", toolArgs(r, class, args...)...)
+// java runs one of Apache Kafka's own tools. Each uses about 100 MB of memory.
+func (r *fixture) java(ctx context.Context, input, class string, args ...string) (string, error) {
+	return r.runProgram(ctx, input, "java", toolArgs(r, class, args...)...)
 }
 
-func toolArgs(r *rig, class string, args ...string) []string {
+func toolArgs(r *fixture, class string, args ...string) []string {
 	return classArgs(r, "org.apache.kafka.tools."+class, args...)
 }
 
-// classArgs are for a tool by its whole name: some are not among the others.
-func classArgs(r *rig, class string, args ...string) []string {
+// classArgs returns the java arguments for a fully qualified class. Some tools are outside
+// org.apache.kafka.tools.
+func classArgs(r *fixture, class string, args ...string) []string {
 	jars := filepath.Join(r.bin, "kafka", "java", "*")
 	return append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, class, "--bootstrap-server", seeds()}, args...)
 }
 
 func javaChecks() checks {
 	return checks{
-		{name: "ClientCompatibilityTest", run: compatibility},
-		{name: "ConsoleConsumerReadsWhatConsoleProducerHasWritten", long: true, run: console},
-		{name: "VerifiableConsumerReadsEachRecordOfWhichVerifiableProducerWasTold", run: verifiable("classic")},
-		{name: "VerifiableConsumerReadsEachRecordWhenTheCoordinatorAssigns", run: verifiable("consumer", "--group-remote-assignor", "range")},
-		{name: "TwoConsoleConsumersShareATopicWhenTheCoordinatorAssigns", run: shared("consumer", "consumer")},
-		{name: "ConsoleConsumersOfBothProtocolsShareATopic", run: shared("classic", "consumer")},
+		{name: "ClientCompatibilityTest", run: compatibilityCheck},
+		{name: "ConsoleConsumerReadsWhatConsoleProducerHasWritten", long: true, run: consoleCheck},
+		{name: "VerifiableConsumerReadsEachRecordOfWhichVerifiableProducerWasTold", run: verifiableCheck("classic")},
+		{name: "VerifiableConsumerReadsEachRecordWhenTheCoordinatorAssigns", run: verifiableCheck("consumer", "--group-remote-assignor", "range")},
+		{name: "TwoConsoleConsumersShareATopicWhenTheCoordinatorAssigns", run: sharedTopicCheck("consumer", "consumer")},
+		{name: "ConsoleConsumersOfBothProtocolsShareATopic", run: sharedTopicCheck("classic", "consumer")},
 	}
 }
 
-// create makes a topic of one partition.
-func (r *rig) create(ctx context.Context, topic string) error {
-	if out, err := r.cluster.Ctl(ctx, "topic", "create", topic, "--partitions", "1", "--replicas", fmt.Sprint(nodes)).CombinedOutput(); err != nil {
+// createTopic creates a topic with one partition.
+func (r *fixture) createTopic(ctx context.Context, topic string) error {
+	if out, err := r.cluster.Ctl(ctx, "topic", "create", topic, "--partitions", "1", "--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
 		return fmt.Errorf("creating a topic: %w: %s", err, out)
 	}
 	return nil
 }
 
-func compatibility(ctx context.Context, r *rig) error {
-	if err := r.create(ctx, "compatibility"); err != nil {
+func compatibilityCheck(ctx context.Context, r *fixture) error {
+	if err := r.createTopic(ctx, "compatibility"); err != nil {
 		return err
 	}
-	out, err := r.java(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility", "--num-cluster-nodes", fmt.Sprint(nodes),
+	out, err := r.java(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility", "--num-cluster-nodes", fmt.Sprint(nodeCount),
 		"--offsets-for-times-supported", "true", "--cluster-id-supported", "true", "--expect-record-too-large-exception", "false",
 		"--create-topics-supported", "true", "--describe-acls-supported", "true", "--describe-configs-supported", "true",
 		"--idempotent-producer-supported", "true")
@@ -57,66 +58,68 @@ func compatibility(ctx context.Context, r *rig) error {
 	return err
 }
 
-func console(ctx context.Context, r *rig) error {
-	const some = 500
-	if err := r.create(ctx, "console"); err != nil {
+func consoleCheck(ctx context.Context, r *fixture) error {
+	const records = 500
+	if err := r.createTopic(ctx, "console"); err != nil {
 		return err
 	}
-	if _, err := r.java(ctx, lines(some), "ConsoleProducer", "--topic", "console"); err != nil {
+	if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", "console"); err != nil {
 		return err
 	}
-	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(some))
+	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records))
 	if err != nil {
 		return err
 	}
-	return sameLines(got, lines(some))
+	return sameLines(got, lines(records))
 }
 
-// verifiable reads with a group of its own, by one of the protocols.
-func verifiable(protocol string, args ...string) func(ctx context.Context, r *rig) error {
-	return func(ctx context.Context, r *rig) error {
-		const some = 5000
+// verifiableCheck returns a check that runs VerifiableProducer, and then VerifiableConsumer with
+// the given group protocol.
+func verifiableCheck(protocol string, args ...string) func(ctx context.Context, r *fixture) error {
+	return func(ctx context.Context, r *fixture) error {
+		const records = 5000
 		topic := "verifiable-" + protocol
-		out, err := r.java(ctx, "", "VerifiableProducer", "--topic", topic, "--max-messages", fmt.Sprint(some))
+		out, err := r.java(ctx, "", "VerifiableProducer", "--topic", topic, "--max-messages", fmt.Sprint(records))
 		if err != nil {
 			return err
 		}
-		if n := strings.Count(out, `"name":"producer_send_success"`); n != some {
-			return fmt.Errorf("%d of %d records were acknowledged", n, some)
+		if n := strings.Count(out, `"name":"producer_send_success"`); n != records {
+			return fmt.Errorf("%d of %d records were acknowledged", n, records)
 		}
 		out, err = r.java(ctx, "", "VerifiableConsumer", append([]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
-			"--max-messages", fmt.Sprint(some), "--verbose"}, args...)...)
+			"--max-messages", fmt.Sprint(records), "--verbose"}, args...)...)
 		if err != nil {
 			return err
 		}
-		if n := strings.Count(out, `"name":"record_data"`); n != some {
-			return fmt.Errorf("%d of %d records were read", n, some)
+		if n := strings.Count(out, `"name":"record_data"`); n != records {
+			return fmt.Errorf("%d of %d records were read", n, records)
 		}
 		return nil
 	}
 }
 
-// shared has consumers of a group, one for each of the protocols, read a share of a topic each.
-func shared(protocols ...string) func(ctx context.Context, r *rig) error {
-	return func(ctx context.Context, r *rig) error {
-		const some = 3000
+// sharedTopicCheck returns a check in which a group has one consumer for each given protocol, and
+// each consumer must read part of the topic.
+func sharedTopicCheck(protocols ...string) func(ctx context.Context, r *fixture) error {
+	return func(ctx context.Context, r *fixture) error {
+		const records = 3000
 		topic := "shared-" + protocols[0]
-		if out, err := r.cluster.Ctl(ctx, "topic", "create", topic, "--partitions", fmt.Sprint(len(protocols)), "--replicas", fmt.Sprint(nodes)).CombinedOutput(); err != nil {
+		if out, err := r.cluster.Ctl(ctx, "topic", "create", topic, "--partitions", fmt.Sprint(len(protocols)), "--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
 			return fmt.Errorf("creating a topic: %w: %s", err, out)
 		}
 		var members []*member
 		for i, protocol := range protocols {
-			m, err := r.member(ctx, fmt.Sprintf("%s%d", topic, i), "java", toolArgs(r, "consumer.ConsoleConsumer",
+			m, err := r.startMember(ctx, fmt.Sprintf("%s%d", topic, i), "java", toolArgs(r, "consumer.ConsoleConsumer",
 				"--topic", topic, "--group", topic, "--from-beginning", "--consumer-property", "group.protocol="+protocol)...)
 			if err != nil {
 				return err
 			}
 			members = append(members, m)
 		}
-		if err := r.shares(ctx, topic, len(protocols)); err != nil {
+		if err := r.waitAssigned(ctx, topic, len(protocols)); err != nil {
 			return err
 		}
-		if _, err := r.java(ctx, lines(some), "ConsoleProducer", "--topic", topic, "--producer-property", "batch.size=1000"); err != nil {
+		if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", topic, "--producer-property", "batch.size=1000"); err != nil {
 			return err
 		}
 		read := func() (all string) {
@@ -125,18 +128,19 @@ func shared(protocols ...string) func(ctx context.Context, r *rig) error {
 			}
 			return all
 		}
-		if err := until(ctx, func() bool { return strings.Count(read(), "\n") >= some }); err != nil {
-			return fmt.Errorf("%w; %w", err, sameLines(read(), lines(some)))
+		if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= records }); err != nil {
+			return fmt.Errorf("%w; %w", err, sameLines(read(), lines(records)))
 		}
 		if slices.ContainsFunc(members, func(m *member) bool { return m.read() == "" }) {
 			return errors.New("one of them has read nothing")
 		}
-		return sameLines(read(), lines(some))
+		return sameLines(read(), lines(records))
 	}
 }
 
-// shares waits until so many members of a group read a partition each, as Apache Kafka's own tool says.
-func (r *rig) shares(ctx context.Context, group string, members int) error {
+// waitAssigned waits until kafka-consumer-groups shows that the given number of members have one
+// partition each.
+func (r *fixture) waitAssigned(ctx context.Context, group string, members int) error {
 	for {
 		out, err := r.java(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", group, "--members")
 		if ctx.Err() != nil {

@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// kcatChecks are for Debian's kcat, which is an old librdkafka.
+// kcatChecks returns the checks for Debian's kcat, which uses an old librdkafka.
 func kcatChecks() (all checks) {
 	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		all = append(all, check{name: "ConsumesWhatItHasProducedWith/" + codec, run: func(ctx context.Context, r *rig) error {
+		all = append(all, check{name: "ConsumesWhatItHasProducedWith/" + codec, run: func(ctx context.Context, r *fixture) error {
 			const some = 2000
 			topic := "kcat-" + codec
-			if _, err := r.said(ctx, lines(some), "kcat", "-b", seeds(), "-t", topic, "-P", "-z", codec); err != nil {
+			if _, err := r.runProgram(ctx, lines(some), "kcat", "-b", seeds(), "-t", topic, "-P", "-z", codec); err != nil {
 				return err
 			}
-			got, err := r.said(ctx, "", "kcat", "-b", seeds(), "-t", topic, "-C", "-e", "-q")
+			got, err := r.runProgram(ctx, "", "kcat", "-b", seeds(), "-t", topic, "-C", "-e", "-q")
 			if err != nil {
 				return err
 			}
@@ -29,46 +29,48 @@ func kcatChecks() (all checks) {
 	return append(all, check{name: "TwoMembersOfAGroupShareATopic", run: kcatGroup})
 }
 
-// kcatGroup starts two members, writes when each has half of the partitions, and waits until they have read all between them.
-func kcatGroup(ctx context.Context, r *rig) error {
+// kcatGroup starts two members, produces once each has half of the partitions, and waits until
+// together they have read every record.
+func kcatGroup(ctx context.Context, r *fixture) error {
 	const some = 2000
-	if _, err := r.said(ctx, "", "kcat", "-b", seeds(), "-t", "kcat-shared", "-L"); err != nil { // which creates it
+	// This creates the topic.
+	if _, err := r.runProgram(ctx, "", "kcat", "-b", seeds(), "-t", "kcat-shared", "-L"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // they would read for ever
+	defer cancel() // The members would otherwise read forever.
 	var members [2]*member
 	for i := range members {
-		m, err := r.member(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seeds(), "-u", "-X", "auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
+		m, err := r.startMember(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seeds(), "-u", "-X", "auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
 		if err != nil {
 			return err
 		}
 		members[i] = m
 	}
-	if err := until(ctx, func() bool { return members[0].has(2) && members[1].has(2) }); err != nil {
+	if err := waitUntil(ctx, func() bool { return members[0].hasPartitions(2) && members[1].hasPartitions(2) }); err != nil {
 		return fmt.Errorf("the partitions are not shared: %w", err)
 	}
-	if _, err := r.said(ctx, lines(some), "kcat", "-b", seeds(), "-t", "kcat-shared", "-P"); err != nil {
+	if _, err := r.runProgram(ctx, lines(some), "kcat", "-b", seeds(), "-t", "kcat-shared", "-P"); err != nil {
 		return err
 	}
 	read := func() string { return members[0].read() + members[1].read() }
-	if err := until(ctx, func() bool { return strings.Count(read(), "\n") >= some }); err != nil {
+	if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= some }); err != nil {
 		return fmt.Errorf("%w; %w", err, sameLines(read(), lines(some)))
 	}
 	return sameLines(read(), lines(some))
 }
 
-// member is a program that belongs to a group, until ctx ends.
-type member struct{ records, notes string } // files
+// member is a consumer process in a group. It runs until its context is done.
+type member struct{ stdoutFile, stderrFile string } // paths of its stdout and stderr
 
-func (r *rig) member(ctx context.Context, name, program string, args ...string) (*member, error) {
+func (r *fixture) startMember(ctx context.Context, name, program string, args ...string) (*member, error) {
 	m := &member{filepath.Join(r.dir, name+".records"), filepath.Join(r.dir, name+".notes")}
-	records, err := os.Create(m.records)
+	records, err := os.Create(m.stdoutFile)
 	if err != nil {
 		return nil, err
 	}
-	defer records.Close() // the process has its own descriptor, here and below
-	notes, err := os.Create(m.notes)
+	defer records.Close() // The process has its own descriptors for both files.
+	notes, err := os.Create(m.stderrFile)
 	if err != nil {
 		return nil, err
 	}
@@ -78,29 +80,30 @@ func (r *rig) member(ctx context.Context, name, program string, args ...string) 
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	go func() { _ = cmd.Wait() }() // it is killed
+	go func() { _ = cmd.Wait() }() // The error only reports the kill.
 	return m, nil
 }
 
-// has says whether the member was last given so many partitions.
-func (m *member) has(partitions int) bool {
-	notes, _ := os.ReadFile(m.notes) // it is there: rig.member has made it
+// hasPartitions reports whether the member's latest assignment has this many partitions.
+func (m *member) hasPartitions(partitions int) bool {
+	notes, _ := os.ReadFile(m.stderrFile) // startMember created the file.
 	_, last, _ := strings.Cut(string(notes[max(0, bytes.LastIndex(notes, []byte("assigned:"))):]), ":")
 	return strings.Count(last, "kcat-shared [") == partitions
 }
 
 func (m *member) read() string {
-	records, _ := os.ReadFile(m.records) // likewise: without it nothing was read, which is what is held against the list
+	// An error looks like missing records, which fails the check.
+	records, _ := os.ReadFile(m.stdoutFile)
 	return string(records)
 }
 
-// until waits for a condition.
-func until(ctx context.Context, holds func() bool) error {
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
+// waitUntil polls until holds returns true or ctx is done.
+func waitUntil(ctx context.Context, holds func() bool) error {
+	tick := time.NewTicker(50 * time.Millisecond)
+	defer tick.Stop()
 	for !holds() {
 		select {
-		case <-look.C:
+		case <-tick.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -17,11 +17,11 @@ import (
 )
 
 //go:embed known
-var lists embed.FS
+var knownFiles embed.FS
 
-const outputFile = "output.log" // of a suite
+const outputFile = "output.log" // one per suite
 
-// options are what the command line says.
+// options holds the command-line flags.
 type options struct {
 	bin    string
 	short  bool
@@ -30,14 +30,14 @@ type options struct {
 }
 
 func main() {
-	o, err := parse(os.Args[1:])
+	o, err := parseFlags(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err == nil {
-		err = alone()
+		err = checkLoopbackOnly()
 	}
 	if err == nil {
 		err = runAll(ctx, o, os.Stdout)
@@ -48,23 +48,23 @@ func main() {
 	}
 }
 
-func parse(args []string) (o options, err error) {
+func parseFlags(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("kafka", flag.ContinueOnError)
 	flags.StringVar(&o.bin, "bin", "bin", "the folder with the binaries of make test-kafka")
 	flags.BoolVar(&o.short, "short", false, "only what is quick")
 	flags.StringVar(&o.run, "run", "", "only the tests that match this pattern of go test")
-	names := flags.String("suites", "", "some of "+strings.Join(names(), ",")+"; empty = all")
+	names := flags.String("suites", "", "some of "+strings.Join(suiteNames(), ",")+"; empty = all")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if o.suites, err = choose(*names); err != nil {
+	if o.suites, err = selectSuites(*names); err != nil {
 		return o, err
 	}
 	o.bin, err = filepath.Abs(o.bin)
 	return o, err
 }
 
-func names() []string {
+func suiteNames() []string {
 	list := make([]string, len(suites))
 	for i, s := range suites {
 		list[i] = s.name
@@ -72,38 +72,38 @@ func names() []string {
 	return list
 }
 
-func choose(list string) ([]suite, error) {
+func selectSuites(list string) ([]suite, error) {
 	if list == "" {
 		return suites, nil
 	}
 	var chosen []suite
 	for name := range strings.SplitSeq(list, ",") {
-		i := slices.Index(names(), name)
+		i := slices.Index(suiteNames(), name)
 		if i < 0 {
-			return nil, fmt.Errorf("there is no suite %q; there are %s", name, strings.Join(names(), ", "))
+			return nil, fmt.Errorf("there is no suite %q; there are %s", name, strings.Join(suiteNames(), ", "))
 		}
 		chosen = append(chosen, suites[i])
 	}
 	return chosen, nil
 }
 
-// errFindings: what they are was printed where they were found.
-var errFindings = errors.New("some tests did not end as listed")
+// errUnexpectedResults has no details, because runAll has already printed them.
+var errUnexpectedResults = errors.New("some tests did not end as listed")
 
-// runAll runs the suites one after the other, each on a cluster of its own, and prints what they come to.
+// runAll runs the suites in order, each on its own cluster, and prints their results.
 func runAll(ctx context.Context, o options, out io.Writer) error {
 	var table strings.Builder
 	found := false
 	for _, s := range o.suites {
 		begun := time.Now()
-		v, err := s.judged(ctx, o)
+		v, err := s.run(ctx, o)
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped in %s: %w", s.name, ctx.Err())
 		}
 		if err != nil {
-			v.find("%v", err)
+			v.addFinding("%v", err)
 		}
-		fmt.Fprintf(out, "== %s (%s), %.0f s\n", s.name, s.what, time.Since(begun).Seconds())
+		fmt.Fprintf(out, "== %s (%s), %.0f s\n", s.name, s.description, time.Since(begun).Seconds())
 		for _, f := range v.findings {
 			fmt.Fprintln(out, "  ", f)
 		}
@@ -111,27 +111,27 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 			found = true
 			fmt.Fprintf(out, "   what it said, and the nodes' logs: %s\n", filepath.Join(o.bin, "kafka", "run", s.name))
 		}
-		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n", s.name, v.passed, v.asListed, v.skipped, len(v.findings))
+		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n", s.name, v.passed, v.failedAsListed, v.skipped, len(v.findings))
 	}
 	fmt.Fprint(out, "\n", &table)
 	if found {
-		return errFindings
+		return errUnexpectedResults
 	}
 	return nil
 }
 
-// judged runs a suite on a new cluster.
-func (s suite) judged(ctx context.Context, o options) (v verdict, err error) {
-	list, err := readKnown(lists, s.name)
+// run runs the suite on a new cluster and compares the outcomes with the expected failures.
+func (s suite) run(ctx context.Context, o options) (v suiteResult, err error) {
+	list, err := readKnownFailures(knownFiles, s.name)
 	if err != nil {
 		return v, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.limit)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	r, err := newRig(ctx, o, list, s)
+	r, err := newFixture(ctx, o, list, s)
 	if err != nil {
 		return v, err
 	}
 	all, err := s.tests.outcomes(ctx, r, s.name)
-	return judge(all, list, !o.short && o.run == ""), errors.Join(err, r.close())
+	return compareOutcomes(all, list, !o.short && o.run == ""), errors.Join(err, r.close())
 }

@@ -7,34 +7,35 @@ import (
 	"strings"
 )
 
-// outcome is what became of a test.
+// outcome is the result of one test.
 type outcome string
 
 const (
-	passed   outcome = "PASS"
-	failed   outcome = "FAIL"
-	skipped  outcome = "SKIP"
-	unended  outcome = "did not end"
-	lineSize         = 16 << 20 // some tests log whole messages
+	passed       outcome = "PASS"
+	failed       outcome = "FAIL"
+	skipped      outcome = "SKIP"
+	unfinished   outcome = "did not end"
+	lineBytesMax         = 16 << 20 // some tests log whole messages
 )
 
-// outcomes has them by the names of tests, "Parent/Child" for what is part of another one.
+// outcomes maps test names to their results. Subtests are named "Parent/Child".
 type outcomes map[string]outcome
 
-// The end of a test may stand in the middle of a line, after what the test has written itself.
+// testEnds is not anchored, because a result can follow the test's own output on the same line.
 var (
 	testBegins = regexp.MustCompile(`=== RUN +(\S+)$`)
 	testEnds   = regexp.MustCompile(`--- (PASS|FAIL|SKIP): (\S+) \(\d`)
 )
 
-// readOutcomes finds them in the output of `go test -v`. A test that only has parts is left out, unless it fails by itself.
+// readOutcomes parses the output of `go test -v`. A test with subtests is omitted, unless it failed
+// although none of its subtests did.
 func readOutcomes(output io.Reader) (outcomes, error) {
 	all := outcomes{}
 	lines := bufio.NewScanner(output)
-	lines.Buffer(nil, lineSize)
+	lines.Buffer(nil, lineBytesMax)
 	for lines.Scan() {
 		if m := testBegins.FindStringSubmatch(lines.Text()); m != nil {
-			all[m[1]] = unended
+			all[m[1]] = unfinished
 		} else if m := testEnds.FindStringSubmatch(lines.Text()); m != nil {
 			all[m[2]] = outcome(m[1])
 		}
@@ -43,19 +44,19 @@ func readOutcomes(output io.Reader) (outcomes, error) {
 	return all, lines.Err()
 }
 
-// dropParents leaves those tests out whose outcome is that of their parts.
+// dropParents removes the tests whose outcome follows from their subtests.
 func (all outcomes) dropParents() {
-	explained := map[string]bool{} // by parent: whether a part has failed
+	explained := map[string]bool{} // by parent: whether a subtest failed
 	for name, o := range all {
 		for at := strings.LastIndexByte(name, '/'); at > 0; at = strings.LastIndexByte(name[:at], '/') {
-			explained[name[:at]] = explained[name[:at]] || o.bad()
+			explained[name[:at]] = explained[name[:at]] || o.isFailure()
 		}
 	}
 	for parent, badPart := range explained {
-		if !all[parent].bad() || badPart {
+		if !all[parent].isFailure() || badPart {
 			delete(all, parent)
 		}
 	}
 }
 
-func (o outcome) bad() bool { return o == failed || o == unended }
+func (o outcome) isFailure() bool { return o == failed || o == unfinished }

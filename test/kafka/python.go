@@ -10,13 +10,13 @@ import (
 //go:embed clients.py
 var pythonTests []byte
 
-// python runs clients.py with Debian's Python, whose packages it uses.
-type python struct{}
+// pythonSuite runs clients.py with Debian's Python, which has the python3-kafka package.
+type pythonSuite struct{}
 
-func (python) outcomes(ctx context.Context, r *rig, _ string) (outcomes, error) {
+func (pythonSuite) outcomes(ctx context.Context, r *fixture, _ string) (outcomes, error) {
 	file := filepath.Join(r.dir, "clients.py")
 	if err := os.WriteFile(file, pythonTests, 0o644); err != nil {
 		return nil, err
 	}
-	return r.outcomesOf(r.command(ctx, "/usr/bin/python3", file, seeds(), r.run))
+	return r.runTestBinary(r.command(ctx, "/usr/bin/python3", file, seeds(), r.run))
 }

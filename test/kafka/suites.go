@@ -5,51 +5,51 @@ import (
 	"time"
 )
 
-// suite is one client's part of the run.
+// suite is the set of tests for one client.
 type suite struct {
-	name  string // that of its list, too
-	what  string
-	limit time.Duration
-	// guarded has the cluster ask who may do what, and take TLS beside plaintext.
-	guarded bool
-	tests   interface {
-		outcomes(ctx context.Context, r *rig, suite string) (outcomes, error)
+	name        string // also the name of its file in known/
+	description string
+	timeout     time.Duration
+	// requireAuth enables authorization, and TLS in addition to plaintext.
+	requireAuth bool
+	tests       interface {
+		outcomes(ctx context.Context, r *fixture, suite string) (outcomes, error)
 	}
 }
 
-// franzGoTests are those that fail without a server: the others need none, and say nothing about ours.
+// franzGoTests selects the tests that need a broker. The others would not exercise multiraftd.
 const franzGoTests = "^(TestPing|TestIssue(1034|325|337|434|523|648|769|810|831|865|FetchLargerThanBrokerMaxReadBytes|ProduceBrokerTooOldFailsRecords|ProduceSyncManualPartitionNegativeDoesNotPanic)|" +
 	"TestConsume(Regex|RegexShareSkipsInternal|MaxDecompressBatchBytes)|Test848RegexBrokerResolves|TestDirectPartitionPurge|TestAddRemovePartitions|" +
 	"TestPauseIssue(489|Oct2023)|TestPooling|TestHookPollStart|TestClient_Produce(LargeMessages)?|TestGroup(Simple|ETL)|TestTxnEtl|TestShareGroup(ETL|AckOnClose|OffsetsAdmin)?)$"
 
-// suites are in the order in which they run.
+// suites lists the suites in the order in which they run.
 var suites = []suite{
-	{name: "franz-go", what: "pkg/kgo 1.22.4, its own tests", limit: 6 * time.Minute, tests: goTests{
+	{name: "franz-go", description: "pkg/kgo 1.22.4, its own tests", timeout: 6 * time.Minute, tests: goTests{
 		run:   franzGoTests,
 		short: "^(TestPing|TestIssue(337|434|810)|TestAddRemovePartitions|TestPauseIssue489|TestGroup(Simple|ETL)|TestClient_Produce(LargeMessages)?)$",
 		env:   []string{"KGO_SEEDS=" + seeds(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000"},
 	}},
-	{name: "confluent-kafka-go", what: "2.14.1, its integration tests: librdkafka", limit: 6 * time.Minute, tests: goTests{
+	{name: "confluent-kafka-go", description: "2.14.1, its integration tests: librdkafka", timeout: 6 * time.Minute, tests: goTests{
 		run: "^TestIntegration$", short: "^TestIntegration$/^Test(Consumer(Poll|Committed|Offsets)|ProducerConsumer|AdminClient_(Describe|Delete))",
 		configName: "testconf.json",
 		config:     `{"Brokers": "` + seeds() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
-	{name: "librdkafka-consumer", what: "2.14.1, its integration tests of consumers, with group.protocol=consumer", limit: 5 * time.Minute, tests: goTests{
+	{name: "librdkafka-consumer", description: "2.14.1, its integration tests of consumers, with group.protocol=consumer", timeout: 5 * time.Minute, tests: goTests{
 		binary: "confluent-kafka-go", run: "^TestIntegration$/^Test(Consumer|ProducerConsumer)", short: "^TestIntegration$/^TestConsumer(Poll|Committed)",
 		env: []string{"TEST_CONSUMER_GROUP_PROTOCOL=consumer"}, configName: "testconf.json",
 		config: `{"Brokers": "` + seeds() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
-	{name: "kafka-go", what: "0.4.51, its own tests", limit: 6 * time.Minute, tests: goTests{
+	{name: "kafka-go", description: "0.4.51, its own tests", timeout: 6 * time.Minute, tests: goTests{
 		run: "Reader|ConsumerGroup|Writer|Conn", short: "^TestReader$|^TestWriter$|^TestConsumerGroup$|^TestReaderConsumerGroup$/^basic_handshake$",
 		env: []string{"KAFKA_VERSION=3.7.0", "KAFKA_SKIP_NETTEST=1"},
 	}},
-	{name: "kcat", what: "Debian's: librdkafka 2.0", limit: 5 * time.Minute, tests: kcatChecks()},
-	{name: "python3-kafka", what: "Debian's: kafka-python 2.0", limit: 5 * time.Minute, tests: python{}},
-	{name: "guarded", what: "kcat, python3-kafka and Apache Kafka's tools as users, over TLS and in plaintext", limit: 8 * time.Minute, guarded: true, tests: guardedChecks()},
-	{name: "guarded-franz-go", what: "pkg/kgo 1.22.4, its own tests, as users", limit: 6 * time.Minute, guarded: true, tests: goTests{
+	{name: "kcat", description: "Debian's: librdkafka 2.0", timeout: 5 * time.Minute, tests: kcatChecks()},
+	{name: "python3-kafka", description: "Debian's: kafka-python 2.0", timeout: 5 * time.Minute, tests: pythonSuite{}},
+	{name: "guarded", description: "kcat, python3-kafka and Apache Kafka's tools as users, over TLS and in plaintext", timeout: 8 * time.Minute, requireAuth: true, tests: authChecks()},
+	{name: "guarded-franz-go", description: "pkg/kgo 1.22.4, its own tests, as users", timeout: 6 * time.Minute, requireAuth: true, tests: goTests{
 		binary: "franz-go", run: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials)$|" + franzGoTests, short: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials|TestPing|TestGroupSimple)$",
 		env: []string{"KGO_SEEDS=" + seeds(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seeds(), "KGO_TEST_SCRAM=" + suiteUser + ":" + suiteUser + ":512",
 			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + suiteUser + ".crt,key:certs/client-" + suiteUser + ".key"},
 	}},
-	{name: "java", what: "Apache Kafka's own tools, 4.1.0", limit: 6 * time.Minute, tests: javaChecks()},
+	{name: "java", description: "Apache Kafka's own tools, 4.1.0", timeout: 6 * time.Minute, tests: javaChecks()},
 }

@@ -22,8 +22,9 @@ const (
 	tokenLifetime = 10 * time.Minute
 )
 
-// writeKeys makes a key for tokens, as an identity provider has it, and the file in which nodes find its public half.
-func (r *rig) writeKeys() error {
+// writeKeys generates a token signing key, like an identity provider, and writes its public key to
+// the JWKS file that the nodes read.
+func (r *fixture) writeKeys() error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -32,20 +33,20 @@ func (r *rig) writeKeys() error {
 		return err
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one", Use: "sig"}}})
-	return errors.Join(err, os.WriteFile(r.cert("keys.json"), set, 0o644))
+	return errors.Join(err, os.WriteFile(r.certPath("keys.json"), set, 0o644))
 }
 
-// token says who somebody is.
-func (r *rig) token(user string) (string, error) {
+// token returns a signed JWT for user.
+func (r *fixture) token(user string) (string, error) {
 	now := time.Now()
 	return jwt.Signed(r.signer).Claims(jwt.Claims{Issuer: tokenIssuer, Audience: jwt.Audience{tokenAudience}, Subject: user,
 		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(tokenLifetime))}).Serialize()
 }
 
-// javaBearer has Java's client read its token from a file, as it can.
-func javaBearer(ctx context.Context, r *rig) error {
-	const some = 100
-	if err := errors.Join(r.create(ctx, "bearer"), r.allow(ctx, "bearer", "write topic:bearer"), r.allow(ctx, "bearer", "read topic:bearer")); err != nil {
+// javaBearer checks that the Java client can log in with a token that it reads from a file.
+func javaBearer(ctx context.Context, r *fixture) error {
+	const records = 100
+	if err := errors.Join(r.createTopic(ctx, "bearer"), r.allow(ctx, "bearer", "write topic:bearer"), r.allow(ctx, "bearer", "read topic:bearer")); err != nil {
 		return err
 	}
 	token, err := r.token("bearer")
@@ -60,16 +61,16 @@ sasl.mechanism=OAUTHBEARER
 sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
 sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
 sasl.oauthbearer.token.endpoint.url=file://%s
-`, r.cert("ca.crt"), tokenFile), 0o600))
+`, r.certPath("ca.crt"), tokenFile), 0o600))
 	if err != nil {
 		return err
 	}
 	java := func(input, class string, args ...string) (string, error) {
-		return r.said(ctx, input, "java", append([]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile}, toolArgs(r, class, args...)...)...)
+		return r.runProgram(ctx, input, "java", append([]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile}, toolArgs(r, class, args...)...)...)
 	}
-	if _, err := java(lines(some), "ConsoleProducer", "--topic", "bearer", "--producer.config", file); err != nil {
+	if _, err := java(lines(records), "ConsoleProducer", "--topic", "bearer", "--producer.config", file); err != nil {
 		return err
 	}
-	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(some), "--consumer.config", file)
-	return errors.Join(err, sameLines(got, lines(some)))
+	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records), "--consumer.config", file)
+	return errors.Join(err, sameLines(got, lines(records)))
 }

@@ -10,52 +10,54 @@ import (
 	"strings"
 )
 
-// guardedChecks have each client log in as a user with just the rules that it needs, and one be refused.
-func guardedChecks() (all checks) {
+// authChecks returns checks in which each client logs in as a user with minimal ACLs, and checks in
+// which a client is denied.
+func authChecks() (all checks) {
 	for _, protocol := range []string{"SASL_SSL", "SASL_PLAINTEXT"} {
 		for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
-			all = append(all, check{name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism), run: kcatAs(protocol, mechanism)},
-				check{name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism), run: pythonAs(protocol, mechanism)})
+			all = append(all, check{name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism), run: kcatWithSASL(protocol, mechanism)},
+				check{name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism), run: pythonWithSASL(protocol, mechanism)})
 		}
 	}
-	all = append(all, check{name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER", run: pythonAs("SASL_SSL", "OAUTHBEARER")}, check{name: "JavaLogsInByAToken", long: true, run: javaBearer})
-	return append(all, check{name: "KcatIsRefused", run: kcatRefused}, check{name: "JavaWritesAndReadsInAGroup", run: javaAs},
+	all = append(all, check{name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER", run: pythonWithSASL("SASL_SSL", "OAUTHBEARER")}, check{name: "JavaLogsInByAToken", long: true, run: javaBearer})
+	return append(all, check{name: "KcatIsRefused", run: kcatRefused}, check{name: "JavaWritesAndReadsInAGroup", run: javaWithSASL},
 		check{name: "JavaIsRefused", long: true, run: javaRefused}, check{name: "KafkaAclsChangesRules", run: kafkaACLs},
 		check{name: "KafkaConfigsChangesPasswords", run: kafkaPasswords}, check{name: "KafkaConfigsChangesQuotas", long: true, run: kafkaQuotas})
 }
 
-// kcatFlags are those with which kcat logs in.
-func (r *rig) kcatFlags(protocol, mechanism, user, password string) []string {
-	return []string{"-b", seeds(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.cert("ca.crt"),
+// kcatFlags returns the flags that make kcat log in.
+func (r *fixture) kcatFlags(protocol, mechanism, user, password string) []string {
+	return []string{"-b", seeds(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.certPath("ca.crt"),
 		"-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=" + user, "-X", "sasl.password=" + password}
 }
 
-func kcatAs(protocol, mechanism string) func(context.Context, *rig) error {
-	return func(ctx context.Context, r *rig) error {
-		const some = 500
+func kcatWithSASL(protocol, mechanism string) func(context.Context, *fixture) error {
+	return func(ctx context.Context, r *fixture) error {
+		const records = 500
 		name := strings.ToLower("kcat-" + protocol + "-" + mechanism)
-		if err := errors.Join(r.create(ctx, name), r.user(ctx, name, "--read", name, "--write", name)); err != nil {
+		if err := errors.Join(r.createTopic(ctx, name), r.createUser(ctx, name, "--read", name, "--write", name)); err != nil {
 			return err
 		}
 		flags := r.kcatFlags(protocol, mechanism, name, name)
-		if _, err := r.said(ctx, lines(some), "kcat", append(flags, "-t", name, "-P")...); err != nil {
+		if _, err := r.runProgram(ctx, lines(records), "kcat", append(flags, "-t", name, "-P")...); err != nil {
 			return err
 		}
-		got, err := r.said(ctx, "", "kcat", append(flags, "-t", name, "-C", "-e", "-q")...)
+		got, err := r.runProgram(ctx, "", "kcat", append(flags, "-t", name, "-C", "-e", "-q")...)
 		if err != nil {
 			return err
 		}
-		return sameLines(got, lines(some))
+		return sameLines(got, lines(records))
 	}
 }
 
-// kcatRefused has a wrong password, and then no rule.
-func kcatRefused(ctx context.Context, r *rig) error {
-	if err := errors.Join(r.create(ctx, "secret"), r.user(ctx, "eve")); err != nil {
+// kcatRefused checks that kcat is refused with a wrong password, and then without an ACL.
+func kcatRefused(ctx context.Context, r *fixture) error {
+	if err := errors.Join(r.createTopic(ctx, "secret"), r.createUser(ctx, "eve")); err != nil {
 		return err
 	}
-	for password, want := range map[string]string{"wrong": "user or password is wrong", "eve": "Topic authorization failed"} { // in any order
-		_, err := r.said(ctx, "x\n", "kcat", append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "eve", password), "-t", "secret", "-P", "-X", "message.timeout.ms=5000")...)
+	// The order does not matter.
+	for password, want := range map[string]string{"wrong": "user or password is wrong", "eve": "Topic authorization failed"} {
+		_, err := r.runProgram(ctx, "x\n", "kcat", append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "eve", password), "-t", "secret", "-P", "-X", "message.timeout.ms=5000")...)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("with the password %s: want %q, got %w", password, want, err)
 		}
@@ -64,59 +66,59 @@ func kcatRefused(ctx context.Context, r *rig) error {
 }
 
 //go:embed guarded.py
-var guardedPython []byte
+var authScript []byte
 
-// pythonAs runs guarded.py, which also has somebody refused.
-func pythonAs(protocol, mechanism string) func(context.Context, *rig) error {
-	return func(ctx context.Context, r *rig) error {
+// pythonWithSASL returns a check that runs guarded.py, which also tests denied requests.
+func pythonWithSASL(protocol, mechanism string) func(context.Context, *fixture) error {
+	return func(ctx context.Context, r *fixture) error {
 		name, file := strings.ToLower("python-"+protocol+"-"+mechanism), filepath.Join(r.dir, "guarded.py")
-		if err := errors.Join(r.create(ctx, name), r.user(ctx, name, "--read", name, "--write", name, "--group", name), os.WriteFile(file, guardedPython, 0o644)); err != nil {
+		if err := errors.Join(r.createTopic(ctx, name), r.createUser(ctx, name, "--read", name, "--write", name, "--group", name), os.WriteFile(file, authScript, 0o644)); err != nil {
 			return err
 		}
 		token, err := r.token(name)
 		if err == nil {
-			_, err = r.said(ctx, "", "/usr/bin/python3", file, seeds(), protocol, mechanism, name, r.cert("ca.crt"), token)
+			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seeds(), protocol, mechanism, name, r.certPath("ca.crt"), token)
 		}
 		return err
 	}
 }
 
-// javaConfig is a file with which Java's clients log in.
-func (r *rig) javaConfig(user string) (string, error) {
+// javaConfig writes a properties file that makes Java clients log in as user, and returns its path.
+func (r *fixture) javaConfig(user string) (string, error) {
 	file := filepath.Join(r.dir, user+".properties")
 	return file, os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
 ssl.truststore.location=%s
 sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%[2]s";
-`, r.cert("ca.crt"), user), 0o600)
+`, r.certPath("ca.crt"), user), 0o600)
 }
 
-func javaAs(ctx context.Context, r *rig) error {
-	const some = 500
-	if err := errors.Join(r.create(ctx, "java"), r.user(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
+func javaWithSASL(ctx context.Context, r *fixture) error {
+	const records = 500
+	if err := errors.Join(r.createTopic(ctx, "java"), r.createUser(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
 		return err
 	}
 	file, err := r.javaConfig("java")
 	if err != nil {
 		return err
 	}
-	if _, err := r.java(ctx, lines(some), "ConsoleProducer", "--topic", "java", "--producer.config", file); err != nil {
+	if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", "java", "--producer.config", file); err != nil {
 		return err
 	}
-	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers", "--from-beginning", "--max-messages", fmt.Sprint(some), "--consumer.config", file)
+	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers", "--from-beginning", "--max-messages", fmt.Sprint(records), "--consumer.config", file)
 	if err != nil {
 		return err
 	}
 	out, err := r.java(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file)
-	if err == nil && !strings.Contains(out, fmt.Sprint(some)) {
-		err = fmt.Errorf("the group's offset is not %d: %s", some, out)
+	if err == nil && !strings.Contains(out, fmt.Sprint(records)) {
+		err = fmt.Errorf("the group's offset is not %d: %s", records, out)
 	}
-	return errors.Join(err, sameLines(got, lines(some)))
+	return errors.Join(err, sameLines(got, lines(records)))
 }
 
-func javaRefused(ctx context.Context, r *rig) error {
-	if err := errors.Join(r.create(ctx, "secret-of-java"), r.user(ctx, "mallory")); err != nil {
+func javaRefused(ctx context.Context, r *fixture) error {
+	if err := errors.Join(r.createTopic(ctx, "secret-of-java"), r.createUser(ctx, "mallory")); err != nil {
 		return err
 	}
 	file, err := r.javaConfig("mallory")
@@ -128,7 +130,8 @@ func javaRefused(ctx context.Context, r *rig) error {
 		{"consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file},
 		{"AclCommand", "--list", "--command-config", file},
 	} {
-		out, err := r.command(ctx, "java", toolArgs(r, args[0], args[1:]...)...).CombinedOutput() // some end well, whatever happens
+		// Some tools exit with 0 even when they are denied.
+		out, err := r.command(ctx, "java", toolArgs(r, args[0], args[1:]...)...).CombinedOutput()
 		if !strings.Contains(string(out), "AuthorizationException") {
 			return fmt.Errorf("%s is not refused: %s, %w", args[0], out, err)
 		}
@@ -136,8 +139,8 @@ func javaRefused(ctx context.Context, r *rig) error {
 	return nil
 }
 
-// kafkaACLs gives somebody rules, shows them, and takes them back.
-func kafkaACLs(ctx context.Context, r *rig) error {
+// kafkaACLs adds, lists and removes ACLs with kafka-acls.
+func kafkaACLs(ctx context.Context, r *fixture) error {
 	file, err := r.javaConfig(admin)
 	if err != nil {
 		return err
@@ -164,17 +167,17 @@ func kafkaACLs(ctx context.Context, r *rig) error {
 	return nil
 }
 
-// kafkaConfigs is kafka-configs for one user, as the admin.
-func (r *rig) kafkaConfigs(ctx context.Context, user string, args ...string) (string, error) {
+// kafkaConfigs runs kafka-configs as the admin, on the configuration of user.
+func (r *fixture) kafkaConfigs(ctx context.Context, user string, args ...string) (string, error) {
 	file, err := r.javaConfig(admin)
 	if err != nil {
 		return "", err
 	}
-	return r.said(ctx, "", "java", classArgs(r, "kafka.admin.ConfigCommand", append(args, "--command-config", file, "--entity-type", "users", "--entity-name", user)...)...)
+	return r.runProgram(ctx, "", "java", classArgs(r, "kafka.admin.ConfigCommand", append(args, "--command-config", file, "--entity-type", "users", "--entity-name", user)...)...)
 }
 
-// kafkaPasswords makes a user with a password, who logs in with it, and takes it away.
-func kafkaPasswords(ctx context.Context, r *rig) error {
+// kafkaPasswords sets a user's password, logs in with it, and deletes it.
+func kafkaPasswords(ctx context.Context, r *fixture) error {
 	if _, err := r.kafkaConfigs(ctx, "carol", "--alter", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=carol]"); err != nil {
 		return err
 	}
@@ -182,20 +185,20 @@ func kafkaPasswords(ctx context.Context, r *rig) error {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
 	login := append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "carol", "carol"), "-L", "-m", "5")
-	if _, err := r.said(ctx, "", "kcat", login...); err != nil {
+	if _, err := r.runProgram(ctx, "", "kcat", login...); err != nil {
 		return err
 	}
 	if _, err := r.kafkaConfigs(ctx, "carol", "--alter", "--delete-config", "SCRAM-SHA-512"); err != nil {
 		return err
 	}
-	if out, err := r.said(ctx, "", "kcat", login...); err == nil {
+	if out, err := r.runProgram(ctx, "", "kcat", login...); err == nil {
 		return fmt.Errorf("a password that is gone does: %s", out)
 	}
 	return nil
 }
 
-// kafkaQuotas gives a user a quota, and takes it away.
-func kafkaQuotas(ctx context.Context, r *rig) error {
+// kafkaQuotas sets a user's quota and deletes it.
+func kafkaQuotas(ctx context.Context, r *fixture) error {
 	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--add-config", "producer_byte_rate=1000000"); err != nil {
 		return err
 	}

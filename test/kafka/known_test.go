@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 )
 
-const printed = `=== RUN   TestAlone
+const sampleOutput = `=== RUN   TestAlone
 --- PASS: TestAlone (0.01s)
 === RUN   TestWhole
 === RUN   TestWhole/good
@@ -25,61 +25,61 @@ a line without an end--- FAIL: TestWhole (0.10s)
 panic: test timed out after 1s
 `
 
-func TestATestIsJudgedByItsPartsUnlessItFailsWithoutThem(t *testing.T) {
-	got, err := readOutcomes(strings.NewReader(printed))
+func TestReadOutcomesDropsParents(t *testing.T) {
+	got, err := readOutcomes(strings.NewReader(sampleOutput))
 	want := outcomes{"TestAlone": passed, "TestWhole/good": passed, "TestWhole/bad": failed,
-		"TestGuarded": failed, "TestGuarded/good": passed, "TestElsewhere": skipped, "TestHangs": unended}
+		"TestGuarded": failed, "TestGuarded/good": passed, "TestElsewhere": skipped, "TestHangs": unfinished}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
 }
 
-func TestARunIsHeldAgainstTheList(t *testing.T) {
+func TestCompareOutcomesWithKnownList(t *testing.T) {
 	files := fstest.MapFS{"known/x.txt": {Data: []byte("# why\n\nTestBad: it is.\nTestMended: it was.\n~TestFast: at times.\n~TestSlow: at times.\nTestGone: it is.\n!TestHangs/a+b: it does.\n")}}
-	list, err := readKnown(files, "x")
+	list, err := readKnownFailures(files, "x")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if left := list.left(); left != `^TestHangs$/^a\+b$` {
+	if left := list.skipPattern(); left != `^TestHangs$/^a\+b$` {
 		t.Errorf("left out: %s", left)
 	}
-	all := outcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unended, "TestNew": failed, "TestElsewhere": skipped}
+	all := outcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unfinished, "TestNew": failed, "TestElsewhere": skipped}
 	for whole, want := range map[bool][]string{false: {"TestMended", "TestNew"}, true: {"TestMended", "TestNew", "TestGone"}} {
-		v := judge(all, list, whole)
+		v := compareOutcomes(all, list, whole)
 		var found []string
 		for _, f := range v.findings {
 			name, _, _ := strings.Cut(f, " ")
 			found = append(found, name)
 		}
-		if v.passed != 1 || v.asListed != 2 || v.skipped != 1 || !slices.Equal(found, want) {
+		if v.passed != 1 || v.failedAsListed != 2 || v.skipped != 1 || !slices.Equal(found, want) {
 			t.Errorf("whole: %v: %+v", whole, v)
 		}
 	}
 }
 
-func TestARunInWhichNothingPassesIsAFinding(t *testing.T) {
-	if v := judge(outcomes{"TestAll": skipped}, known{}, false); len(v.findings) != 1 {
+func TestCompareOutcomesNeedsOnePass(t *testing.T) {
+	if v := compareOutcomes(outcomes{"TestAll": skipped}, knownFailures{}, false); len(v.findings) != 1 {
 		t.Errorf("%+v", v)
 	}
 }
 
-func TestAListWithoutReasonsOrWithATestTwiceIsRefused(t *testing.T) {
+func TestKnownListRejectsBadLines(t *testing.T) {
 	for _, text := range []string{"TestBad", "TestBad: ", "TestBad: one.\n~TestBad: two."} {
-		if list, err := readKnown(fstest.MapFS{"known/x.txt": {Data: []byte(text)}}, "x"); err == nil {
+		if list, err := readKnownFailures(fstest.MapFS{"known/x.txt": {Data: []byte(text)}}, "x"); err == nil {
 			t.Errorf("%q is read as %v", text, list)
 		}
 	}
 }
 
-func TestEachSuiteHasAList(t *testing.T) {
+func TestEverySuiteHasKnownList(t *testing.T) {
 	for _, s := range suites {
-		if _, err := readKnown(lists, s.name); err != nil {
+		if _, err := readKnownFailures(knownFiles, s.name); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func TestLinesAreComparedEachOnce(t *testing.T) {
+func TestSameLinesCountsDuplicates(t *testing.T) {
 	if err := sameLines("b\na\na\n", "a\nb\na\n"); err != nil {
 		t.Error(err)
 	}

@@ -18,23 +18,25 @@ import (
 )
 
 const (
-	nodes        = 3
+	nodeCount    = 3
 	readyTimeout = time.Minute
-	// killAfter is how long a program may take for its end, when its time is up or its work is done.
-	killAfter = 5 * time.Second
+	// exitWaitMax is how long Wait waits for a program's output pipes to close after it has exited
+	// or been canceled.
+	exitWaitMax = 5 * time.Second
 )
 
-// kafkaAddr is where node id serves Kafka's clients. Some suites dial localhost:9092 whatever they are told, and localhost:9093 for
-// what is not there.
+// kafkaAddr returns the Kafka listener address of node id. Some suites always dial localhost:9092,
+// and expect no listener at localhost:9093.
 func kafkaAddr(id int) string { return fmt.Sprintf("localhost:%d", 9092+100*(id-1)) }
 
-// seeds are all three.
+// seeds returns the comma-separated Kafka addresses of all three nodes.
 func seeds() string {
 	return strings.Join([]string{kafkaAddr(1), kafkaAddr(2), kafkaAddr(3)}, ",")
 }
 
-// alone is nil where the network is only a loopback, as test/tools/alone makes it.
-func alone() error {
+// checkLoopbackOnly fails unless the network has only a loopback interface, as under
+// test/tools/alone.
+func checkLoopbackOnly() error {
 	interfaces, err := net.Interfaces()
 	for _, i := range interfaces {
 		if i.Flags&net.FlagLoopback == 0 {
@@ -44,28 +46,28 @@ func alone() error {
 	return err
 }
 
-// rig is a new cluster, for one suite.
-type rig struct {
+// fixture is a new cluster for one suite.
+type fixture struct {
 	options
-	list    known
-	cluster *localcluster.Cluster
-	dir     string      // for logs and whatever the suite writes
-	signer  jose.Signer // of tokens, where the cluster takes them
+	expectedFailures knownFailures
+	cluster          *localcluster.Cluster
+	dir              string      // holds the logs and the suite's files
+	signer           jose.Signer // signs OAuth tokens; nil without authorization
 }
 
-func newRig(ctx context.Context, o options, list known, s suite) (*rig, error) {
-	r := &rig{options: o, list: list, dir: filepath.Join(o.bin, "kafka", "run", s.name)}
+func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*fixture, error) {
+	r := &fixture{options: o, expectedFailures: list, dir: filepath.Join(o.bin, "kafka", "run", s.name)}
 	if err := errors.Join(os.RemoveAll(r.dir), os.MkdirAll(r.dir, 0o755)); err != nil {
 		return nil, err
 	}
 	flags := map[int][]string{}
-	for id := 1; id <= nodes; id++ {
+	for id := 1; id <= nodeCount; id++ {
 		flags[id] = []string{"--kafka-addr", strings.Replace(kafkaAddr(id), "localhost", "127.0.0.1", 1), "--advertise-kafka", kafkaAddr(id)}
 	}
-	cfg := localcluster.Config{Bin: o.bin, Dir: r.dir, Nodes: nodes, NodeFlags: flags}
+	cfg := localcluster.Config{Bin: o.bin, Dir: r.dir, Nodes: nodeCount, NodeFlags: flags}
 	var err error
-	if s.guarded {
-		err = r.guard(ctx, &cfg)
+	if s.requireAuth {
+		err = r.enableAuth(ctx, &cfg)
 	}
 	if err == nil {
 		r.cluster, err = localcluster.New(cfg)
@@ -78,8 +80,8 @@ func newRig(ctx context.Context, o options, list known, s suite) (*rig, error) {
 	if err := r.cluster.StartAll(); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
-	if err = r.cluster.Healthy(ctx); err == nil && s.guarded {
-		err = r.suiteUser(ctx)
+	if err = r.cluster.Healthy(ctx); err == nil && s.requireAuth {
+		err = r.createSuiteUser(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.close())
@@ -87,19 +89,20 @@ func newRig(ctx context.Context, o options, list known, s suite) (*rig, error) {
 	return r, nil
 }
 
-// close ends the nodes, and leaves their logs.
-func (r *rig) close() error {
+// close kills the nodes and removes their data, but keeps their logs.
+func (r *fixture) close() error {
 	err := errors.Join(r.cluster.Err(), r.cluster.Close())
-	for id := 1; id <= nodes; id++ {
+	for id := 1; id <= nodeCount; id++ {
 		err = errors.Join(err, os.RemoveAll(r.cluster.DataDir(id)))
 	}
 	return err
 }
 
-// command is a program in the rig's folder. It is told to end with ctx, and killed with all that it started if it does not.
-func (r *rig) command(ctx context.Context, name string, args ...string) *exec.Cmd {
+// command returns a command that runs in the fixture's directory. Its whole process group is killed
+// when ctx is done.
+func (r *fixture) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.WaitDelay = r.dir, killAfter
+	cmd.Dir, cmd.WaitDelay = r.dir, exitWaitMax
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd

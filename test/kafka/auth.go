@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+)
+
+// These users exist when authorization is enabled: the admin, and the user that runs a client's own
+// tests. Each password equals the user name.
+const (
+	admin     = "root"
+	suiteUser = "suite"
+)
+
+func (r *fixture) certPath(name string) string { return filepath.Join(r.dir, "certs", name) }
+
+// enableAuth creates certificates and configures the cluster to bootstrap with TLS and
+// authorization. Kafka clients may still connect in plaintext.
+func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) error {
+	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), admin}, {"client", r.certPath(""), suiteUser}}
+	for id := 1; id <= nodeCount; id++ {
+		steps = append(steps, []string{"node", r.certPath(""), fmt.Sprint(id), "localhost", "127.0.0.1"})
+		pair := []string{r.certPath(fmt.Sprintf("node-%d.crt", id)), r.certPath(fmt.Sprintf("node-%d.key", id)), r.certPath("ca.crt")}
+		cfg.NodeFlags[id] = append(cfg.NodeFlags[id], "--client-tls-cert", pair[0], "--client-tls-key", pair[1], "--client-tls-ca", pair[2],
+			"--peer-tls-cert", pair[0], "--peer-tls-key", pair[1], "--peer-tls-ca", pair[2], "--tls-optional",
+			"--oauth-keys", r.certPath("keys.json"), "--oauth-issuer", tokenIssuer, "--oauth-audience", tokenAudience,
+			"--authorization", "on", "--admins", "User:"+admin, "--user", admin, "--password-file", r.passwordFile(admin))
+	}
+	cfg.CtlFlags = []string{"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + admin + ".crt"), "--tls-key", r.certPath("client-" + admin + ".key")}
+	for _, args := range steps {
+		if _, err := r.runProgram(ctx, "", filepath.Join(r.bin, "mrctl"), append([]string{"cert"}, args...)...); err != nil {
+			return err
+		}
+	}
+	return errors.Join(r.writeKeys(), os.WriteFile(r.passwordFile(admin), []byte(admin+"\n"), 0o600))
+}
+
+func (r *fixture) passwordFile(user string) string { return filepath.Join(r.dir, user+".password") }
+
+// createSuiteUser creates the user that runs a client's own tests. It may use and manage topics and
+// groups, but not cluster settings or users.
+func (r *fixture) createSuiteUser(ctx context.Context) error {
+	if err := r.createUser(ctx, suiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
+		return err
+	}
+	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*"} {
+		if err := r.allow(ctx, suiteUser, rule); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createUser creates a user with only the permissions that the given mrctl flags grant.
+func (r *fixture) createUser(ctx context.Context, name string, grants ...string) error {
+	if err := os.WriteFile(r.passwordFile(name), []byte(name+"\n"), 0o600); err != nil {
+		return err
+	}
+	return r.ctl(ctx, append([]string{"user", "create", name, "--password-file", r.passwordFile(name)}, grants...)...)
+}
+
+// allow adds an ACL such as "create topic:*".
+func (r *fixture) allow(ctx context.Context, user, rule string) error {
+	var operation, resource string
+	if _, err := fmt.Sscan(rule, &operation, &resource); err != nil {
+		return err
+	}
+	return r.ctl(ctx, "acl", "allow", "User:"+user, operation, resource)
+}
+
+func (r *fixture) ctl(ctx context.Context, args ...string) error {
+	if out, err := r.cluster.Ctl(ctx, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("mrctl %v: %w: %s", args, err, out)
+	}
+	return nil
+}
