@@ -17,44 +17,46 @@ import (
 )
 
 const (
-	healthPoll   = 100 * time.Millisecond
-	tailBytesMax = 4096
+	healthPollInterval = 100 * time.Millisecond
+	tailBytesMax       = 4096
 )
 
-// Config says where the binaries are and where the data goes.
+// Config describes a cluster's binaries, data directory, size and flags.
 type Config struct {
-	// Bin is the folder that holds multiraftd, mrctl and mrbench. Required.
+	// Bin is the directory that holds multiraftd, mrctl and mrbench. Required.
 	Bin string
-	// Dir is an existing folder for the nodes' data and logs. Required; the caller removes it.
+	// Dir is an existing directory for the nodes' data and logs. Required; the caller removes it.
 	Dir string
-	// Nodes is how many processes to run; 0 = 3.
+	// Nodes is the number of nodes that bootstrap the cluster. The default is 3.
 	Nodes int
-	// Joiners is how many more there are ports for. They have the ids after the others', found nothing, and are
-	// started one by one: each joins at node 1's peer address, and, in this order, gets its own id.
+	// Joiners is the number of additional nodes that get ports. Their IDs follow those of the
+	// bootstrap nodes. They join through node 1, and must be started one at a time in ID order,
+	// because the cluster assigns IDs in join order.
 	Joiners int
-	// Flags are added to each node's command line; NodeFlags, by id, to that of one node.
+	// Flags are added to every node's command line. NodeFlags are added for single nodes, by ID.
 	Flags     []string
 	NodeFlags map[int][]string
-	// CtlFlags are given to each mrctl: with what it connects and logs in.
+	// CtlFlags are passed to every mrctl command, for TLS and login.
 	CtlFlags []string
-	// Env is added to the nodes' environment: "NAME=value".
+	// Env holds "NAME=value" entries that are added to the nodes' environment.
 	Env []string
-	// Ports is the first of the loopback ports to use, one more than three for each node; 0 = free ones.
+	// Ports is the first of 3*(Nodes+Joiners)+1 consecutive loopback ports. 0 selects free ports.
 	Ports int
 }
 
-// Cluster is a set of node processes with ids from 1. Its methods are for one goroutine at a time.
+// Cluster is a set of node processes whose IDs start at 1. It is not safe for concurrent use.
 type Cluster struct {
-	config  Config
-	base    int // ports: clients base+1.., peers base+n+1.., http base+2n+1..
-	running map[int]*Process
-	// advertised is where others dial a node, where that is not its own peer address.
+	config Config
+	// With n nodes, the ports are base+id (client), base+n+id (peer) and base+2n+id (HTTP).
+	basePort int
+	running  map[int]*Process
+	// advertised holds the addresses set by AdvertisePeer, by node ID.
 	advertised map[int]string
-	// builds are the daemons of nodes that run another one than Config.Bin's.
+	// builds holds the multiraftd binaries set by SetBuild, by node ID.
 	builds map[int]string
 }
 
-// New chooses ports. It starts nothing.
+// New chooses the ports of a cluster. It does not start any node.
 func New(c Config) (*Cluster, error) {
 	if c.Bin == "" || c.Dir == "" {
 		return nil, errors.New("localcluster: Bin and Dir are required")
@@ -69,10 +71,10 @@ func New(c Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	return &Cluster{config: c, base: base, running: make(map[int]*Process), advertised: make(map[int]string), builds: make(map[int]string)}, nil
+	return &Cluster{config: c, basePort: base, running: make(map[int]*Process), advertised: make(map[int]string), builds: make(map[int]string)}, nil
 }
 
-// StartAll starts every node that does not run.
+// StartAll starts every bootstrap node that is not running.
 func (c *Cluster) StartAll() error {
 	for id := 1; id <= c.config.Nodes; id++ {
 		if p := c.running[id]; p != nil && p.Running() {
@@ -90,10 +92,10 @@ func (c *Cluster) Start(id int) error {
 	if id > c.config.Nodes {
 		return c.Join(id, c.PeerAddr(1))
 	}
-	return c.start(id, "--node-id", fmt.Sprint(id), "--bootstrap", c.bootstrap())
+	return c.start(id, "--node-id", fmt.Sprint(id), "--bootstrap", c.bootstrapPeers())
 }
 
-// Join starts the process of node id with --join.
+// Join starts node id with --join, using at as the address of an existing node.
 func (c *Cluster) Join(id int, at string) error { return c.start(id, "--join", at) }
 
 func (c *Cluster) start(id int, how ...string) error {
@@ -106,9 +108,9 @@ func (c *Cluster) start(id int, how ...string) error {
 	if addr := c.advertised[id]; addr != "" {
 		args = append(args, "--advertise-peer", addr)
 	}
-	cmd := exec.Command(cmp.Or(c.builds[id], c.binary("multiraftd")), args...)
+	cmd := exec.Command(cmp.Or(c.builds[id], c.binaryPath("multiraftd")), args...)
 	cmd.Env = append(cmd.Environ(), c.config.Env...)
-	p, err := Launch(cmd, c.log(id))
+	p, err := Launch(cmd, c.logFile(id))
 	if err != nil {
 		return err
 	}
@@ -116,13 +118,15 @@ func (c *Cluster) start(id int, how ...string) error {
 	return nil
 }
 
-// SetBuild gives node id another multiraftd from its next start on; "" = that of Config.Bin.
+// SetBuild sets the multiraftd binary for later starts of node id. "" selects the one in
+// Config.Bin.
 func (c *Cluster) SetBuild(id int, multiraftd string) { c.builds[id] = multiraftd }
 
-// AdvertisePeer lets the others dial node id at addr, where something stands in front of it. Before its first start.
+// AdvertisePeer makes peers dial node id at addr, for example through a proxy. Call it before the
+// node's first start.
 func (c *Cluster) AdvertisePeer(id int, addr string) { c.advertised[id] = addr }
 
-// PID is the process id of node id, or 0 when it does not run.
+// PID returns the process ID of node id, or 0 if it is not running.
 func (c *Cluster) PID(id int) int {
 	p := c.running[id]
 	if p == nil || !p.Running() {
@@ -131,7 +135,7 @@ func (c *Cluster) PID(id int) int {
 	return p.cmd.Process.Pid
 }
 
-// Kill sends SIGKILL to node id, waits for its end, and returns the time right before the signal.
+// Kill sends SIGKILL to node id and waits for its exit. It returns the time just before the signal.
 func (c *Cluster) Kill(id int) (time.Time, error) {
 	p := c.running[id]
 	if p == nil || !p.Running() {
@@ -140,29 +144,29 @@ func (c *Cluster) Kill(id int) (time.Time, error) {
 	return p.Kill()
 }
 
-// KillAll sends SIGKILL to all nodes in the same moment, and waits for their ends.
+// KillAll sends SIGKILL to all nodes, and only then waits for them to exit.
 func (c *Cluster) KillAll() error { return KillAll(slices.Collect(maps.Values(c.running))...) }
 
-// Stop sends SIGTERM to node id, waits for its end, and returns its exit code.
+// Stop sends SIGTERM to node id, waits for it, and returns its exit code.
 func (c *Cluster) Stop(id int) (code int, err error) {
 	p := c.running[id]
 	if p == nil || !p.Running() {
 		return 0, fmt.Errorf("node %d does not run: %w", id, c.Err())
 	}
-	if _, err := p.end(syscall.SIGTERM); err != nil {
+	if _, err := p.terminate(syscall.SIGTERM); err != nil {
 		return 0, err
 	}
 	return p.cmd.ProcessState.ExitCode(), nil
 }
 
-// Wait waits until node id has ended by itself, and returns its exit code.
+// Wait waits until node id exits on its own, and returns its exit code.
 func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 	p := c.running[id]
 	if p == nil {
 		return 0, fmt.Errorf("node %d was never started", id)
 	}
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		delete(c.running, id)
 		return p.cmd.ProcessState.ExitCode(), nil
 	case <-ctx.Done():
@@ -170,9 +174,9 @@ func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 	}
 }
 
-// Err tells of a node that ended without having been killed.
+// Err returns an error if a node has exited without being killed or stopped.
 func (c *Cluster) Err() error {
-	for id := 1; id <= c.all(); id++ {
+	for id := 1; id <= c.nodeCount(); id++ {
 		if p := c.running[id]; p != nil && !p.Running() && !p.killed.Load() {
 			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s", id, errorOrExit0(p.err), c.Tail(id))
 		}
@@ -189,10 +193,10 @@ func errorOrExit0(err error) error {
 	return err
 }
 
-// Close kills the nodes that run and waits for them.
+// Close kills the running nodes and waits for them.
 func (c *Cluster) Close() error {
 	var all []error
-	for id := 1; id <= c.all(); id++ {
+	for id := 1; id <= c.nodeCount(); id++ {
 		if p := c.running[id]; p != nil && p.Running() {
 			_, err := p.Kill()
 			all = append(all, err)
@@ -201,31 +205,32 @@ func (c *Cluster) Close() error {
 	return errors.Join(all...)
 }
 
-// Healthy waits until mrctl finds the cluster healthy, or says why not when ctx ends.
+// Healthy waits until `mrctl cluster health` succeeds. If ctx is done first, the error includes
+// that command's latest output.
 func (c *Cluster) Healthy(ctx context.Context) error {
-	tick := time.NewTicker(healthPoll)
+	tick := time.NewTicker(healthPollInterval)
 	defer tick.Stop()
-	var said []byte // last, by an mrctl that was not cut off
+	var output []byte // output of the latest mrctl that ctx did not interrupt
 	for {
 		out, err := c.Ctl(ctx, "cluster", "health", "--timeout", "3s").CombinedOutput()
 		if err == nil {
 			return nil
 		}
 		if ctx.Err() == nil {
-			said = out
+			output = out
 		}
 		if err := c.Err(); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("not healthy: %w; mrctl cluster health says:\n%s", ctx.Err(), said)
+			return fmt.Errorf("not healthy: %w; mrctl cluster health says:\n%s", ctx.Err(), output)
 		case <-tick.C:
 		}
 	}
 }
 
-// Leader asks which node leads a partition, and in which term; node 0 = none known.
+// Leader returns the leader and the term of a partition. The node is 0 if no leader is known.
 func (c *Cluster) Leader(ctx context.Context, topic string, partition int) (node int, term uint64, err error) {
 	out, err := c.Ctl(ctx, "topic", "describe", topic, "-o", "json").Output()
 	if err != nil {
@@ -248,7 +253,7 @@ func (c *Cluster) Leader(ctx context.Context, topic string, partition int) (node
 	return 0, 0, fmt.Errorf("topic %s has no partition %d", topic, partition)
 }
 
-// withStderr adds what a failed command wrote to stderr.
+// withStderr adds a failed command's stderr to its error.
 func withStderr(err error) error {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
 		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
@@ -256,43 +261,44 @@ func withStderr(err error) error {
 	return err
 }
 
-// Ctl is mrctl for this cluster, ended when ctx ends.
+// Ctl returns an mrctl command for this cluster. The process is killed when ctx is done.
 func (c *Cluster) Ctl(ctx context.Context, args ...string) *exec.Cmd {
 	return c.Command(ctx, "mrctl", slices.Concat([]string{"--addr", c.Addr()}, c.config.CtlFlags, args)...)
 }
 
-// Command is one of the binaries, ended when ctx ends.
+// Command returns a command for a binary in Config.Bin. The process is killed when ctx is done.
 func (c *Cluster) Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, c.binary(binary), args...)
+	return exec.CommandContext(ctx, c.binaryPath(binary), args...)
 }
 
-// Addr lists the client addresses, as --addr takes them.
+// Addr returns the comma-separated client addresses of all nodes, for --addr.
 func (c *Cluster) Addr() string {
-	addrs := make([]string, c.all())
+	addrs := make([]string, c.nodeCount())
 	for i := range addrs {
 		addrs[i] = c.ClientAddr(i + 1)
 	}
 	return strings.Join(addrs, ",")
 }
 
-// ClientAddr is where node id serves clients.
-func (c *Cluster) ClientAddr(id int) string { return loopback(c.base + id) }
+// ClientAddr returns the address at which node id serves clients.
+func (c *Cluster) ClientAddr(id int) string { return loopback(c.basePort + id) }
 
-// PeerAddr is where node id serves its peers; a test may stand there in its place.
-func (c *Cluster) PeerAddr(id int) string { return loopback(c.base + c.all() + id) }
+// PeerAddr returns the address at which node id serves its peers. A test may listen there instead
+// of the node.
+func (c *Cluster) PeerAddr(id int) string { return loopback(c.basePort + c.nodeCount() + id) }
 
-// HTTPAddr is where node id serves /metrics.
-func (c *Cluster) HTTPAddr(id int) string { return loopback(c.base + 2*c.all() + id) }
+// HTTPAddr returns the address at which node id serves /metrics.
+func (c *Cluster) HTTPAddr(id int) string { return loopback(c.basePort + 2*c.nodeCount() + id) }
 
-// DataDir is where node id keeps its data.
+// DataDir returns the data directory of node id.
 func (c *Cluster) DataDir(id int) string {
 	return filepath.Join(c.config.Dir, fmt.Sprintf("node%d", id))
 }
 
 // Tail returns the end of a node's log.
-func (c *Cluster) Tail(id int) string { return Tail(c.log(id)) }
+func (c *Cluster) Tail(id int) string { return Tail(c.logFile(id)) }
 
-// Tail returns the end of the log in a file, or why it cannot be read.
+// Tail returns the end of a log file, or the error text if the file cannot be read.
 func Tail(file string) string {
 	log, err := os.ReadFile(file)
 	if err != nil {
@@ -301,9 +307,9 @@ func Tail(file string) string {
 	return string(log[max(0, len(log)-tailBytesMax):])
 }
 
-func (c *Cluster) all() int { return c.config.Nodes + c.config.Joiners }
+func (c *Cluster) nodeCount() int { return c.config.Nodes + c.config.Joiners }
 
-func (c *Cluster) bootstrap() string {
+func (c *Cluster) bootstrapPeers() string {
 	peers := make([]string, c.config.Nodes)
 	for i := range peers {
 		peers[i] = fmt.Sprintf("%d=%s", i+1, cmp.Or(c.advertised[i+1], c.PeerAddr(i+1)))
@@ -311,11 +317,11 @@ func (c *Cluster) bootstrap() string {
 	return strings.Join(peers, ",")
 }
 
-func (c *Cluster) binary(name string) string { return filepath.Join(c.config.Bin, name) }
+func (c *Cluster) binaryPath(name string) string { return filepath.Join(c.config.Bin, name) }
 
-func (c *Cluster) log(id int) string {
+func (c *Cluster) logFile(id int) string {
 	return filepath.Join(c.config.Dir, fmt.Sprintf("node%d.log", id))
 }
 
-// SetNodeFlags gives node id other flags from its next start on.
+// SetNodeFlags replaces the flags of node id for later starts.
 func (c *Cluster) SetNodeFlags(id int, flags []string) { c.config.NodeFlags[id] = flags }

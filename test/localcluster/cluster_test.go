@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// scripted is a cluster whose binaries are shell scripts.
-func scripted(t *testing.T, multiraftd, mrctl string) *Cluster {
+// newScriptedCluster returns a cluster whose binaries are the given shell scripts.
+func newScriptedCluster(t *testing.T, multiraftd, mrctl string) *Cluster {
 	t.Helper()
 	bin := t.TempDir()
 	for name, script := range map[string]string{"multiraftd": multiraftd, "mrctl": mrctl} {
@@ -32,8 +32,8 @@ func scripted(t *testing.T, multiraftd, mrctl string) *Cluster {
 	return c
 }
 
-func TestANodeIsKilledAndStartedAgainWithTheSameCommandLine(t *testing.T) {
-	c := scripted(t, `echo "$@"; exec sleep 1000`, "exit 0")
+func TestClusterRestartsKilledNode(t *testing.T) {
+	c := newScriptedCluster(t, `echo "$@"; exec sleep 1000`, "exit 0")
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
@@ -59,20 +59,20 @@ func TestANodeIsKilledAndStartedAgainWithTheSameCommandLine(t *testing.T) {
 	}
 }
 
-func TestANodeIsDialledWhereItIsAdvertised(t *testing.T) {
-	c := scripted(t, `echo "$@"; exec sleep 1000`, "exit 0")
+func TestAdvertisePeerSetsFlags(t *testing.T) {
+	c := newScriptedCluster(t, `echo "$@"; exec sleep 1000`, "exit 0")
 	const addr = "127.0.0.1:1"
 	c.AdvertisePeer(3, addr)
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
 	for id := 1; id <= 3; id++ {
-		said := waitForLog(t, c, id, "--bootstrap")
-		if !strings.Contains(strings.ReplaceAll(said, "\n", " "), ",3="+addr+" ") {
-			t.Errorf("node %d is told %q", id, said)
+		output := waitForLog(t, c, id, "--bootstrap")
+		if !strings.Contains(strings.ReplaceAll(output, "\n", " "), ",3="+addr+" ") {
+			t.Errorf("node %d is told %q", id, output)
 		}
-		if got := strings.HasSuffix(strings.TrimSpace(said), "--advertise-peer "+addr); got != (id == 3) {
-			t.Errorf("node %d is started with %q", id, said)
+		if got := strings.HasSuffix(strings.TrimSpace(output), "--advertise-peer "+addr); got != (id == 3) {
+			t.Errorf("node %d is started with %q", id, output)
 		}
 		if pid := c.PID(id); pid <= 0 {
 			t.Errorf("node %d has the process id %d", id, pid)
@@ -93,20 +93,20 @@ func waitForLog(t *testing.T, c *Cluster, id int, what string) string {
 	return c.Tail(id)
 }
 
-func TestANodeThatEndsByItselfIsReportedWithTheEndOfItsLog(t *testing.T) {
-	c := scripted(t, "echo no space left >&2; exit 4", "exit 1")
+func TestHealthyReportsExitedNode(t *testing.T) {
+	c := newScriptedCluster(t, "echo no space left >&2; exit 4", "exit 1")
 	if err := c.Start(1); err != nil {
 		t.Fatal(err)
 	}
-	<-c.running[1].ended
+	<-c.running[1].exited
 	err := c.Healthy(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") || !strings.Contains(err.Error(), "no space left") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestWaitingForHealthEndsWithTheContextAndSaysWhatIsWrong(t *testing.T) {
-	c := scripted(t, "exec sleep 1000", "echo no leader; exit 10")
+func TestHealthyStopsOnCanceledContext(t *testing.T) {
+	c := newScriptedCluster(t, "exec sleep 1000", "echo no leader; exit 10")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.Healthy(ctx); err == nil {
@@ -114,8 +114,8 @@ func TestWaitingForHealthEndsWithTheContextAndSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestTheLeaderIsReadFromTheDescriptionOfTheTopic(t *testing.T) {
-	c := scripted(t, "exit 0", `echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
+func TestLeaderParsesTopicDescribe(t *testing.T) {
+	c := newScriptedCluster(t, "exit 0", `echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
 	node, term, err := c.Leader(t.Context(), "t", 1)
 	if err != nil || node != 3 || term != 7 {
 		t.Errorf("got %d, %d, %v", node, term, err)
@@ -125,7 +125,7 @@ func TestTheLeaderIsReadFromTheDescriptionOfTheTopic(t *testing.T) {
 	}
 }
 
-func TestPortsAreFreeAndBelowTheEphemeralRange(t *testing.T) {
+func TestFreePortsBelowEphemeralRange(t *testing.T) {
 	base, err := FreePorts(10)
 	if err != nil {
 		t.Fatal(err)
@@ -143,10 +143,10 @@ func TestPortsAreFreeAndBelowTheEphemeralRange(t *testing.T) {
 	}
 }
 
-func TestAPortIsGivenOnce(t *testing.T) {
+func TestFreePortsNeverRepeats(t *testing.T) {
 	const each = 100
 	given := map[int]bool{}
-	for range 50 { // a quarter of all ports
+	for range 50 { // about a quarter of the port range in total
 		base, err := FreePorts(each)
 		if err != nil {
 			t.Fatal(err)

@@ -1,12 +1,13 @@
-// Package localcluster runs real multiraftd processes on free loopback ports, for the demo, the benchmark and
-// end-to-end tests: start, kill -9, start again, ask. It is black-box: it knows the binaries and their command
-// lines (the command contract), and none of the project's code.
+// Package localcluster starts, kills, restarts and queries real multiraftd processes on free
+// loopback ports, for the demo, the benchmarks and end-to-end tests. It uses only the binaries'
+// command lines and imports no product code.
 //
-// It does not build the binaries, and it does not interpret what a node logs: each node's stderr goes to a file
-// beside its data, and Tail shows the end of it when something went wrong.
+// It does not build the binaries or interpret their logs. Each node's output goes to a file next to
+// its data directory, and Tail returns the end of that file for error messages.
 //
-// Process, Launch, FreePorts and Tail serve those who start other servers beside it.
+// Process, Launch, FreePorts and Tail can also be used to run other servers.
 //
-// Ownership: a Cluster owns the processes that it started. Each has one goroutine that waits for its end. Close
-// kills by process id what still runs, waits for all of them, and leaves the files to the caller.
+// A Cluster owns the processes that it starts, and has one goroutine per process that waits for its
+// exit. Close kills the remaining processes by PID and waits for them. The caller removes the
+// files.
 package localcluster

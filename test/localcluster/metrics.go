@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// Metrics sums the counters and gauges of some nodes, by name, whatever their labels.
+// Metrics returns the counters and gauges of the given nodes by name, summed over nodes and labels.
 func (c *Cluster) Metrics(ctx context.Context, ids ...int) (map[string]float64, error) {
 	sums := make(map[string]float64)
 	for _, id := range ids {
@@ -30,17 +30,17 @@ func scrape(ctx context.Context, url string, sums map[string]float64) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() // read only
+	defer resp.Body.Close() // The body is only read.
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("HTTP status %s", resp.Status)
 	}
-	return add(resp.Body, sums)
+	return addSamples(resp.Body, sums)
 }
 
-func add(text io.Reader, sums map[string]float64) error {
+func addSamples(text io.Reader, sums map[string]float64) error {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(text)
-	for name, f := range families { // each has its own sum: the order does not matter
+	for name, f := range families { // The order does not matter, because each name has its own sum.
 		for _, m := range f.GetMetric() {
 			sums[name] += m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue()
 		}

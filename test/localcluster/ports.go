@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/ports"
 )
 
-// Ports are taken from below Linux's ephemeral range (32768 and up), where consecutive ones are free.
+// Ports are chosen below Linux's ephemeral range (32768 and up), so that consecutive ones are free.
 const (
 	portMin   = 10000
 	portMax   = 32000
@@ -30,7 +30,7 @@ func FreePorts(n int) (int, error) {
 	return 0, fmt.Errorf("%w: %w", ErrNoPorts, err)
 }
 
-// reserveRange reserves all of the n ports from base on, or none.
+// reserveRange reserves either all n ports starting at base, or none.
 func reserveRange(base, n int) error {
 	var releases []func() error
 	for port := base; port < base+n; port++ {

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// Process is one run of one server, ours or another.
+// Process is one run of a server, which may be multiraftd or another program.
 type Process struct {
 	cmd    *exec.Cmd
-	killed atomic.Bool   // we ended it
-	ended  chan struct{} // closed when it has been waited for; err is set before
+	killed atomic.Bool   // this package sent it a signal
+	exited chan struct{} // closed when the process has exited and err is set
 	err    error
 }
 
@@ -24,25 +24,25 @@ func Launch(cmd *exec.Cmd, log string) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening a log: %w", err)
 	}
-	defer out.Close() // the process has its own descriptor
+	defer out.Close() // The process has its own descriptor.
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Path, err)
 	}
-	p := &Process{cmd: cmd, ended: make(chan struct{})}
+	p := &Process{cmd: cmd, exited: make(chan struct{})}
 	go p.wait()
 	return p, nil
 }
 
 func (p *Process) wait() {
 	p.err = p.cmd.Wait()
-	close(p.ended)
+	close(p.exited)
 }
 
-// Kill sends SIGKILL, waits for the end, and returns the time right before the signal.
-func (p *Process) Kill() (time.Time, error) { return p.end(syscall.SIGKILL) }
+// Kill sends SIGKILL and waits for the exit. It returns the time just before the signal.
+func (p *Process) Kill() (time.Time, error) { return p.terminate(syscall.SIGKILL) }
 
-// KillAll sends SIGKILL to all processes, as a power cut would end them, and only then waits for their ends.
+// KillAll simulates a power cut: it sends SIGKILL to all processes, and only then waits for them.
 func KillAll(processes ...*Process) error {
 	var errs []error
 	for _, p := range processes {
@@ -52,18 +52,18 @@ func KillAll(processes ...*Process) error {
 		return err
 	}
 	for _, p := range processes {
-		<-p.ended
+		<-p.exited
 	}
 	return nil
 }
 
-// end sends a signal that ends the process, and waits for that.
-func (p *Process) end(signal syscall.Signal) (time.Time, error) {
+// terminate sends a signal and waits for the exit. It returns the time just before the signal.
+func (p *Process) terminate(signal syscall.Signal) (time.Time, error) {
 	at := time.Now()
 	if err := p.signal(signal); err != nil {
 		return at, err
 	}
-	<-p.ended
+	<-p.exited
 	return at, nil
 }
 
@@ -75,13 +75,13 @@ func (p *Process) signal(signal syscall.Signal) error {
 	return nil
 }
 
-// PID is its process id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Running says whether it has not ended.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 		return true
