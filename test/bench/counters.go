@@ -4,20 +4,20 @@ import (
 	"fmt"
 )
 
-// ratio is a figure that two counters give together.
-type ratio struct{ name, of, per string }
+// counterRatio is a statistic that divides the increase of one counter by that of another.
+type counterRatio struct{ name, numerator, denominator string }
 
-var ratios = []ratio{
+var batchingRatios = []counterRatio{
 	{"envelopes per frame", "multiraft_transport_envelopes_sent_total", "multiraft_transport_frames_sent_total"},
 	{"appends per entry", "multiraft_replica_proposals_total", "multiraft_replica_entries_proposed_total"},
 	{"group appends per fsync", "multiraft_log_synced_appends_total", "multiraft_log_syncs_total"},
 }
 
-// line says what happened between two scrapes.
-func (r ratio) line(before, after map[string]float64) string {
-	of, per := after[r.of]-before[r.of], after[r.per]-before[r.per]
+// format formats the ratio for the interval between two scrapes.
+func (r counterRatio) format(before, after map[string]float64) string {
+	of, per := after[r.numerator]-before[r.numerator], after[r.denominator]-before[r.denominator]
 	if per == 0 {
-		return fmt.Sprintf("%s: %s did not move", r.name, r.per)
+		return fmt.Sprintf("%s: %s did not move", r.name, r.denominator)
 	}
 	return fmt.Sprintf("%s: %.1f (%.0f / %.0f)", r.name, of/per, of, per)
 }

@@ -16,22 +16,22 @@ import (
 const healthWaitMax = 60 * time.Second
 
 type options struct {
-	bin        string
-	sizes      []string
-	partitions counts
-	topics     int
-	keep       bool
-	duration   time.Duration
-	extra      []string
-	rounds     int
-	arms       arms
-	warm, read bool
-	settle     time.Duration
-	ports      int
+	bin         string
+	sizes       []string
+	partitions  armCounts
+	topics      int
+	keep        bool
+	duration    time.Duration
+	mrbenchArgs []string
+	rounds      int
+	arms        arms
+	warm, read  bool
+	settle      time.Duration
+	ports       int
 }
 
 func main() {
-	o := options{partitions: counts{48}}
+	o := options{partitions: armCounts{48}}
 	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
 	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench")
 	flag.Var(&o.partitions, "partitions", "partitions of each topic; in a comparison also a number for each arm, separated by commas")
@@ -45,7 +45,7 @@ func main() {
 	flag.DurationVar(&o.settle, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
 	flag.IntVar(&o.ports, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
 	flag.Parse()
-	o.sizes, o.extra = strings.Split(*sizes, ","), flag.Args()
+	o.sizes, o.mrbenchArgs = strings.Split(*sizes, ","), flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := runOrCompare(ctx, o)
 	stop()
@@ -94,7 +94,7 @@ func run(ctx context.Context, o options) (err error) {
 	return nil
 }
 
-// runSize lets mrbench print its figures, and adds the nodes'.
+// runSize runs mrbench for one record size, and then prints the nodes' batching statistics.
 func runSize(ctx context.Context, c *localcluster.Cluster, o options, size string) error {
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
@@ -105,8 +105,8 @@ func runSize(ctx context.Context, c *localcluster.Cluster, o options, size strin
 	if err != nil {
 		return err
 	}
-	args := append([]string{"append", "--addr", c.Addr(), "--verify"}, o.load(0, "bench-"+size, size)...)
-	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.of(0), strings.Join(args, " "))
+	args := append([]string{"append", "--addr", c.Addr(), "--verify"}, o.loadArgs(0, "bench-"+size, size)...)
+	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forArm(0), strings.Join(args, " "))
 	cmd := c.Command(ctx, "mrbench", args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -116,14 +116,14 @@ func runSize(ctx context.Context, c *localcluster.Cluster, o options, size strin
 	if err != nil {
 		return err
 	}
-	for _, r := range ratios {
-		fmt.Println(r.line(before, after))
+	for _, r := range batchingRatios {
+		fmt.Println(r.format(before, after))
 	}
 	return c.Err()
 }
 
-// load is what an arm appends, as mrbench's arguments say it.
-func (o options) load(at int, topic, size string) []string {
-	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.of(at)),
-		"--replicas", "3", "--duration", o.duration.String(), "--size", size}, o.extra...)
+// loadArgs returns the arguments of `mrbench append` for the arm with index at.
+func (o options) loadArgs(at int, topic, size string) []string {
+	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.forArm(at)),
+		"--replicas", "3", "--duration", o.duration.String(), "--size", size}, o.mrbenchArgs...)
 }

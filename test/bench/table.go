@@ -9,13 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// figure is what arms are compared by.
-type figure struct {
-	name string
-	of   func(*trial.Figures) float64
+// statistic is one measured value by which arms are compared.
+type statistic struct {
+	name  string
+	value func(*trial.Figures) float64
 }
 
-var figures = []figure{
+var statistics = []statistic{
 	{"records/s", func(f *trial.Figures) float64 { return f.RecordsPerS }},
 	{"p50 ms", func(f *trial.Figures) float64 { return f.Latency.P50 }},
 	{"p99 ms", func(f *trial.Figures) float64 { return f.Latency.P99 }},
@@ -24,27 +24,27 @@ var figures = []figure{
 	{"bytes written per byte and replica", func(f *trial.Figures) float64 { return f.WrittenPerByte }},
 }
 
-// table is what came out of a comparison: the figures of each arm, by round.
+// table holds the results of a comparison, by arm and round.
 type table struct {
-	arms  arms
-	turns [][]trial.Figures
+	arms    arms
+	results [][]trial.Figures
 }
 
 func newTable(a arms) *table { return &table{a, make([][]trial.Figures, len(a))} }
 
-func (t *table) add(at int, f trial.Figures) { t.turns[at] = append(t.turns[at], f) }
+func (t *table) add(at int, f trial.Figures) { t.results[at] = append(t.results[at], f) }
 
-// values are one figure of an arm, by round.
+// values returns one statistic of an arm for every round.
 func (t *table) values(at int, of func(*trial.Figures) float64) []float64 {
-	values := make([]float64, len(t.turns[at]))
+	values := make([]float64, len(t.results[at]))
 	for i := range values {
-		values[i] = of(&t.turns[at][i])
+		values[i] = of(&t.results[at][i])
 	}
 	return values
 }
 
-// print writes a line for each figure that all arms have: the medians, and the ratios of the pairs to the first arm, with their
-// 95 % intervals.
+// print writes one line for each statistic that all arms have: the medians, and the paired ratios
+// to the first arm with their 95% confidence intervals.
 func (t *table) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprint(w, "medians")
@@ -55,16 +55,16 @@ func (t *table) print(out io.Writer) error {
 		fmt.Fprintf(w, "\t%s / %s, 95 %% interval", a.name, t.arms[0].name)
 	}
 	fmt.Fprintln(w)
-	for _, f := range figures {
-		t.printFigure(w, f)
+	for _, f := range statistics {
+		t.printStatistic(w, f)
 	}
 	return w.Flush()
 }
 
-func (t *table) printFigure(w io.Writer, f figure) {
+func (t *table) printStatistic(w io.Writer, f statistic) {
 	columns := make([][]float64, len(t.arms))
 	for at := range t.arms {
-		if columns[at] = t.values(at, f.of); slices.Min(columns[at]) <= 0 {
+		if columns[at] = t.values(at, f.value); slices.Min(columns[at]) <= 0 {
 			return
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-func TestATableHasTheFiguresOfAllArmsAndTheirRatios(t *testing.T) {
+func TestTablePrintsMediansAndRatios(t *testing.T) {
 	table := newTable(arms{{name: "off"}, {name: "on"}})
 	for _, base := range []float64{100, 200, 300} {
 		table.add(0, trial.Figures{RecordsPerS: base, MemoryMB: 50, WrittenPerByte: 3})

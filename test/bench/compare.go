@@ -15,19 +15,20 @@ import (
 
 const portsPerArm = 10
 
-// arm is one of the things compared: the binaries of a folder, with an environment and flags for the nodes.
+// arm is one configuration in a comparison: a directory of binaries, with an environment and flags
+// for the nodes.
 type arm struct {
 	name, bin  string
 	env, flags []string
 }
 
-// arms are the -arm flags, in order. The first is what the others are compared with.
+// arms holds the -arm flags in order. The first is the baseline.
 type arms []arm
 
-// String is part of flag.Value.
+// String implements flag.Value.
 func (a *arms) String() string { return fmt.Sprint(*a) }
 
-// Set is part of flag.Value: "name=VARIABLE=value ... folder flag ...".
+// Set implements flag.Value. It parses "name=[VARIABLE=value ...] directory [flag ...]".
 func (a *arms) Set(s string) error {
 	name, rest, ok := strings.Cut(s, "=")
 	words, variables := strings.Fields(rest), 0
@@ -41,18 +42,18 @@ func (a *arms) Set(s string) error {
 	return nil
 }
 
-// counts are a number for all arms, or one for each.
-type counts []int
+// armCounts holds either one number for all arms or one number per arm.
+type armCounts []int
 
-func (c counts) of(at int) int { return c[at%len(c)] }
+func (c armCounts) forArm(at int) int { return c[at%len(c)] }
 
-// String is part of flag.Value.
-func (c *counts) String() string {
+// String implements flag.Value.
+func (c *armCounts) String() string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(*c), "[]"), " ", ",")
 }
 
-// Set is part of flag.Value.
-func (c *counts) Set(s string) error {
+// Set implements flag.Value.
+func (c *armCounts) Set(s string) error {
 	*c = nil
 	for word := range strings.SplitSeq(s, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(word))
@@ -64,11 +65,11 @@ func (c *counts) Set(s string) error {
 	return nil
 }
 
-// turn is one measurement of an arm.
-type turn func(at int) (trial.Figures, error)
+// measureFunc runs one measurement of the arm with the given index.
+type measureFunc func(at int) (trial.Figures, error)
 
-// compare lets every arm have a turn per round, in an order that moves on by one with each round, so that what changes
-// on the machine meanwhile hits all alike. The load is that of the -bin folder's mrbench for all.
+// compare runs every arm once per round. The order rotates, so that drift on the machine affects
+// all arms equally. All arms use the mrbench in the -bin directory.
 func compare(ctx context.Context, o options, out io.Writer) error {
 	if len(o.arms) < 2 {
 		return errors.New("-rounds needs two -arm at least")
@@ -89,9 +90,9 @@ func compare(ctx context.Context, o options, out io.Writer) error {
 	return nil
 }
 
-// compareFresh gives every turn processes and data of its own.
+// compareFresh starts a new cluster with empty data for every run.
 func compareFresh(ctx context.Context, o options, size string, out io.Writer) error {
-	return rounds(o, out, func(at int) (f trial.Figures, err error) {
+	return runRounds(o, out, func(at int) (f trial.Figures, err error) {
 		err = o.withArm(ctx, at, func(c *localcluster.Cluster) error {
 			f, err = o.append(ctx, c, at, "bench", size)
 			return err
@@ -100,23 +101,23 @@ func compareFresh(ctx context.Context, o options, size string, out io.Writer) er
 	})
 }
 
-// compareWarm has the clusters of all arms running all the time. Only one at a time has something to do.
+// compareWarm keeps the clusters of all arms running, and loads one at a time.
 func compareWarm(ctx context.Context, o options, size string, out io.Writer) error {
 	return o.withArms(ctx, nil, func(clusters []*localcluster.Cluster) error {
 		for at, c := range clusters {
 			_, err := o.append(ctx, c, at, "warmup", size)
-			if err := rest(ctx, c, err); err != nil {
+			if err := waitIdle(ctx, c, err); err != nil {
 				return fmt.Errorf("%s, before the first round: %w", o.arms[at].name, err)
 			}
 		}
-		return rounds(o, out, func(at int) (trial.Figures, error) {
-			f, err := o.warmTurn(ctx, clusters[at], at, size)
-			return f, rest(ctx, clusters[at], err)
+		return runRounds(o, out, func(at int) (trial.Figures, error) {
+			f, err := o.measureWarm(ctx, clusters[at], at, size)
+			return f, waitIdle(ctx, clusters[at], err)
 		})
 	})
 }
 
-func rounds(o options, out io.Writer, take turn) error {
+func runRounds(o options, out io.Writer, take measureFunc) error {
 	t := newTable(o.arms)
 	err := trial.Rounds(o.rounds, len(o.arms), func(round, at int) error {
 		f, err := take(at)
@@ -133,7 +134,7 @@ func rounds(o options, out io.Writer, take turn) error {
 	return t.print(out)
 }
 
-// withArm runs the cluster of an arm, with new data, while f does.
+// withArm starts a new cluster for one arm, calls f, and removes the cluster.
 func (o options) withArm(ctx context.Context, at int, f func(*localcluster.Cluster) error) (err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-bench-")
 	if err != nil {
@@ -148,7 +149,8 @@ func (o options) withArm(ctx context.Context, at int, f func(*localcluster.Clust
 	return trial.WithCluster(ctx, config, f)
 }
 
-// withArms runs the clusters of all arms while f does. Those of the first ones run already.
+// withArms recursively starts a cluster for each arm and calls f. running holds the clusters that
+// have been started so far.
 func (o options) withArms(ctx context.Context, running []*localcluster.Cluster, f func([]*localcluster.Cluster) error) error {
 	if len(running) == len(o.arms) {
 		return f(running)

@@ -12,13 +12,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// usage is how mrctl exits that does not know a flag.
-const usage = 2
+// exitUsage is mrctl's exit code for an unknown flag.
+const exitUsage = 2
 
-var nodes = []int{1, 2, 3}
+var nodeIDs = []int{1, 2, 3}
 
-// warmTurn is one on a cluster that has had its first load.
-func (o options) warmTurn(ctx context.Context, c *localcluster.Cluster, at int, size string) (trial.Figures, error) {
+// measureWarm runs one measurement on a cluster that has had its warm-up load.
+func (o options) measureWarm(ctx context.Context, c *localcluster.Cluster, at int, size string) (trial.Figures, error) {
 	switch {
 	case o.read:
 		return o.readBack(ctx, c, "warmup")
@@ -28,20 +28,22 @@ func (o options) warmTurn(ctx context.Context, c *localcluster.Cluster, at int, 
 	return o.appendAndDelete(ctx, c, at, size)
 }
 
-// rest leaves the machine to the next arm, unless this one has failed.
-func rest(ctx context.Context, c *localcluster.Cluster, failure error) error {
+// waitIdle waits until the cluster is idle, so that it does not slow down the next arm. If failure
+// is not nil, it returns that immediately.
+func waitIdle(ctx context.Context, c *localcluster.Cluster, failure error) error {
 	if failure != nil {
 		return failure
 	}
-	return trial.AtRest(ctx, c, nodes)
+	return trial.AtRest(ctx, c, nodeIDs)
 }
 
-// append puts the load of an arm on its cluster.
+// append runs an arm's append load on its cluster.
 func (o options) append(ctx context.Context, c *localcluster.Cluster, at int, name, size string) (trial.Figures, error) {
-	return o.measure(ctx, c, name, func(topic string) []string { return append([]string{"append"}, o.load(at, topic, size)...) })
+	return o.measure(ctx, c, name, func(topic string) []string { return append([]string{"append"}, o.loadArgs(at, topic, size)...) })
 }
 
-// appendAndDelete does that with topics of its own, so that a comparison takes no more room with each round.
+// appendAndDelete runs the append load on new topics and deletes them, so that disk use does not
+// grow with each round.
 func (o options) appendAndDelete(ctx context.Context, c *localcluster.Cluster, at int, size string) (trial.Figures, error) {
 	f, err := o.append(ctx, c, at, "bench", size)
 	for i := 0; i < o.topics && err == nil; i++ {
@@ -51,27 +53,30 @@ func (o options) appendAndDelete(ctx context.Context, c *localcluster.Cluster, a
 }
 
 func deleteTopic(ctx context.Context, c *localcluster.Cluster, topic string) error {
-	said, err := c.Ctl(ctx, "topic", "delete", topic, "--now").CombinedOutput()
+	output, err := c.Ctl(ctx, "topic", "delete", topic, "--now").CombinedOutput()
 	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == usage { // of an earlier build, which deletes topics now whatever one says
-		said, err = c.Ctl(ctx, "topic", "delete", topic).CombinedOutput()
+	// Older builds have no --now, and always delete immediately.
+	if errors.As(err, &exit) && exit.ExitCode() == exitUsage {
+		output, err = c.Ctl(ctx, "topic", "delete", topic).CombinedOutput()
 	}
 	if err != nil {
-		return fmt.Errorf("deleting the topic: %w: %s", err, said)
+		return fmt.Errorf("deleting the topic: %w: %s", err, output)
 	}
 	return nil
 }
 
-// readBack reads whole topics. Whatever a store writes meanwhile is not for that.
+// readBack reads whole topics. It clears WrittenPerByte, because reads do not cause a store's
+// writes.
 func (o options) readBack(ctx context.Context, c *localcluster.Cluster, name string) (trial.Figures, error) {
 	f, err := o.measure(ctx, c, name, func(topic string) []string { return []string{"read", "--topic", topic} })
 	f.WrittenPerByte = 0
 	return f, err
 }
 
-// measure runs the mrbench of the -bin folder for all topics of a name at once, and looks at what the nodes take for it.
+// measure runs one mrbench per topic concurrently, and adds the nodes' resource use to the combined
+// results. The topics are named name0, name1 and so on.
 func (o options) measure(ctx context.Context, c *localcluster.Cluster, name string, args func(topic string) []string) (trial.Figures, error) {
-	return trial.WithCosts(ctx, c, nodes, o.settle, func() (trial.Figures, error) {
+	return trial.WithCosts(ctx, c, nodeIDs, o.settle, func() (trial.Figures, error) {
 		each, errs := make([]trial.Figures, o.topics), make([]error, o.topics)
 		var wg sync.WaitGroup
 		for i := range each {
@@ -81,12 +86,13 @@ func (o options) measure(ctx context.Context, c *localcluster.Cluster, name stri
 			})
 		}
 		wg.Wait()
-		return together(each), errors.Join(errs...)
+		return combine(each), errors.Join(errs...)
 	})
 }
 
-// together returns the figures of loads that ran at the same time. Latencies can't be added up: the worst count.
-func together(each []trial.Figures) (all trial.Figures) {
+// combine merges the results of concurrent loads. It adds up the throughput and takes the worst
+// latencies.
+func combine(each []trial.Figures) (all trial.Figures) {
 	for _, f := range each {
 		all.Records += f.Records
 		all.RecordsPerS += f.RecordsPerS

@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-func TestAnArmIsANameAnEnvironmentAFolderAndFlags(t *testing.T) {
+func TestArmFlagParsing(t *testing.T) {
 	var a arms
 	if err := a.Set("one=bin --trace-ratio 0.01"); err != nil || a[0].name != "one" || a[0].bin != "bin" || len(a[0].flags) != 2 {
 		t.Errorf("%+v, %v", a, err)
@@ -21,17 +21,17 @@ func TestAnArmIsANameAnEnvironmentAFolderAndFlags(t *testing.T) {
 	}
 }
 
-func TestPartitionsAreThoseOfAllArmsOrOfEach(t *testing.T) {
-	c := counts{48}
-	if c.of(1) != 48 || c.Set("10, 1000") != nil || c.of(0) != 10 || c.of(1) != 1000 || c.Set("10,") == nil {
+func TestArmCountsSharedOrPerArm(t *testing.T) {
+	c := armCounts{48}
+	if c.forArm(1) != 48 || c.Set("10, 1000") != nil || c.forArm(0) != 10 || c.forArm(1) != 1000 || c.Set("10,") == nil {
 		t.Fatalf("got %v", c)
 	}
 }
 
-func TestLoadsAtTheSameTimeAddUpAndTheWorstLatencyCounts(t *testing.T) {
+func TestCombineSumsRatesKeepsWorstLatency(t *testing.T) {
 	each := []trial.Figures{{Records: 10, RecordsPerS: 5}, {Records: 20, RecordsPerS: 7}}
 	each[0].Latency.P99, each[1].Latency.P99 = 9, 4
-	if all := together(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {
+	if all := combine(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {
 		t.Fatalf("got %+v", all)
 	}
 }
