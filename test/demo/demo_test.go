@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestAReceiptHasSixNumbers(t *testing.T) {
+func TestParseReceiptNeedsSixNumbers(t *testing.T) {
 	r, err := parseReceipt("2\t1000\t50\t7\t1234\t3")
 	if want := (receipt{partition: 2, offset: 1000, count: 50, term: 7, index: 1234, fsynced: 3}); err != nil || r != want {
 		t.Errorf("got %+v, %v", r, err)
@@ -22,25 +22,26 @@ func TestAReceiptHasSixNumbers(t *testing.T) {
 	}
 }
 
-func TestAWatcherHearsOfTheFirstReceiptAboveTheTermInItsPartition(t *testing.T) {
-	l := newLedger()
+func TestWatchFiresOnFirstHigherTerm(t *testing.T) {
+	l := newReceiptTracker()
 	seen := l.watch(1, 5)
 	at := time.Unix(100, 0)
-	l.take(receipt{partition: 1, count: 1, term: 5, fsynced: 2}, at) // sent by the old leader before it died
-	l.take(receipt{partition: 0, count: 1, term: 9, fsynced: 2}, at)
+	// Sent by the old leader before it died.
+	l.add(receipt{partition: 1, count: 1, term: 5, fsynced: 2}, at)
+	l.add(receipt{partition: 0, count: 1, term: 9, fsynced: 2}, at)
 	select {
 	case <-seen:
 		t.Fatal("heard of another partition or of the old term")
 	default:
 	}
-	l.take(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(time.Second))
-	l.take(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(2*time.Second))
+	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(time.Second))
+	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(2*time.Second))
 	if got := <-seen; !got.Equal(at.Add(time.Second)) {
 		t.Errorf("heard of the receipt of %v", got)
 	}
 }
 
-func TestReceiptsMustCountEveryRecordOnceAndNameAMajority(t *testing.T) {
+func TestReceiptsCheckCountAndMajority(t *testing.T) {
 	for _, c := range []struct {
 		lines string
 		fails bool
@@ -50,7 +51,7 @@ func TestReceiptsMustCountEveryRecordOnceAndNameAMajority(t *testing.T) {
 		{"0\t0\t3\t1\t2\t2\n0\t3\t3\t1\t3\t3\n", true},
 		{"0\t0\t5\t1\t2\t1\n", true},
 	} {
-		l := newLedger()
+		l := newReceiptTracker()
 		if err := l.readAll(strings.NewReader(c.lines)); err != nil {
 			t.Fatal(err)
 		}
@@ -58,25 +59,25 @@ func TestReceiptsMustCountEveryRecordOnceAndNameAMajority(t *testing.T) {
 			t.Errorf("%q: %v", c.lines, err)
 		}
 	}
-	if err := newLedger().readAll(strings.NewReader("appended 5 records\n")); err == nil {
+	if err := newReceiptTracker().readAll(strings.NewReader("appended 5 records\n")); err == nil {
 		t.Error("a line that is no receipt passes")
 	}
 }
 
-func TestOffsetsMustCountFromZero(t *testing.T) {
-	values, err := denseValues(strings.NewReader("0\t\tone\n1\t\t\n2\t\tt\two\n3\t\tno end"))
+func TestReadConsecutiveChecksOffsets(t *testing.T) {
+	values, err := readConsecutive(strings.NewReader("0\t\tone\n1\t\t\n2\t\tt\two\n3\t\tno end"))
 	want := [][]byte{[]byte("one"), {}, []byte("t\two"), []byte("no end")}
 	if err != nil || !slices.EqualFunc(values, want, bytes.Equal) {
 		t.Errorf("got %q, %v", values, err)
 	}
 	for _, bad := range []string{"1\t\tx\n", "0\t\tx\n0\t\tx\n", "0\t\tx\n2\t\ty\n", "0 x\n"} {
-		if _, err := denseValues(strings.NewReader(bad)); err == nil {
+		if _, err := readConsecutive(strings.NewReader(bad)); err == nil {
 			t.Errorf("%q passes", bad)
 		}
 	}
 }
 
-func TestALostADoubledAndAChangedLineAreFound(t *testing.T) {
+func TestSameMultisetDetectsDifferences(t *testing.T) {
 	lines := func(s string) [][]byte { return bytes.Split([]byte(s), []byte(" ")) }
 	if err := sameMultiset(lines("a b b c"), lines("b c a b")); err != nil {
 		t.Error(err)
@@ -88,7 +89,7 @@ func TestALostADoubledAndAChangedLineAreFound(t *testing.T) {
 	}
 }
 
-func TestTheInputIsWholeLinesOfTheToolchain(t *testing.T) {
+func TestWriteInputWritesWholeLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "input")
 	in, err := writeInput(t.Context(), path, 1000)
 	if err != nil {
@@ -103,7 +104,7 @@ func TestTheInputIsWholeLinesOfTheToolchain(t *testing.T) {
 	}
 }
 
-func TestTheMedianOfAnEvenNumberIsInTheMiddle(t *testing.T) {
+func TestMedianOfEvenAndOddCount(t *testing.T) {
 	if m := median([]time.Duration{1, 2, 4, 100}); m != 3 {
 		t.Errorf("got %d", m)
 	}
@@ -112,7 +113,7 @@ func TestTheMedianOfAnEvenNumberIsInTheMiddle(t *testing.T) {
 	}
 }
 
-func TestTheLastLineOfProgressIsFoundBehindCarriageReturns(t *testing.T) {
+func TestLastLineHandlesCarriageReturns(t *testing.T) {
 	if got := lastLine("10 records\r20 records\rappended 30 records\n"); got != "appended 30 records" {
 		t.Errorf("got %q", got)
 	}

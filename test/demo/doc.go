@@ -1,20 +1,24 @@
-// Command demo shows the guarantee on three real processes: it appends the Go toolchain's own source, line by
-// line, while the node that leads is killed with SIGKILL and started again, over and over; then it reads
-// everything back. `make demo` runs it in full, the end-to-end test on a smaller input (-lines).
+// Command demo demonstrates the durability guarantee on three real nodes. It appends the Go
+// toolchain's source code line by line, while the leader is repeatedly killed with SIGKILL and
+// restarted. Then it reads everything back. `make demo` runs it in full, and the end-to-end test
+// runs it on a smaller input (-lines).
 //
-// One partition: the output is compared with the input byte by byte. Three partitions: the sorted lines of the
-// output equal those of the input, and the offsets of each partition are 0..n-1. In both, the receipts must count
-// every record once and name at least a majority of the replicas.
+// With one partition, the output must equal the input byte for byte. With three partitions, the
+// sorted output must equal the sorted input, and each partition must have the offsets 0..n-1. In
+// both cases the receipts must count every record once, and each must report an fsync on a majority
+// of the replicas.
 //
-// How long appends stand still. For each kill: the time from right before the SIGKILL to the moment at which
-// this program reads, on the stdout of `mrctl append --receipt`, the first receipt of that partition with a term
-// above the killed leader's. A receipt that the old leader had sent before it died carries the old term, so it
-// cannot be mistaken for a new acknowledgement, however late it is read. It is what the appending user sees: it
-// includes the election, the client's own retry, and the pipe. A node is only killed while the cluster is
-// healthy and the leader that it names is the one whose term the latest receipt carries; it is started again
-// two fifths of the interval after its death, but not before the new leader has acknowledged: two of three have
-// to do it alone.
+// The demo also measures the failover time of each kill. It runs from just before the SIGKILL until
+// `mrctl append --receipt` prints the partition's first receipt with a term above the killed
+// leader's. Receipts from the old leader carry the old term, so they cannot be mistaken for new
+// ones, however late they are read. The time is what a producer sees: it includes the election, the
+// client's retry and the pipe.
 //
-// It fails when fewer kills happened than asked for, or when a node ended by itself. Figures go to stdout,
-// progress to stderr. Processes are ended by process id; the scratch folder is removed unless -keep is given.
+// A node is killed only while the cluster is healthy and the reported leader's term matches the
+// latest receipt. It is restarted two fifths of the kill interval later, but not before the new
+// leader has acknowledged a record, so the two remaining nodes must recover on their own.
+//
+// The demo fails if it could not perform all kills, or if a node exits unexpectedly. Results go to
+// stdout and progress to stderr. Processes are killed by PID. The scratch directory is removed
+// unless -keep is given.
 package main

@@ -15,17 +15,19 @@ import (
 
 const bufferBytes = 1 << 20
 
-// input is a file of lines; the last one ends in "\n" too, so that the file can be compared with what is read.
+// input describes a file of lines. The last line ends in "\n" too, so that the file can be compared
+// with the output of mrctl.
 type input struct {
-	path    string
-	lines   int
-	bytes   int64
-	longest int
+	path        string
+	lines       int
+	bytes       int64
+	longestLine int
 }
 
-var errEnough = errors.New("enough lines")
+var errLineLimit = errors.New("enough lines")
 
-// writeInput writes all Go files of the toolchain, or the first linesMax lines of them, to path.
+// writeInput concatenates the toolchain's Go files into path. It stops after linesMax lines, unless
+// that is 0.
 func writeInput(ctx context.Context, path string, linesMax int) (input, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -37,7 +39,7 @@ func writeInput(ctx context.Context, path string, linesMax int) (input, error) {
 	}
 	w := &lineWriter{input: input{path: path}, to: bufio.NewWriterSize(f, bufferBytes), linesMax: linesMax}
 	err = filepath.WalkDir(filepath.Join(strings.TrimSpace(string(root)), "src"), w.visit)
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errLineLimit) {
 		err = nil
 	}
 	if err = errors.Join(err, w.to.Flush(), f.Close()); err != nil {
@@ -49,7 +51,7 @@ func writeInput(ctx context.Context, path string, linesMax int) (input, error) {
 type lineWriter struct {
 	input
 	to       *bufio.Writer
-	linesMax int // 0 = no bound
+	linesMax int // 0 means no limit
 }
 
 func (w *lineWriter) visit(path string, d fs.DirEntry, err error) error {
@@ -60,7 +62,7 @@ func (w *lineWriter) visit(path string, d fs.DirEntry, err error) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // read only
+	defer f.Close() // The file is only read.
 	for r := bufio.NewReader(f); ; {
 		line, err := r.ReadString('\n')
 		if err == io.EOF && line == "" {
@@ -76,13 +78,13 @@ func (w *lineWriter) visit(path string, d fs.DirEntry, err error) error {
 }
 
 func (w *lineWriter) write(line string) error {
-	w.lines, w.bytes, w.longest = w.lines+1, w.bytes+int64(len(line))+1, max(w.longest, len(line))
+	w.lines, w.bytes, w.longestLine = w.lines+1, w.bytes+int64(len(line))+1, max(w.longestLine, len(line))
 	w.to.WriteString(line)
 	if err := w.to.WriteByte('\n'); err != nil {
 		return err
 	}
 	if w.lines == w.linesMax {
-		return errEnough
+		return errLineLimit
 	}
 	return nil
 }

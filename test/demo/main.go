@@ -14,12 +14,12 @@ import (
 )
 
 type options struct {
-	bin   string
-	dir   string
-	keep  bool
-	lines int           // of the input; 0 = all
-	kills int           // on one partition; a quarter of it on three
-	every time.Duration // from kill to kill
+	bin          string
+	dir          string
+	keep         bool
+	lines        int           // input size; 0 means all lines
+	kills        int           // kills with one partition; the run with three has a quarter as many
+	killInterval time.Duration // time between kills
 }
 
 func main() {
@@ -29,9 +29,9 @@ func main() {
 	flag.BoolVar(&o.keep, "keep", false, "keep that folder")
 	flag.IntVar(&o.lines, "lines", 0, "lines of input (0: all of the toolchain's source)")
 	flag.IntVar(&o.kills, "kills", 12, "kills of the leader while appending to one partition")
-	flag.DurationVar(&o.every, "every", 5*time.Second, "time from kill to kill")
+	flag.DurationVar(&o.killInterval, "every", 5*time.Second, "time from kill to kill")
 	flag.Parse()
-	if flag.NArg() > 0 || o.lines < 0 || o.kills < 1 || o.every <= 0 {
+	if flag.NArg() > 0 || o.lines < 0 || o.kills < 1 || o.killInterval <= 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -44,7 +44,8 @@ func main() {
 	}
 }
 
-// run makes the scratch folder, and removes it unless something went wrong or it is to be kept.
+// run runs the demo in a scratch directory. It keeps the directory after an error, or if the flags
+// ask for that.
 func run(ctx context.Context, o options) (err error) {
 	if o.dir == "" {
 		if o.dir, err = os.MkdirTemp("", "multiraftd-demo-"); err != nil {
@@ -64,12 +65,12 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	say("input: %d lines, %d bytes, the longest %d bytes", in.lines, in.bytes, in.longest)
-	return show(ctx, o, in)
+	printResult("input: %d lines, %d bytes, the longest %d bytes", in.lines, in.bytes, in.longestLine)
+	return runPhases(ctx, o, in)
 }
 
-// show runs both parts on one cluster.
-func show(ctx context.Context, o options, in input) (err error) {
+// runPhases runs the one-partition phase and the three-partition phase on one cluster.
+func runPhases(ctx context.Context, o options, in input) (err error) {
 	c, err := localcluster.New(localcluster.Config{Bin: o.bin, Dir: o.dir})
 	if err != nil {
 		return err
@@ -82,11 +83,11 @@ func show(ctx context.Context, o options, in input) (err error) {
 	if err := c.StartAll(); err != nil {
 		return err
 	}
-	for _, p := range []part{
-		{topic: "one", partitions: 1, kills: o.kills, verify: verifyOne},
-		{topic: "three", partitions: 3, kills: (o.kills + 3) / 4, verify: verifyThree},
+	for _, p := range []phase{
+		{topic: "one", partitions: 1, kills: o.kills, verify: verifyOnePartition},
+		{topic: "three", partitions: 3, kills: (o.kills + 3) / 4, verify: verifyThreePartitions},
 	} {
-		p.cluster, p.in, p.every, p.dir = c, in, o.every, o.dir
+		p.cluster, p.in, p.killInterval, p.dir = c, in, o.killInterval, o.dir
 		if err := p.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", &p, err)
 		}
@@ -94,5 +95,5 @@ func show(ctx context.Context, o options, in input) (err error) {
 	return nil
 }
 
-func say(format string, args ...any)      { fmt.Printf(format+"\n", args...) }
-func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func printResult(format string, args ...any) { fmt.Printf(format+"\n", args...) }
+func progress(format string, args ...any)    { fmt.Fprintf(os.Stderr, format+"\n", args...) }

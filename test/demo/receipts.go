@@ -38,26 +38,26 @@ func parseReceipt(line string) (receipt, error) {
 	return receipt{int(n[0]), n[1], int(n[2]), uint64(n[3]), uint64(n[4]), int(n[5])}, nil
 }
 
-// ledger takes in receipts as they are printed.
-type ledger struct {
-	mu       sync.Mutex
-	records  int            // sum of counts
-	terms    map[int]uint64 // latest by partition
-	partial  int            // receipts that name fewer than a majority
-	watching watch
+// receiptTracker collects receipts as mrctl prints them.
+type receiptTracker struct {
+	mu            sync.Mutex
+	records       int            // acknowledged records
+	terms         map[int]uint64 // latest term, by partition
+	belowMajority int            // receipts with fewer fsynced replicas than a majority
+	watching      termWatch
 }
 
-// watch is what a killer waits for: a receipt of a partition above a term.
-type watch struct {
+// termWatch waits for a partition's first receipt with a higher term.
+type termWatch struct {
 	partition int
 	above     uint64
-	seen      chan time.Time // one slot; nil = nobody waits
+	seen      chan time.Time // has capacity 1; nil if no watch is active
 }
 
-func newLedger() *ledger { return &ledger{terms: make(map[int]uint64)} }
+func newReceiptTracker() *receiptTracker { return &receiptTracker{terms: make(map[int]uint64)} }
 
-// readAll reads receipts to the end. It must keep up: a full pipe would stop the appender.
-func (l *ledger) readAll(r io.Reader) error {
+// readAll reads receipts until EOF. It must keep up, because a full pipe would block mrctl.
+func (l *receiptTracker) readAll(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		at := time.Now()
@@ -65,56 +65,57 @@ func (l *ledger) readAll(r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		l.take(rec, at)
+		l.add(rec, at)
 	}
 	return lines.Err()
 }
 
-func (l *ledger) take(r receipt, at time.Time) {
+func (l *receiptTracker) add(r receipt, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.records += r.count
 	l.terms[r.partition] = max(l.terms[r.partition], r.term)
 	if r.fsynced < majority {
-		l.partial++
+		l.belowMajority++
 	}
 	if w := l.watching; w.seen != nil && w.partition == r.partition && r.term > w.above {
 		w.seen <- at
-		l.watching = watch{}
+		l.watching = termWatch{}
 	}
 }
 
-// watch returns a channel that gets the time of the first receipt of the partition above the term.
-func (l *ledger) watch(partition int, above uint64) <-chan time.Time {
+// watch returns a channel that receives the arrival time of the partition's first receipt with a
+// term greater than above.
+func (l *receiptTracker) watch(partition int, above uint64) <-chan time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watching = watch{partition: partition, above: above, seen: make(chan time.Time, 1)}
+	l.watching = termWatch{partition: partition, above: above, seen: make(chan time.Time, 1)}
 	return l.watching.seen
 }
 
-// term is the latest that a receipt of the partition carried; 0 = none has come.
-func (l *ledger) term(partition int) uint64 {
+// term returns the highest term in the partition's receipts, or 0 if there are none.
+func (l *receiptTracker) term(partition int) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.terms[partition]
 }
 
-// acknowledged is how many records have a receipt.
-func (l *ledger) acknowledged() int {
+// acknowledged returns the number of records that have a receipt.
+func (l *receiptTracker) acknowledged() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.records
 }
 
-// check holds the receipts against the number of records appended.
-func (l *ledger) check(appended int) error {
+// check verifies that the receipts cover exactly the appended records, each fsynced on a majority.
+func (l *receiptTracker) check(appended int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.records != appended {
 		return fmt.Errorf("the receipts count %d records of %d", l.records, appended)
 	}
-	if l.partial > 0 {
-		return fmt.Errorf("%d receipts name fewer than %d fsynced replicas", l.partial, majority)
+	if l.belowMajority > 0 {
+		return fmt.Errorf("%d receipts name fewer than %d fsynced replicas", l.belowMajority, majority)
 	}
 	return nil
 }

@@ -14,9 +14,9 @@ import (
 	"strconv"
 )
 
-// verifyOne wants the partition's records, as lines, to be the input: same bytes, same order. What was read
-// stays in the folder as "output".
-func verifyOne(ctx context.Context, p *part) error {
+// verifyOnePartition checks that the partition's records equal the input byte for byte. It leaves
+// them in the file "output".
+func verifyOnePartition(ctx context.Context, p *phase) error {
 	path := filepath.Join(p.dir, "output")
 	out, err := os.Create(path)
 	if err != nil {
@@ -29,29 +29,29 @@ func verifyOne(ctx context.Context, p *part) error {
 	if err := errors.Join(err, out.Close()); err != nil {
 		return err
 	}
-	// cmp itself, as the reader of these figures would type it.
+	// Use cmp, so that a user can repeat the same check by hand.
 	if diff, err := exec.CommandContext(ctx, "cmp", p.in.path, path).CombinedOutput(); err != nil {
 		return fmt.Errorf("the output is not the input: %s(%w)", diff, err)
 	}
-	say("%s: cmp: %d records read back, identical", p, p.in.lines)
+	printResult("%s: cmp: %d records read back, identical", p, p.in.lines)
 	return nil
 }
 
-// verifyThree wants every partition's offsets to be 0..n-1, and the records of all of them, sorted, to be the
-// input's lines, sorted.
-func verifyThree(ctx context.Context, p *part) error {
+// verifyThreePartitions checks that every partition has the offsets 0..n-1, and that all records
+// together equal the input lines in some order.
+func verifyThreePartitions(ctx context.Context, p *phase) error {
 	var got [][]byte
 	for partition := range p.partitions {
 		before := len(got)
 		err := p.read(ctx, partition, "offset,key,value", func(r io.Reader) error {
-			values, err := denseValues(r)
+			values, err := readConsecutive(r)
 			got = append(got, values...)
 			return err
 		})
 		if err != nil {
 			return fmt.Errorf("partition %d: %w", partition, err)
 		}
-		say("%s: partition %d has offsets 0..%d, each once", p, partition, len(got)-before-1)
+		printResult("%s: partition %d has offsets 0..%d, each once", p, partition, len(got)-before-1)
 		if len(got) == before {
 			return fmt.Errorf("partition %d is empty: the records were not spread", partition)
 		}
@@ -63,12 +63,12 @@ func verifyThree(ctx context.Context, p *part) error {
 	if err := sameMultiset(bytes.Split(bytes.TrimSuffix(file, []byte("\n")), []byte("\n")), got); err != nil {
 		return err
 	}
-	say("%s: sorted, %d records equal the %d lines of the input", p, len(got), p.in.lines)
+	printResult("%s: sorted, %d records equal the %d lines of the input", p, len(got), p.in.lines)
 	return nil
 }
 
-// read runs `mrctl read` over a whole partition and hands its stdout to consume.
-func (p *part) read(ctx context.Context, partition int, format string, consume func(io.Reader) error) error {
+// read runs `mrctl read` on a whole partition and passes its stdout to consume.
+func (p *phase) read(ctx context.Context, partition int, format string, consume func(io.Reader) error) error {
 	cmd := p.cluster.Ctl(ctx, "read", p.topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", "end", "--print", format)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -89,8 +89,9 @@ func (p *part) read(ctx context.Context, partition int, format string, consume f
 	return consumed
 }
 
-// denseValues reads "offset, tab, key, tab, value" lines and wants the offsets to count from 0.
-func denseValues(r io.Reader) ([][]byte, error) {
+// readConsecutive parses tab-separated lines of offset, key and value, and returns the values. The
+// offsets must count up from 0.
+func readConsecutive(r io.Reader) ([][]byte, error) {
 	var values [][]byte
 	for lines := bufio.NewReaderSize(r, bufferBytes); ; {
 		line, err := lines.ReadBytes('\n')
@@ -111,7 +112,7 @@ func denseValues(r io.Reader) ([][]byte, error) {
 	}
 }
 
-// sameMultiset sorts both in place.
+// sameMultiset checks that both slices have the same elements. It sorts them in place.
 func sameMultiset(want, got [][]byte) error {
 	slices.SortFunc(want, bytes.Compare)
 	slices.SortFunc(got, bytes.Compare)

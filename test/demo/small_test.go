@@ -10,18 +10,18 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestTheDemoOnASmallerInputLosesNothing is `make demo` in little: real processes, real kills.
-func TestTheDemoOnASmallerInputLosesNothing(t *testing.T) {
+// This is a small version of `make demo`, with real processes and real kills.
+func TestSmallDemoLosesNothing(t *testing.T) {
 	testkit.Long(t, "60,000 records and two kills on real processes")
 	bin := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as they are shipped
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in release builds
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building: %v\n%s", err, out)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	if err := run(ctx, options{bin: bin, lines: 60_000, kills: 2, every: 2 * time.Second}); err != nil {
+	if err := run(ctx, options{bin: bin, lines: 60_000, kills: 2, killInterval: 2 * time.Second}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -16,35 +16,35 @@ import (
 )
 
 const (
-	healthWaitMax = 60 * time.Second // for a cluster to become healthy
-	ackWaitMax    = 30 * time.Second // for the first acknowledgement after a kill
-	leaderPoll    = 50 * time.Millisecond
+	healthWaitMax      = 60 * time.Second // for a cluster to become healthy
+	ackWaitMax         = 30 * time.Second // for the first acknowledgement after a kill
+	leaderPollInterval = 50 * time.Millisecond
 )
 
-// part is one run: append under kills, then read back.
-type part struct {
-	cluster    *localcluster.Cluster
-	in         input
-	dir        string
-	topic      string
-	partitions int
-	kills      int
-	every      time.Duration
-	verify     func(context.Context, *part) error
+// phase appends the input to one topic while leaders are killed, and then reads it back.
+type phase struct {
+	cluster      *localcluster.Cluster
+	in           input
+	dir          string
+	topic        string
+	partitions   int
+	kills        int
+	killInterval time.Duration
+	verify       func(context.Context, *phase) error
 }
 
-func (p *part) String() string {
+func (p *phase) String() string {
 	if p.partitions == 1 {
 		return "1 partition"
 	}
 	return fmt.Sprintf("%d partitions", p.partitions)
 }
 
-func (p *part) run(ctx context.Context) error {
-	if err := p.healthy(ctx); err != nil {
+func (p *phase) run(ctx context.Context) error {
+	if err := p.waitHealthy(ctx); err != nil {
 		return err
 	}
-	if err := p.create(ctx); err != nil {
+	if err := p.createTopic(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -52,19 +52,19 @@ func (p *part) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	say("%s: %d records appended in %.1f s, through %d kills of the leader", p, p.in.lines, time.Since(began).Seconds(), len(gaps))
-	if err := p.healthy(ctx); err != nil {
+	printResult("%s: %d records appended in %.1f s, through %d kills of the leader", p, p.in.lines, time.Since(began).Seconds(), len(gaps))
+	if err := p.waitHealthy(ctx); err != nil {
 		return err
 	}
 	if err := p.verify(ctx, p); err != nil {
 		return err
 	}
 	slices.Sort(gaps)
-	say("%s: SIGKILL to first new acknowledgement: median %s, max %s", p, seconds(median(gaps)), seconds(gaps[len(gaps)-1]))
+	printResult("%s: SIGKILL to first new acknowledgement: median %s, max %s", p, formatSeconds(median(gaps)), formatSeconds(gaps[len(gaps)-1]))
 	return nil
 }
 
-func (p *part) create(ctx context.Context) error {
+func (p *phase) createTopic(ctx context.Context) error {
 	out, err := p.cluster.Ctl(ctx, "topic", "create", p.topic, "--partitions", fmt.Sprint(p.partitions), "--replicas", "3").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w: %s", p.topic, err, out)
@@ -72,15 +72,15 @@ func (p *part) create(ctx context.Context) error {
 	return nil
 }
 
-func (p *part) healthy(ctx context.Context) error {
+func (p *phase) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
 	return p.cluster.Healthy(ctx)
 }
 
-// appendUnderKills appends the input, slowly enough that it lasts for all kills and two intervals more, and
-// returns how long appends stood still after each kill.
-func (p *part) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
+// appendUnderKills appends the input at a rate that makes it last for all kills plus two intervals.
+// It returns how long appends stalled after each kill.
+func (p *phase) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	a, err := p.startAppend(ctx)
@@ -101,19 +101,19 @@ func (p *part) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
 	if want := fmt.Sprintf("appended %d records", p.in.lines); lastLine(a.stderr.String()) != want {
 		return nil, fmt.Errorf("mrctl append ends with %q, not with %q", lastLine(a.stderr.String()), want)
 	}
-	return gaps, a.ledger.check(p.in.lines)
+	return gaps, a.receipts.check(p.in.lines)
 }
 
-// appending is a running `mrctl append`.
-type appending struct {
-	ledger *ledger
-	stderr bytes.Buffer  // to be read after ended
-	ended  chan struct{} // closed at its end; err is set before
-	err    error
+// appendProcess is a running `mrctl append`.
+type appendProcess struct {
+	receipts *receiptTracker
+	stderr   bytes.Buffer  // read this only after ended is closed
+	ended    chan struct{} // closed when the process has exited and err is set
+	err      error
 }
 
-func (p *part) startAppend(ctx context.Context) (*appending, error) {
-	rate := float64(p.in.lines) / (float64(p.kills+2) * p.every.Seconds())
+func (p *phase) startAppend(ctx context.Context) (*appendProcess, error) {
+	rate := float64(p.in.lines) / (float64(p.kills+2) * p.killInterval.Seconds())
 	args := []string{"append", p.topic, "--receipt", "--rate", fmt.Sprint(int(rate) + 1), "--timeout", ackWaitMax.String()}
 	if p.partitions == 1 {
 		args = append(args, "--partition", "0")
@@ -122,8 +122,8 @@ func (p *part) startAppend(ctx context.Context) (*appending, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the input: %w", err)
 	}
-	defer in.Close() // mrctl has its own descriptor
-	a := &appending{ledger: newLedger(), ended: make(chan struct{})}
+	defer in.Close() // mrctl has its own descriptor.
+	a := &appendProcess{receipts: newReceiptTracker(), ended: make(chan struct{})}
 	cmd := p.cluster.Ctl(ctx, args...)
 	cmd.Stdin, cmd.Stderr = in, &a.stderr
 	out, err := cmd.StdoutPipe()
@@ -133,12 +133,12 @@ func (p *part) startAppend(ctx context.Context) (*appending, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrctl append: %w", err)
 	}
-	go a.follow(cmd, out)
+	go a.readReceipts(cmd, out)
 	return a, nil
 }
 
-func (a *appending) follow(cmd *exec.Cmd, out io.Reader) {
-	err := a.ledger.readAll(out)
+func (a *appendProcess) readReceipts(cmd *exec.Cmd, out io.Reader) {
+	err := a.receipts.readAll(out)
 	if err != nil {
 		err = errors.Join(err, cmd.Process.Kill())
 	}
@@ -146,12 +146,12 @@ func (a *appending) follow(cmd *exec.Cmd, out io.Reader) {
 	close(a.ended)
 }
 
-// killLoop kills the leader of each partition in turn, at fixed times, and starts it again.
-func (p *part) killLoop(ctx context.Context, a *appending) ([]time.Duration, error) {
+// killLoop kills and restarts a leader at fixed intervals, cycling through the partitions.
+func (p *phase) killLoop(ctx context.Context, a *appendProcess) ([]time.Duration, error) {
 	var gaps []time.Duration
 	next := time.Now()
 	for k := range p.kills {
-		next = next.Add(p.every)
+		next = next.Add(p.killInterval)
 		if err := pause(ctx, a, time.Until(next)); err != nil {
 			return nil, fmt.Errorf("after %d of %d kills: %w", k, p.kills, err)
 		}
@@ -166,8 +166,8 @@ func (p *part) killLoop(ctx context.Context, a *appending) ([]time.Duration, err
 
 var errEndedEarly = errors.New("the append ended before all kills were done")
 
-// pause waits, unless the append ends first.
-func pause(ctx context.Context, a *appending, d time.Duration) error {
+// pause sleeps for d. It fails if the append process exits first.
+func pause(ctx context.Context, a *appendProcess, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -180,12 +180,12 @@ func pause(ctx context.Context, a *appending, d time.Duration) error {
 	}
 }
 
-func (p *part) killOnce(ctx context.Context, a *appending, partition int) (time.Duration, error) {
-	node, term, err := p.settledLeader(ctx, a, partition)
+func (p *phase) killOnce(ctx context.Context, a *appendProcess, partition int) (time.Duration, error) {
+	node, term, err := p.waitStableLeader(ctx, a, partition)
 	if err != nil {
 		return 0, err
 	}
-	seen := a.ledger.watch(partition, term)
+	seen := a.receipts.watch(partition, term)
 	killed, err := p.cluster.Kill(node)
 	if err != nil {
 		return 0, err
@@ -195,16 +195,17 @@ func (p *part) killOnce(ctx context.Context, a *appending, partition int) (time.
 		return 0, fmt.Errorf("node %d, which led partition %d in term %d: %w", node, partition, term, err)
 	}
 	progress("killed node %d, leader of partition %d in term %d: appends went on after %s in term %d (%d records acknowledged)",
-		node, partition, term, seconds(gap), a.ledger.term(partition), a.ledger.acknowledged())
-	if err := pause(ctx, a, time.Until(killed.Add(p.every*2/5))); err != nil {
+		node, partition, term, formatSeconds(gap), a.receipts.term(partition), a.receipts.acknowledged())
+	if err := pause(ctx, a, time.Until(killed.Add(p.killInterval*2/5))); err != nil {
 		return 0, err
 	}
 	return gap, p.cluster.Start(node)
 }
 
-// settledLeader waits until the cluster is healthy and names the leader whose receipts are coming in.
-func (p *part) settledLeader(ctx context.Context, a *appending, partition int) (node int, term uint64, err error) {
-	if err := p.healthy(ctx); err != nil {
+// waitStableLeader waits until the cluster is healthy and reports a leader whose term matches the
+// latest receipt.
+func (p *phase) waitStableLeader(ctx context.Context, a *appendProcess, partition int) (node int, term uint64, err error) {
+	if err := p.waitHealthy(ctx); err != nil {
 		return 0, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
@@ -214,16 +215,16 @@ func (p *part) settledLeader(ctx context.Context, a *appending, partition int) (
 		if err != nil {
 			return 0, 0, err
 		}
-		if node != 0 && term == a.ledger.term(partition) {
+		if node != 0 && term == a.receipts.term(partition) {
 			return node, term, nil
 		}
-		if err := pause(ctx, a, leaderPoll); err != nil {
-			return 0, 0, fmt.Errorf("waiting for a leader (now node %d, term %d; receipts carry term %d): %w", node, term, a.ledger.term(partition), err)
+		if err := pause(ctx, a, leaderPollInterval); err != nil {
+			return 0, 0, fmt.Errorf("waiting for a leader (now node %d, term %d; receipts carry term %d): %w", node, term, a.receipts.term(partition), err)
 		}
 	}
 }
 
-func awaitAck(ctx context.Context, a *appending, seen <-chan time.Time, killed time.Time) (time.Duration, error) {
+func awaitAck(ctx context.Context, a *appendProcess, seen <-chan time.Time, killed time.Time) (time.Duration, error) {
 	t := time.NewTimer(ackWaitMax)
 	defer t.Stop()
 	select {
@@ -241,12 +242,12 @@ func awaitAck(ctx context.Context, a *appending, seen <-chan time.Time, killed t
 	}
 }
 
-// median of sorted durations.
+// median returns the median of ds, which must be sorted.
 func median(ds []time.Duration) time.Duration {
 	return (ds[(len(ds)-1)/2] + ds[len(ds)/2]) / 2
 }
 
-func seconds(d time.Duration) string { return fmt.Sprintf("%.3f s", d.Seconds()) }
+func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.3f s", d.Seconds()) }
 
 func lastLine(s string) string {
 	s = strings.TrimRight(s, "\n")
