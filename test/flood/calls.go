@@ -20,67 +20,68 @@ import (
 )
 
 const (
-	exchangePath = "/multiraft.raft.v1.RaftService/Exchange"
-	perFrame     = 4000 // heartbeats
+	exchangePath       = "/multiraft.raft.v1.RaftService/Exchange"
+	heartbeatsPerFrame = 4000
 )
 
-// plain is a codec for messages that are bytes already: no flood may take longer to make than to take in.
-type plain struct{}
+// rawCodec passes pre-encoded messages through, so that sending a message costs the flood no more
+// than receiving it costs the node.
+type rawCodec struct{}
 
-var _ encoding.CodecV2 = plain{}
+var _ encoding.CodecV2 = rawCodec{}
 
-func (plain) Name() string { return "proto" }
+func (rawCodec) Name() string { return "proto" }
 
-func (plain) Marshal(v any) (mem.BufferSlice, error) {
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(v.([]byte))}, nil
 }
 
-func (plain) Unmarshal(data mem.BufferSlice, v any) error {
+func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	*v.(*[]byte) = data.Materialize()
 	return nil
 }
 
-// connected is a gRPC connection from t.from.
-func (t *target) connected(addr string) (*grpc.ClientConn, error) {
+// dialGRPC returns a gRPC connection to addr from the source address t.from.
+func (t *target) dialGRPC(addr string) (*grpc.ClientConn, error) {
 	dial := func(ctx context.Context, to string) (net.Conn, error) { return guardtest.DialTCP(ctx, t.from, to) }
 	return grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(plain{}), grpc.MaxCallSendMsgSize(64<<20)))
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{}), grpc.MaxCallSendMsgSize(64<<20)))
 }
 
-func elements(ctx context.Context, t *target) error {
-	empty := bytes.Repeat([]byte{0x0a, 0}, 7<<20) // items without content
-	return t.callsOfOne(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOncePath, empty, new([]byte)) })
+func floodEmptyItems(ctx context.Context, t *target) error {
+	empty := bytes.Repeat([]byte{0x0a, 0}, 7<<20) // empty append items
+	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOncePath, empty, new([]byte)) })
 }
 
-func garbage(ctx context.Context, t *target) error {
+func floodGarbage(ctx context.Context, t *target) error {
 	bytes := []byte{0xff, 0xff, 0xff}
-	return t.callsOfOne(ctx, func(conn *grpc.ClientConn) error {
+	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, appendOncePath, bytes, new([]byte))
 	})
 }
 
-// callsOfOne repeats a call that is refused, on one connection.
-func (t *target) callsOfOne(ctx context.Context, call func(*grpc.ClientConn) error) error {
-	conn, err := t.connected(t.client)
+// repeatRejectedCall repeats a call on one connection. The node must reject it every time.
+func (t *target) repeatRejectedCall(ctx context.Context, call func(*grpc.ClientConn) error) error {
+	conn, err := t.dialGRPC(t.client)
 	if err != nil {
 		return err
 	}
 	for ctx.Err() == nil {
 		if call(conn) == nil {
-			err = errors.Join(errTaken, conn.Close())
+			err = errors.Join(errNotRejected, conn.Close())
 			return err
 		}
-		t.did.Add(1)
+		t.operations.Add(1)
 	}
 	return conn.Close()
 }
 
-var errTaken = errors.New("what should have been refused was taken")
+var errNotRejected = errors.New("what should have been refused was taken")
 
-func unknownGroups(ctx context.Context, t *target) error {
+func floodUnknownGroups(ctx context.Context, t *target) error {
 	var mu sync.Mutex
 	next := uint64(1 << 32)
-	return t.frames(ctx, perFrame, func() uint64 {
+	return t.sendFrames(ctx, heartbeatsPerFrame, func() uint64 {
 		mu.Lock()
 		defer mu.Unlock()
 		next++
@@ -88,26 +89,26 @@ func unknownGroups(ctx context.Context, t *target) error {
 	})
 }
 
-func refusedFrames(ctx context.Context, t *target) error {
-	return t.frames(ctx, perFrame, func() uint64 { return t.group })
+func floodRefusedFrames(ctx context.Context, t *target) error {
+	return t.sendFrames(ctx, heartbeatsPerFrame, func() uint64 { return t.group })
 }
 
-func emptyFrames(ctx context.Context, t *target) error { return t.frames(ctx, 0, nil) }
+func floodEmptyFrames(ctx context.Context, t *target) error { return t.sendFrames(ctx, 0, nil) }
 
-// frames opens an Exchange as a node that nobody knows, and sends one frame again and again.
-func (t *target) frames(ctx context.Context, heartbeats int, group func() uint64) (err error) {
-	conn, err := t.connected(t.peer)
+// sendFrames opens an Exchange stream as an unknown peer, and sends the same frame repeatedly.
+func (t *target) sendFrames(ctx context.Context, heartbeats int, group func() uint64) (err error) {
+	conn, err := t.dialGRPC(t.peer)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, exchangePath)
 	if err != nil {
-		return nil // refused
+		return nil // The node refused the stream.
 	}
-	stranger := 1_000_000 + t.did.Add(1)
-	h := &raftv1.Header{ClusterId: t.cluster, FromNode: stranger, StartNumber: 1, BootId: make([]byte, 16)}
-	hand, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.node, Version: math.MaxUint32}}})
+	unknownID := 1_000_000 + t.operations.Add(1)
+	h := &raftv1.Header{ClusterId: t.cluster, FromNode: unknownID, StartNumber: 1, BootId: make([]byte, 16)}
+	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.node, Version: math.MaxUint32}}})
 	if err != nil {
 		return err
 	}
@@ -115,18 +116,18 @@ func (t *target) frames(ctx context.Context, heartbeats int, group func() uint64
 	if err != nil {
 		return err
 	}
-	if stream.SendMsg(hand) != nil || stream.RecvMsg(new([]byte)) != nil {
-		return nil // refused
+	if stream.SendMsg(handshake) != nil || stream.RecvMsg(new([]byte)) != nil {
+		return nil // The node refused the handshake.
 	}
-	f := frame(head, heartbeats, group)
+	f := encodeFrame(head, heartbeats, group)
 	for stream.SendMsg(f) == nil {
-		t.did.Add(1)
+		t.operations.Add(1)
 	}
-	return nil // the node has had enough, or ctx has ended
+	return nil // The node closed the stream, or ctx is done.
 }
 
-// frame is an ExchangeRequest with so many heartbeats.
-func frame(head []byte, heartbeats int, group func() uint64) []byte {
+// encodeFrame encodes an ExchangeRequest with the given number of heartbeats.
+func encodeFrame(head []byte, heartbeats int, group func() uint64) []byte {
 	f := bytes.Clone(head)
 	var h []byte
 	for range heartbeats {

@@ -1,9 +1,11 @@
-// Command flood is a stranger who uses up what a node has, until its standard input ends: one kind of flood, as fast as
-// it goes, from a loopback address of its own, which to the node is a host of its own. `make chaos ARGS=strangers`
-// starts it beside a load, and measures what the load still gets.
+// Command flood acts as an untrusted client that tries to exhaust a test node's resources. It runs
+// one kind of flood as fast as it can until its standard input is closed. It connects from its own
+// loopback address, which the node treats as a separate host. `make chaos ARGS=strangers` runs it
+// next to a regular load, and measures the throughput of that load.
 //
 //	flood -kind pings -client 127.0.0.1:7071 -peer 127.0.0.1:7171 -from 127.0.1.1 -cluster ID
 //
-// It has its own process, so that it can be given the processors that others leave: a stranger brings his own. It opens at
-// once what a node closes. In the end it prints, as JSON, how often it did what it is named after.
+// It is a separate process so that it can run at a low priority: a real remote client would not use
+// the node's CPUs. It reconnects immediately when the node closes a connection. On exit it prints
+// the number of operations as JSON.
 package main

@@ -17,44 +17,45 @@ import (
 	"syscall"
 )
 
-// target is what is flooded, and from where.
+// target describes the flooded node and the flood's source address.
 type target struct {
-	client, peer string // addresses of one node
-	from         string // the loopback address that connections come from
-	cluster      string // id, for handshakes
-	topic, group uint64 // that exist: a topic of some MiB, and the group of one of its partitions
-	node         uint64 // id of the node
+	client, peer string // the node's addresses
+	from         string // loopback source address
+	cluster      string // cluster ID, for handshakes
+	topic, group uint64 // IDs of a topic of a few MiB, and of one of its Raft groups
+	node         uint64 // node ID
 
-	did atomic.Uint64 // how often what the kind is named after was done
+	operations atomic.Uint64 // number of flood operations so far
 }
 
-// kind is one way to use up a node: workers at once, each repeating what it does.
-type kind struct {
-	about   string
-	workers int
-	once    func(ctx context.Context, t *target) error
+// floodKind is one way to exhaust a node. Its workers run concurrently, and each calls attempt in a
+// loop.
+type floodKind struct {
+	description string
+	workers     int
+	attempt     func(ctx context.Context, t *target) error
 }
 
-var kinds = map[string]kind{
-	"silence":        {"connections that say nothing, or half of a preface", 200, silence},
-	"connections":    {"connections, as many as a host gets and as fast as they are closed", 8, connect},
-	"streams":        {"10000 calls on one connection that stay open", 4, streams},
-	"resets":         {"calls that are reset as soon as they have begun", 4, resets},
-	"unfinished":     {"requests of 15 MiB of which the last byte is missing", 40, unfinished},
-	"elements":       {"requests of 14 MiB in empty elements", 16, elements},
-	"garbage":        {"small requests that are no message", 16, garbage},
-	"headers":        {"calls with 1 MiB of headers", 4, headers},
-	"pings":          {"pings", 4, pings},
-	"slow-readers":   {"reads whose answers nobody takes", 40, slowReaders},
-	"deaf-appends":   {"append streams whose results nobody takes", 40, deafAppends},
-	"unknown-groups": {"frames full of heartbeats of groups that are not there", 4, unknownGroups},
-	"refused-frames": {"frames full of heartbeats that a group refuses", 4, refusedFrames},
-	"empty-frames":   {"frames with nothing in them", 4, emptyFrames},
+var kinds = map[string]floodKind{
+	"silence":        {"connections that say nothing, or half of a preface", 200, floodSilence},
+	"connections":    {"connections, as many as a host gets and as fast as they are closed", 8, floodConnections},
+	"streams":        {"10000 calls on one connection that stay open", 4, floodStreams},
+	"resets":         {"calls that are reset as soon as they have begun", 4, floodResets},
+	"unfinished":     {"requests of 15 MiB of which the last byte is missing", 40, floodUnfinished},
+	"elements":       {"requests of 14 MiB in empty elements", 16, floodEmptyItems},
+	"garbage":        {"small requests that are no message", 16, floodGarbage},
+	"headers":        {"calls with 1 MiB of headers", 4, floodHeaders},
+	"pings":          {"pings", 4, floodPings},
+	"slow-readers":   {"reads whose answers nobody takes", 40, floodSlowReaders},
+	"deaf-appends":   {"append streams whose results nobody takes", 40, floodUnreadAppends},
+	"unknown-groups": {"frames full of heartbeats of groups that are not there", 4, floodUnknownGroups},
+	"refused-frames": {"frames full of heartbeats that a group refuses", 4, floodRefusedFrames},
+	"empty-frames":   {"frames with nothing in them", 4, floodEmptyFrames},
 }
 
 func main() {
 	t := new(target)
-	name := flag.String("kind", "", "what to do, one of: "+strings.Join(names(), ", "))
+	name := flag.String("kind", "", "what to do, one of: "+strings.Join(kindNames(), ", "))
 	flag.StringVar(&t.client, "client", "", "client address of the node")
 	flag.StringVar(&t.peer, "peer", "", "peer address of the node")
 	flag.StringVar(&t.from, "from", "127.0.1.1", "loopback address to come from")
@@ -73,7 +74,7 @@ func main() {
 	err := run(ctx, t, k, os.Stdin)
 	stop()
 	if err == nil {
-		err = json.NewEncoder(os.Stdout).Encode(map[string]any{"kind": *name, "did": t.did.Load()})
+		err = json.NewEncoder(os.Stdout).Encode(map[string]any{"kind": *name, "did": t.operations.Load()})
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "flood:", err)
@@ -81,30 +82,32 @@ func main() {
 	}
 }
 
-func names() []string { return slices.Sorted(maps.Keys(kinds)) }
+func kindNames() []string { return slices.Sorted(maps.Keys(kinds)) }
 
-// run repeats a kind in all its workers until in ends. What the node closes or refuses is no failure: it ends one turn.
-func run(ctx context.Context, t *target, k kind, in io.Reader) error {
+// run runs the workers of k until in reaches EOF. A connection or call that the node closes or
+// refuses is not an error: it only ends one attempt.
+func run(ctx context.Context, t *target, k floodKind, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		_, err := io.Copy(io.Discard, in)
-		cancel(errors.Join(errEnded, err))
+		cancel(errors.Join(errStdinClosed, err))
 	}()
 	var workers sync.WaitGroup
 	for range k.workers {
 		workers.Go(func() {
 			for ctx.Err() == nil {
-				if err := k.once(ctx, t); err != nil && ctx.Err() == nil { // at the end everything fails
+				// Errors during shutdown are expected.
+				if err := k.attempt(ctx, t); err != nil && ctx.Err() == nil {
 					cancel(err)
 				}
 			}
 		})
 	}
 	workers.Wait()
-	if err := context.Cause(ctx); !errors.Is(err, errEnded) && !errors.Is(err, context.Canceled) {
+	if err := context.Cause(ctx); !errors.Is(err, errStdinClosed) && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
 
-var errEnded = errors.New("standard input has ended")
+var errStdinClosed = errors.New("standard input has ended")
