@@ -14,14 +14,14 @@ import (
 
 const heartbeatInterval = 3 * time.Second // Kafka's default
 
-// conn is one connection of a client's.
+// conn is a minimal Kafka client connection.
 type conn struct {
 	net.Conn
-	format *kmsg.RequestFormatter
-	id     int32
+	format        *kmsg.RequestFormatter
+	correlationID int32
 }
 
-// dial connects from a loopback address, and asks what clients ask first.
+// dial connects from a loopback address and sends ApiVersions and Metadata, as a new client does.
 func dial(ctx context.Context, from, to string) (*conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	c, err := d.DialContext(ctx, "tcp", to)
@@ -30,17 +30,17 @@ func dial(ctx context.Context, from, to string) (*conn, error) {
 	}
 	k := &conn{Conn: c, format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("idle"))}
 	for _, req := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "idle", ClientSoftwareVersion: "1"}, &kmsg.MetadataRequest{Version: 9}} {
-		if _, err := k.ask(req); err != nil {
+		if _, err := k.roundTrip(req); err != nil {
 			return nil, err
 		}
 	}
 	return k, nil
 }
 
-// ask sends a request and returns the answer.
-func (c *conn) ask(req kmsg.Request) (kmsg.Response, error) {
-	c.id++
-	if _, err := c.Write(c.format.AppendRequest(nil, req, c.id)); err != nil {
+// roundTrip sends a request and returns the response.
+func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+	c.correlationID++
+	if _, err := c.Write(c.format.AppendRequest(nil, req, c.correlationID)); err != nil {
 		return nil, err
 	}
 	var size [4]byte
@@ -51,15 +51,15 @@ func (c *conn) ask(req kmsg.Request) (kmsg.Response, error) {
 	if _, err := io.ReadFull(c, b); err != nil {
 		return nil, err
 	}
-	b = b[4:] // the request's id
+	b = b[4:] // Skip the correlation ID.
 	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
-		b = b[1:] // no tags
+		b = b[1:] // Skip the empty tagged fields.
 	}
 	resp := req.ResponseKind()
 	return resp, resp.ReadFrom(b)
 }
 
-// member is the only one of its group.
+// member is the only member of a consumer group.
 type member struct {
 	*conn
 	group, id  string
@@ -69,7 +69,7 @@ type member struct {
 func (c *conn) join(group string) (*member, error) {
 	req := &kmsg.JoinGroupRequest{Version: 3, Group: group, SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 60_000, ProtocolType: "consumer",
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 20)}}}
-	resp, err := c.ask(req)
+	resp, err := c.roundTrip(req)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (c *conn) join(group string) (*member, error) {
 		return nil, fmt.Errorf("joining %s: %w", group, err)
 	}
 	m := &member{c, group, joined.MemberID, joined.Generation}
-	resp, err = c.ask(&kmsg.SyncGroupRequest{Version: 2, Group: group, Generation: m.generation, MemberID: m.id,
+	resp, err = c.roundTrip(&kmsg.SyncGroupRequest{Version: 2, Group: group, Generation: m.generation, MemberID: m.id,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id, MemberAssignment: make([]byte, 20)}}})
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.SyncGroupResponse).ErrorCode)
@@ -86,8 +86,8 @@ func (c *conn) join(group string) (*member, error) {
 	return m, err
 }
 
-// live sends heartbeats until ctx ends.
-func (m *member) live(ctx context.Context) error {
+// sendHeartbeats sends heartbeats until ctx is done.
+func (m *member) sendHeartbeats(ctx context.Context) error {
 	next := time.NewTicker(heartbeatInterval)
 	defer next.Stop()
 	for {
@@ -96,7 +96,7 @@ func (m *member) live(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		resp, err := m.ask(&kmsg.HeartbeatRequest{Version: 2, Group: m.group, Generation: m.generation, MemberID: m.id})
+		resp, err := m.roundTrip(&kmsg.HeartbeatRequest{Version: 2, Group: m.group, Generation: m.generation, MemberID: m.id})
 		if err == nil {
 			err = kerr.ErrorForCode(resp.(*kmsg.HeartbeatResponse).ErrorCode)
 		}

@@ -1,10 +1,12 @@
-// Command idle measures what Kafka's clients at rest cost a node: connections that have asked where everything is and say nothing
-// more, then consumer groups of one member each that only sends heartbeats, every 3 seconds as by default.
+// Command idle measures what idle Kafka clients cost a node. It first opens connections that fetch
+// metadata and then stay silent. It then adds single-member consumer groups that only send
+// heartbeats, at the default interval of 3 seconds.
 //
 //	multiraftd start ... --kafka-addr 127.0.0.1:9092,127.0.0.1:9093 --client-connections-max 10000
 //	idle -kafka 127.0.0.1:9092,127.0.0.1:9093 -http 127.0.0.1:7271 -pid PID
 //
-// Each address takes as many connections as the node is told, which can be half of the files that it may open (ulimit -n).
-// They come from 20 loopback addresses, which to the node are 20 hosts. Before, with the connections and with the groups it prints the
-// node's memory, without the pages of its files, and the processor time that the node takes.
+// Each listener accepts up to --client-connections-max connections, which can be at most half of
+// the node's open file limit (ulimit -n). The connections come from 20 loopback addresses, which
+// the node treats as 20 hosts. The command prints the node's anonymous resident memory and CPU use
+// three times: without clients, with the connections, and with the groups.
 package main

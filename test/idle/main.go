@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	hosts     = 20
-	atOnceMax = 100 // connections that are being made
+	sourceHosts        = 20
+	concurrentDialsMax = 100 // connections being set up at the same time
 )
 
 func main() {
 	var n node
 	kafka := flag.String("kafka", "", "the node's addresses for Kafka's clients, taken in turns")
-	flag.StringVar(&n.http, "http", "", "its HTTP address")
+	flag.StringVar(&n.httpAddr, "http", "", "its HTTP address")
 	flag.IntVar(&n.pid, "pid", 0, "its process")
 	connections := flag.Int("connections", 10_000, "how many say nothing")
 	groups := flag.Int("groups", 2_000, "how many have a member that sends heartbeats")
@@ -35,7 +35,7 @@ func main() {
 	}
 }
 
-// run measures the node alone, with the connections, and with the groups as well.
+// run measures the node without clients, then with the connections, and then also with the groups.
 func run(ctx context.Context, n *node, kafka []string, connections, groups int, over time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -45,9 +45,9 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 	}
 	fmt.Printf("alone: %.1f MiB, %.3f cores\n", mib(alone.memory), alone.cores)
 	open, began := make([]*conn, connections), time.Now()
-	defer runtime.KeepAlive(open) // a connection that nobody knows any more is closed
-	if err := each(connections, func(i int) (err error) {
-		open[i], err = dial(ctx, host(i), kafka[i%len(kafka)])
+	defer runtime.KeepAlive(open) // The garbage collector would close unreferenced connections.
+	if err := forEachConcurrently(connections, func(i int) (err error) {
+		open[i], err = dial(ctx, sourceAddr(i), kafka[i%len(kafka)])
 		return err
 	}); err != nil {
 		return err
@@ -56,14 +56,14 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 		return err
 	}
 	began = time.Now()
-	if err := each(groups, func(i int) error {
-		c, err := dial(ctx, host(i), kafka[i%len(kafka)])
+	if err := forEachConcurrently(groups, func(i int) error {
+		c, err := dial(ctx, sourceAddr(i), kafka[i%len(kafka)])
 		if err != nil {
 			return err
 		}
 		m, err := c.join(fmt.Sprint("group-", i))
 		if err == nil {
-			go func() { cancel(m.live(ctx)) }() // ends with ctx
+			go func() { cancel(m.sendHeartbeats(ctx)) }() // The goroutine exits when ctx is done.
 		}
 		return err
 	}); err != nil {
@@ -72,7 +72,8 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 	return n.report(ctx, over, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
 
-// report measures the node and prints what has come to what it took before, which it sets.
+// report measures the node, prints its usage and the memory increase per item since *before, and
+// updates *before.
 func (n *node) report(ctx context.Context, over time.Duration, before *usage, what string, count int) error {
 	now, err := n.measure(ctx, over)
 	if err != nil {
@@ -83,11 +84,11 @@ func (n *node) report(ctx context.Context, over time.Duration, before *usage, wh
 	return nil
 }
 
-// each calls f with 0 to n-1, some at once, and returns an error of one of them.
-func each(n int, f func(i int) error) (err error) {
+// forEachConcurrently calls f for 0 to n-1 with bounded concurrency, and returns the first error.
+func forEachConcurrently(n int, f func(i int) error) (err error) {
 	var running sync.WaitGroup
 	var failed sync.Once
-	slots := make(chan struct{}, atOnceMax)
+	slots := make(chan struct{}, concurrentDialsMax)
 	for i := range n {
 		slots <- struct{}{}
 		running.Go(func() {
@@ -101,6 +102,6 @@ func each(n int, f func(i int) error) (err error) {
 	return err
 }
 
-func host(i int) string { return fmt.Sprintf("127.0.0.%d", 2+i%hosts) }
+func sourceAddr(i int) string { return fmt.Sprintf("127.0.0.%d", 2+i%sourceHosts) }
 
 func mib(bytes int) float64 { return float64(bytes) / (1 << 20) }

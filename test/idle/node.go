@@ -12,27 +12,28 @@ import (
 	"time"
 )
 
-// ticksPerSecond is the unit of processor time in /proc: Linux shows programs no other one.
+// ticksPerSecond is the unit of CPU time in /proc (USER_HZ), which is fixed on Linux.
 const ticksPerSecond = 100
 
 // node is the process that is measured.
 type node struct {
-	pid  int
-	http string
+	pid      int
+	httpAddr string
 }
 
-// usage is what a node takes.
+// usage is the resource use of a node.
 type usage struct {
-	memory int     // bytes resident, without the pages of files
-	cores  float64 // processors, on average
+	memory int     // resident bytes, excluding file-backed pages
+	cores  float64 // average number of cores in use
 }
 
-// measure watches the node for some time. What it no longer uses is collected first.
+// measure forces a garbage collection on the node, and then measures its usage for the duration
+// over.
 func (n *node) measure(ctx context.Context, over time.Duration) (u usage, err error) {
-	if err := n.collect(ctx); err != nil {
+	if err := n.forceGC(ctx); err != nil {
 		return u, err
 	}
-	before, err := n.ticks()
+	before, err := n.cpuTicks()
 	if err != nil {
 		return u, err
 	}
@@ -42,18 +43,18 @@ func (n *node) measure(ctx context.Context, over time.Duration) (u usage, err er
 	case <-ctx.Done():
 		return u, ctx.Err()
 	}
-	after, err := n.ticks()
+	after, err := n.cpuTicks()
 	if err != nil {
 		return u, err
 	}
 	u.cores = float64(after-before) / ticksPerSecond / time.Since(began).Seconds()
-	u.memory, err = n.resident()
+	u.memory, err = n.residentBytes()
 	return u, err
 }
 
-// collect has the node's garbage collected, as its profile of memory does on demand.
-func (n *node) collect(ctx context.Context) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/debug/pprof/heap?gc=1", nil)
+// forceGC triggers a garbage collection on the node through its heap profile endpoint.
+func (n *node) forceGC(ctx context.Context) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.httpAddr+"/debug/pprof/heap?gc=1", nil)
 	if err != nil {
 		return err
 	}
@@ -65,20 +66,22 @@ func (n *node) collect(ctx context.Context) error {
 	return errors.Join(err, resp.Body.Close())
 }
 
-// ticks is the processor time that the process has taken.
-func (n *node) ticks() (int, error) {
+// cpuTicks returns the total user and system CPU time of the process, in ticks.
+func (n *node) cpuTicks() (int, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.pid))
 	if err != nil {
 		return 0, err
 	}
-	_, fields, _ := strings.Cut(string(stat), ") ") // the name before may hold anything
+	// Skip the process name, which may contain spaces.
+	_, fields, _ := strings.Cut(string(stat), ") ")
 	var user, system int
-	_, err = fmt.Sscanf(fields, "%s "+strings.Repeat("%d ", 10)+"%d %d", scanned(&user, &system)...)
+	_, err = fmt.Sscanf(fields, "%s "+strings.Repeat("%d ", 10)+"%d %d", statScanArgs(&user, &system)...)
 	return user + system, err
 }
 
-// scanned is where Sscanf puts the fields of stat: those from the third on, of which the 14th and 15th are wanted.
-func scanned(user, system *int) []any {
+// statScanArgs returns the Sscanf arguments for fields 3 to 15 of /proc/PID/stat. Only utime (14)
+// and stime (15) are kept.
+func statScanArgs(user, system *int) []any {
 	into := []any{new(string)}
 	for range 10 {
 		into = append(into, new(int))
@@ -86,7 +89,7 @@ func scanned(user, system *int) []any {
 	return append(into, user, system)
 }
 
-func (n *node) resident() (int, error) {
+func (n *node) residentBytes() (int, error) {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/status", n.pid))
 	if err != nil {
 		return 0, err
