@@ -16,23 +16,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// rig is a Jaeger and a cluster of three processes that export to it.
-type rig struct {
+// fixture is a Jaeger server and a three-node cluster that exports traces to it.
+type fixture struct {
 	t       *testing.T
 	ctx     context.Context
 	jaeger  *Server
 	cluster *localcluster.Cluster
 }
 
-func newRig(t *testing.T, flags ...string) *rig { return newRigWithJoiners(t, 0, flags...) }
+func newFixture(t *testing.T, flags ...string) *fixture { return newFixtureWithJoiners(t, 0, flags...) }
 
-func newRigWithJoiners(t *testing.T, joiners int, flags ...string) *rig {
+func newFixtureWithJoiners(t *testing.T, joiners int, flags ...string) *fixture {
 	t.Helper()
-	return newRigOf(t, joiners, nil, flags...)
+	return newFixtureWithNodeFlags(t, joiners, nil, flags...)
 }
 
-// newRigOf has flags for single nodes, by id, and for all.
-func newRigOf(t *testing.T, joiners int, own map[int][]string, flags ...string) *rig {
+// newFixtureWithNodeFlags starts a fixture. own holds flags by node ID, and flags apply to all
+// nodes.
+func newFixtureWithNodeFlags(t *testing.T, joiners int, own map[int][]string, flags ...string) *fixture {
 	t.Helper()
 	bin := os.Getenv("JAEGER_TEST_BIN")
 	if bin == "" {
@@ -40,7 +41,7 @@ func newRigOf(t *testing.T, joiners int, own map[int][]string, flags ...string) 
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	r := &rig{t: t, ctx: ctx}
+	r := &fixture{t: t, ctx: ctx}
 	var err error
 	if r.jaeger, err = Start(ctx, filepath.Join(bin, "jaeger"), t.TempDir()); err != nil {
 		t.Fatal(err)
@@ -63,7 +64,7 @@ func newRigOf(t *testing.T, joiners int, own map[int][]string, flags ...string) 
 	return r
 }
 
-func (r *rig) ctl(args ...string) string {
+func (r *fixture) ctl(args ...string) string {
 	r.t.Helper()
 	out, err := r.cluster.Ctl(r.ctx, args...).CombinedOutput()
 	if err != nil {
@@ -74,8 +75,8 @@ func (r *rig) ctl(args ...string) string {
 
 var traceLine = regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`)
 
-// append appends one record with mrctl, traced, and returns the trace id that it prints.
-func (r *rig) append(topic, value string) string {
+// append appends one traced record with mrctl, and returns the trace ID.
+func (r *fixture) append(topic, value string) string {
 	r.t.Helper()
 	cmd := r.cluster.Ctl(r.ctx, "append", topic, "--partition", "0", "--trace", "--otlp-endpoint", r.jaeger.OTLP)
 	var stderr bytes.Buffer
@@ -90,25 +91,25 @@ func (r *rig) append(topic, value string) string {
 	return id[1]
 }
 
-// oneAppend is how many spans of each name the trace of an append through its leader has in a group of three. The
-// fsyncs are apart: writes of several traces share them.
-var oneAppend = map[string]int{
+// appendSpanCounts is the expected number of spans, by name, for an append sent to the leader of
+// three replicas. It omits fsync spans, because writes of several traces share them.
+var appendSpanCounts = map[string]int{
 	"append": 1, "append receive": 1, "router dispatch": 1, "mailbox wait": 3, "propose": 1, "replicate": 2, "send": 2, "receive": 2,
 	"log write": 3, "answer": 2, "commit": 1, "apply": 1, "reply": 1,
 }
 
-// again are the spans of a message that may be sent more than once: Raft does so to a follower of which it does not
-// know how far it is.
-var again = map[string]bool{"send": true, "receive": true, "mailbox wait": true}
+// repeatableSpans may occur more often than expected, because Raft resends messages while it probes
+// a follower.
+var repeatableSpans = map[string]bool{"send": true, "receive": true, "mailbox wait": true}
 
-// parents says below what each span stands.
-var parents = map[string][]string{
+// allowedParents lists the valid parent spans for each span name.
+var allowedParents = map[string][]string{
 	"append": {""}, "append receive": {"append"}, "router dispatch": {"append receive"}, "propose": {"append receive"}, "commit": {"append receive"},
 	"apply": {"append receive"}, "reply": {"append receive"}, "replicate": {"append receive"}, "send": {"replicate"}, "receive": {"replicate"},
 	"answer": {"replicate"}, "mailbox wait": {"append receive", "replicate"}, "log write": {"append receive", "replicate"}, "fsync": {"append receive", "replicate"},
 }
 
-func count(spans []Span, name string) (n int) {
+func countSpans(spans []Span, name string) (n int) {
 	for _, s := range spans {
 		if s.Name == name {
 			n++
@@ -117,7 +118,7 @@ func count(spans []Span, name string) (n int) {
 	return n
 }
 
-// nodesIn are the nodes that a trace has spans of. Each sends its own in its own time.
+// nodesIn returns the nodes that have spans in a trace. Each node exports on its own schedule.
 func nodesIn(spans []Span) map[string]bool {
 	nodes := map[string]bool{}
 	for _, s := range spans {
@@ -126,44 +127,46 @@ func nodesIn(spans []Span) map[string]bool {
 	return nodes
 }
 
-// missing says what a trace lacks, or has too much of; empty = nothing.
-func missing(spans []Span, want map[string]int) string {
+// diffSpanCounts describes the missing and surplus spans of a trace. It returns "" if there are
+// none.
+func diffSpanCounts(spans []Span, want map[string]int) string {
 	var parts []string
 	for name, n := range want {
-		if got := count(spans, name); got < n || got > n && !again[name] {
+		if got := countSpans(spans, name); got < n || got > n && !repeatableSpans[name] {
 			parts = append(parts, fmt.Sprintf("%d of %q, want %d", got, name, n))
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
-// whole waits until Jaeger has every span of a trace.
-func (r *rig) whole(id string, want map[string]int) []Span {
+// waitTrace waits until Jaeger has all expected spans of a trace, and returns them.
+func (r *fixture) waitTrace(id string, want map[string]int) []Span {
 	r.t.Helper()
 	var spans []Span
 	var err error
-	r.until(func() string {
+	r.waitUntil(func() string {
 		if spans, err = r.jaeger.Trace(r.ctx, id); err != nil {
 			return err.Error()
 		}
-		return missing(spans, want)
-	}, func() string { return "the trace " + id + " is not whole; it has\n" + tree(spans) })
+		return diffSpanCounts(spans, want)
+	}, func() string { return "the trace " + id + " is not whole; it has\n" + formatTree(spans) })
 	return spans
 }
 
-// until looks again until nothing is missing any more.
-func (r *rig) until(missing func() string, say func() string) {
+// waitUntil polls until missing returns "". On a timeout it adds the text from details to the
+// failure.
+func (r *fixture) waitUntil(missing func() string, details func() string) {
 	r.t.Helper()
 	testkit.Eventually(r.t, "nothing is missing", func() error {
 		if what := missing(); what != "" {
-			return fmt.Errorf("%s: %s", what, say())
+			return fmt.Errorf("%s: %s", what, details())
 		}
 		return nil
 	}, testkit.Within(2*time.Minute))
 }
 
-// check holds the trace of one append against what is promised.
-func (r *rig) check(spans []Span) {
+// checkAppendTrace checks the structure and the timing of an append's trace.
+func (r *fixture) checkAppendTrace(spans []Span) {
 	t := r.t
 	t.Helper()
 	byID, processes := map[string]Span{}, map[string]bool{}
@@ -181,13 +184,14 @@ func (r *rig) check(spans []Span) {
 		switch {
 		case s.Parent != "" && !ok:
 			t.Errorf("%q is an orphan", s.Name)
-		case !slices.Contains(parents[s.Name], parent.Name):
+		case !slices.Contains(allowedParents[s.Name], parent.Name):
 			t.Errorf("%q stands below %q", s.Name, parent.Name)
 		case s.Start < parent.Start:
 			t.Errorf("%q begins before %q, below which it stands", s.Name, parent.Name)
 		}
 		for _, w := range s.Warnings {
-			// It says so of each child that goes on after its parent: the last replica's is heard of after the reply.
+			// Jaeger warns about every child span that outlasts its parent. That is normal here,
+			// because the slowest replica responds after the reply to the client.
 			if !strings.HasPrefix(w, "clock skew adjustment disabled") {
 				t.Errorf("%q: Jaeger warns: %s", s.Name, w)
 			}
@@ -215,20 +219,20 @@ func (r *rig) check(spans []Span) {
 		t.Errorf("quorum %v", quorum)
 	}
 	if t.Failed() {
-		t.Logf("the trace has\n%s", tree(spans))
+		t.Logf("the trace has\n%s", formatTree(spans))
 	}
 }
 
-// checkFsync follows a write's link to the fsync that made it durable, which links back; it may stand in the trace of
-// another write.
-func (r *rig) checkFsync(write Span) {
+// checkFsync checks that a write span and the fsync that made it durable link to each other. The
+// fsync may be in another write's trace.
+func (r *fixture) checkFsync(write Span) {
 	r.t.Helper()
 	if len(write.Links) != 1 {
 		r.t.Errorf("a write links to %v, want one fsync", write.Links)
 		return
 	}
 	to := write.Links[0]
-	r.until(func() string {
+	r.waitUntil(func() string {
 		spans, err := r.jaeger.Trace(r.ctx, to.Trace)
 		if err != nil {
 			return err.Error()
@@ -244,7 +248,7 @@ func (r *rig) checkFsync(write Span) {
 	}, func() string { return "the fsync of a write is not there" })
 }
 
-// orphans are the names of spans whose parents are not there.
+// orphans returns the names of the spans whose parent is missing.
 func orphans(spans []Span) (names []string) {
 	for _, s := range spans {
 		if s.Parent != "" && !slices.ContainsFunc(spans, func(p Span) bool { return p.ID == s.Parent }) {
@@ -254,8 +258,8 @@ func orphans(spans []Span) (names []string) {
 	return names
 }
 
-// tree draws a trace.
-func tree(spans []Span) string {
+// formatTree formats a trace as an indented tree.
+func formatTree(spans []Span) string {
 	var b strings.Builder
 	known := map[string]bool{}
 	for _, s := range spans {
@@ -290,16 +294,16 @@ func tree(spans []Span) string {
 	return b.String()
 }
 
-func TestOneAppendIsOneTraceOverThreeProcesses(t *testing.T) {
-	r := newRig(t)
+func TestAppendTraceSpansThreeNodes(t *testing.T) {
+	r := newFixture(t)
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	r.append("orders", "the first finds followers that have not caught up with the leader's first entry")
-	spans := r.whole(r.append("orders", "hello"), oneAppend)
-	r.check(spans)
-	if n := count(spans, "fsync"); n != 3 {
+	spans := r.waitTrace(r.append("orders", "hello"), appendSpanCounts)
+	r.checkAppendTrace(spans)
+	if n := countSpans(spans, "fsync"); n != 3 {
 		t.Errorf("%d fsyncs, want each node's: nothing else is written", n)
 	}
-	t.Logf("the append:\n%s", tree(spans))
+	t.Logf("the append:\n%s", formatTree(spans))
 	drawn := r.ctl("trace", spans[0].Trace)
 	for _, name := range []string{"append receive", "log write", "fsync", "commit"} {
 		if !strings.Contains(drawn, name) {
@@ -313,40 +317,40 @@ func TestOneAppendIsOneTraceOverThreeProcesses(t *testing.T) {
 	}
 }
 
-func TestAnAppendHasItsWholeTreeWhileAThousandOthersASecondGoOn(t *testing.T) {
-	r := newRig(t)
+func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
+	r := newFixture(t)
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.Addr(), "--topic", "orders", "--partitions", "1", "--replicas", "3",
 		"--rate", "1000", "--duration", "8s", "--size", "100", "--clients", "4", "--mode", "unary")
-	var said bytes.Buffer
-	load.Stdout, load.Stderr = &said, &said
+	var output bytes.Buffer
+	load.Stdout, load.Stderr = &output, &output
 	if err := load.Start(); err != nil {
 		t.Fatal(err)
 	}
 	before := r.highWatermark()
 	for i := range 5 {
-		r.until(func() string { // the load has gone on
+		r.waitUntil(func() string { // Wait until the load has made progress.
 			if now := r.highWatermark(); now < before+200 {
 				return fmt.Sprintf("%d appended", now-before)
 			}
 			return ""
-		}, func() string { return "the load does not go on:\n" + said.String() })
+		}, func() string { return "the load does not go on:\n" + output.String() })
 		before = r.highWatermark()
-		spans := r.whole(r.append("orders", fmt.Sprint("among others ", i)), oneAppend)
-		r.check(spans)
-		t.Logf("\n%s", tree(spans))
+		spans := r.waitTrace(r.append("orders", fmt.Sprint("among others ", i)), appendSpanCounts)
+		r.checkAppendTrace(spans)
+		t.Logf("\n%s", formatTree(spans))
 	}
 	if err := load.Wait(); err != nil {
-		t.Fatalf("mrbench: %v\n%s", err, &said)
+		t.Fatalf("mrbench: %v\n%s", err, &output)
 	}
-	t.Logf("the load:\n%s", &said)
+	t.Logf("the load:\n%s", &output)
 }
 
-var watermark = regexp.MustCompile(`"high_watermark":(\d+)`)
+var watermarkPattern = regexp.MustCompile(`"high_watermark":(\d+)`)
 
-func (r *rig) highWatermark() (n int) {
+func (r *fixture) highWatermark() (n int) {
 	r.t.Helper()
-	m := watermark.FindStringSubmatch(r.ctl("topic", "describe", "orders", "-o", "json"))
+	m := watermarkPattern.FindStringSubmatch(r.ctl("topic", "describe", "orders", "-o", "json"))
 	if m == nil {
 		r.t.Fatal("no high watermark")
 	}
@@ -356,8 +360,8 @@ func (r *rig) highWatermark() (n int) {
 	return n
 }
 
-func TestAChangeOfLeaderIsATraceWithTheVotesAndTheNewLeadersFirstEntry(t *testing.T) {
-	r := newRig(t, "--election-timeout", "500ms")
+func TestElectionTraceHasVotesAndCommit(t *testing.T) {
+	r := newFixture(t, "--election-timeout", "500ms")
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	r.append("orders", "before")
 	old, term, err := r.cluster.Leader(r.ctx, "orders", 0)
@@ -368,7 +372,7 @@ func TestAChangeOfLeaderIsATraceWithTheVotesAndTheNewLeadersFirstEntry(t *testin
 		t.Fatal(err)
 	}
 	var found []Span
-	r.until(func() string {
+	r.waitUntil(func() string {
 		traces, err := r.jaeger.Find(r.ctx, "multiraftd", "election")
 		if err != nil {
 			return err.Error()
@@ -379,13 +383,14 @@ func TestAChangeOfLeaderIsATraceWithTheVotesAndTheNewLeadersFirstEntry(t *testin
 				continue
 			}
 			found = spans
-			if count(spans, "commit") == 1 && count(spans, "apply") == 1 && len(nodesIn(spans)) == 2 && orphans(spans) == nil { // the member that is gone is waited for a while
+			// The trace completes only after the leader has waited a while for the killed node.
+			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesIn(spans)) == 2 && orphans(spans) == nil {
 				return ""
 			}
 			return fmt.Sprintf("not whole: of nodes %v, orphans %v", nodesIn(spans), orphans(spans))
 		}
 		return "no election of a later term"
-	}, func() string { return "the leader was killed; there is\n" + tree(found) })
+	}, func() string { return "the leader was killed; there is\n" + formatTree(found) })
 	granted := map[string]bool{}
 	for _, s := range found {
 		if s.Name == "vote" && s.Tags["multiraft.result"] == "granted" {
@@ -395,16 +400,16 @@ func TestAChangeOfLeaderIsATraceWithTheVotesAndTheNewLeadersFirstEntry(t *testin
 	if nodes := nodesIn(found); nodes[fmt.Sprint(old)] || !granted["true"] || !granted["false"] {
 		t.Errorf("spans of nodes %v, granted pre-votes and votes %v; node %d was killed", nodes, granted, old)
 	}
-	t.Logf("the change of leader:\n%s", tree(found))
+	t.Logf("the change of leader:\n%s", formatTree(found))
 }
 
-func TestAMoveIsATraceWithItsMembershipChanges(t *testing.T) {
-	r := newRigWithJoiners(t, 1)
+func TestMoveTraceHasMembershipChanges(t *testing.T) {
+	r := newFixtureWithJoiners(t, 1)
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	if err := r.cluster.Start(4); err != nil {
 		t.Fatal(err)
 	}
-	r.until(func() string {
+	r.waitUntil(func() string {
 		if out := r.ctl("node", "list", "-o", "json"); !strings.Contains(out, `"id":4`) {
 			return "node 4 is no member: " + out
 		}
@@ -414,7 +419,7 @@ func TestAMoveIsATraceWithItsMembershipChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	to := []string{"4"} // in the place of a follower
+	to := []string{"4"} // Node 4 replaces a follower.
 	for id := 1; id <= 3; id++ {
 		if id == leader || len(to) < 2 {
 			to = append(to, fmt.Sprint(id))
@@ -427,18 +432,18 @@ func TestAMoveIsATraceWithItsMembershipChanges(t *testing.T) {
 	}
 	r.ctl("partition", "move", "orders", "0", "--to", strings.Join(to, ","))
 	var found []Span
-	r.until(func() string {
+	r.waitUntil(func() string {
 		traces, err := r.jaeger.Find(r.ctx, "multiraftd", "move")
 		if err != nil {
 			return err.Error()
 		}
 		for _, spans := range traces {
 			found = spans
-			if spans[0].Tags["multiraft.group"] == "2" && count(spans, "membership change") >= 3 && nodesIn(spans)["4"] && orphans(spans) == nil {
+			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 && nodesIn(spans)["4"] && orphans(spans) == nil {
 				return ""
 			}
 		}
 		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v", nodesIn(found), orphans(found))
-	}, func() string { return "the partition has been moved; there is\n" + tree(found) })
-	t.Logf("the move:\n%s", tree(found))
+	}, func() string { return "the partition has been moved; there is\n" + formatTree(found) })
+	t.Logf("the move:\n%s", formatTree(found))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-func TestAProduceRequestOfKafkasIsOneTraceOverThreeProcesses(t *testing.T) {
+func TestKafkaProduceTraceSpansThreeNodes(t *testing.T) {
 	port, err := localcluster.FreePorts(3)
 	if err != nil {
 		t.Fatal(err)
@@ -21,7 +21,7 @@ func TestAProduceRequestOfKafkasIsOneTraceOverThreeProcesses(t *testing.T) {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
-	r := newRigOf(t, 0, flags)
+	r := newFixtureWithNodeFlags(t, 0, flags)
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic("orders"))
 	if err != nil {
@@ -29,15 +29,17 @@ func TestAProduceRequestOfKafkasIsOneTraceOverThreeProcesses(t *testing.T) {
 	}
 	defer cl.Close()
 	id := ""
-	for _, digit := range []string{"1", "2"} { // the first one finds followers that have not caught up with the leader's first entry
+	// Only the second trace is checked, because the followers may still be catching up during the
+	// first.
+	for _, digit := range []string{"1", "2"} {
 		id = strings.Repeat(digit, 32)
 		header := kgo.RecordHeader{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}
 		if err := cl.ProduceSync(r.ctx, &kgo.Record{Value: []byte("hello"), Headers: []kgo.RecordHeader{header}}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := maps.Clone(oneAppend)
-	delete(want, "append") // the client's own
+	want := maps.Clone(appendSpanCounts)
+	delete(want, "append") // The client would create this span, and franz-go does not.
 	delete(want, "reply")
-	t.Logf("the append:\n%s", tree(r.whole(id, want)))
+	t.Logf("the append:\n%s", formatTree(r.waitTrace(id, want)))
 }

@@ -11,26 +11,26 @@ import (
 	"strings"
 )
 
-// Span is a span as the query API has it, with its process.
+// Span is a span from Jaeger's query API, with the attributes of its process.
 type Span struct {
 	ID, Parent, Name string
 	Trace            string
-	Service, Node    string // Node is the attribute multiraft.node of the process; empty = none
-	Process          string // service, instance and node: distinct for each process
+	Service, Node    string // Node is the process's multiraft.node attribute, or empty
+	Process          string // service, instance and node; unique per process
 	Start, Duration  int64  // microseconds
 	Tags             map[string]string
 	Links            []Link
 	Warnings         []string
 }
 
-// Link names a span of this or another trace.
+// Link identifies a span in the same or another trace.
 type Link struct{ Trace, Span string }
 
-// End is when it ended.
+// End returns the end time in microseconds.
 func (s *Span) End() int64 { return s.Start + s.Duration }
 
-// answer is the query API's, as far as it is needed.
-type answer struct {
+// queryResponse holds the fields of a query API response that this package uses.
+type queryResponse struct {
 	Data []struct {
 		TraceID string `json:"traceID"`
 		Spans   []struct {
@@ -58,10 +58,11 @@ type tag struct {
 	Value any    `json:"value"`
 }
 
-// Query asks a Jaeger at base, such as http://127.0.0.1:16686.
+// Query is a client for the Jaeger query API at Base, such as http://127.0.0.1:16686.
 type Query struct{ Base string }
 
-// Trace returns the spans of a trace by start; none when Jaeger does not have it.
+// Trace returns the spans of a trace sorted by start time, or none if Jaeger does not have the
+// trace.
 func (q Query) Trace(ctx context.Context, id string) ([]Span, error) {
 	a, err := q.get(ctx, "/api/traces/"+id)
 	if err != nil || len(a.Data) == 0 {
@@ -70,7 +71,8 @@ func (q Query) Trace(ctx context.Context, id string) ([]Span, error) {
 	return a.spans(0), nil
 }
 
-// Find returns the traces with a span of this name, the latest ones, each with its spans by start.
+// Find returns the latest traces that have a span with this name. Their spans are sorted by start
+// time.
 func (q Query) Find(ctx context.Context, service, name string) ([][]Span, error) {
 	v := url.Values{"service": {service}, "operation": {name}, "limit": {"200"}, "lookback": {"1h"}}
 	a, err := q.get(ctx, "/api/traces?"+v.Encode())
@@ -84,7 +86,7 @@ func (q Query) Find(ctx context.Context, service, name string) ([][]Span, error)
 	return all, nil
 }
 
-func (q Query) get(ctx context.Context, path string) (*answer, error) {
+func (q Query) get(ctx context.Context, path string) (*queryResponse, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, q.Base+path, nil)
 	if err != nil {
 		return nil, err
@@ -93,24 +95,24 @@ func (q Query) get(ctx context.Context, path string) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close() // read only
+	defer resp.Body.Close() // The body is only read.
 	if resp.StatusCode == http.StatusNotFound {
-		return &answer{}, nil
+		return &queryResponse{}, nil
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("jaeger: %s: %s", path, resp.Status)
 	}
-	var a answer
+	var a queryResponse
 	return &a, json.NewDecoder(resp.Body).Decode(&a)
 }
 
-func (a *answer) spans(i int) []Span {
+func (a *queryResponse) spans(i int) []Span {
 	data := a.Data[i]
 	var all []Span
 	for _, s := range data.Spans {
 		p := data.Processes[s.ProcessID]
-		ptags := texts(p.Tags)
-		span := Span{ID: s.SpanID, Trace: s.TraceID, Name: s.OperationName, Start: s.StartTime, Duration: s.Duration, Tags: texts(s.Tags), Warnings: s.Warnings,
+		ptags := tagsToMap(p.Tags)
+		span := Span{ID: s.SpanID, Trace: s.TraceID, Name: s.OperationName, Start: s.StartTime, Duration: s.Duration, Tags: tagsToMap(s.Tags), Warnings: s.Warnings,
 			Service: p.ServiceName, Node: ptags["multiraft.node"]}
 		span.Process = strings.Join([]string{p.ServiceName, ptags["service.instance.id"], span.Node}, " ")
 		for _, r := range s.References {
@@ -129,7 +131,7 @@ func (a *answer) spans(i int) []Span {
 	return all
 }
 
-func texts(tags []tag) map[string]string {
+func tagsToMap(tags []tag) map[string]string {
 	m := make(map[string]string, len(tags))
 	for _, t := range tags {
 		m[t.Key] = fmt.Sprint(t.Value)

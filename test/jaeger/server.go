@@ -13,18 +13,18 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// pollInterval is how often something is looked for again that takes its time.
+// pollInterval is the time between two readiness checks.
 const pollInterval = 50 * time.Millisecond
 
-// Server is a Jaeger process on loopback, with everything in memory.
+// Server is a Jaeger process on loopback, with in-memory storage.
 type Server struct {
 	Query
-	OTLP string // where spans are exported to
+	OTLP string // endpoint to which spans are exported
 	cmd  *exec.Cmd
-	done chan struct{} // closed when it has been waited for
+	done chan struct{} // closed when the process has exited
 }
 
-// Start starts the binary, on free ports, and waits until it answers. Its output goes to a file in dir.
+// Start starts Jaeger on free ports and waits until it is ready. Its output goes to a file in dir.
 func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	base, err := localcluster.FreePorts(7)
 	if err != nil {
@@ -35,7 +35,7 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the process has its own descriptor
+	defer log.Close() // The process has its own descriptor.
 	s := &Server{Query: Query{"http://" + port(0)}, OTLP: "http://" + port(1), done: make(chan struct{})}
 	s.cmd = exec.Command(binary, "--memory.max-traces", "20000",
 		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1), "--collector.otlp.http.host-port", port(2),
@@ -47,23 +47,23 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	}
 	go func() {
 		defer close(s.done)
-		_ = s.cmd.Wait() // it is killed
+		_ = s.cmd.Wait() // The error only reports the kill.
 	}()
-	if err := s.ready(ctx, port(6), port(1)); err != nil {
+	if err := s.waitReady(ctx, port(6), port(1)); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-// ready waits until the admin address says so and the collector takes connections.
-func (s *Server) ready(ctx context.Context, admin, otlp string) error {
-	look := time.NewTicker(pollInterval)
-	defer look.Stop()
+// waitReady waits until the admin endpoint returns 200 and the collector accepts connections.
+func (s *Server) waitReady(ctx context.Context, admin, otlp string) error {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
 	for {
 		if resp, err := http.Get("http://" + admin + "/"); err == nil {
 			ok := resp.StatusCode == http.StatusOK
-			resp.Body.Close() // nothing is read from it
+			resp.Body.Close() // Only the status matters.
 			if ok {
 				conn, err := net.Dial("tcp", otlp)
 				if err == nil {
@@ -72,7 +72,7 @@ func (s *Server) ready(ctx context.Context, admin, otlp string) error {
 			}
 		}
 		select {
-		case <-look.C:
+		case <-tick.C:
 		case <-s.done:
 			return fmt.Errorf("jaeger has ended: %v; see its log", s.cmd.ProcessState)
 		case <-ctx.Done():
@@ -81,8 +81,8 @@ func (s *Server) ready(ctx context.Context, admin, otlp string) error {
 	}
 }
 
-// Close kills the process and waits for its end.
+// Close kills the process and waits for its exit.
 func (s *Server) Close() {
-	_ = s.cmd.Process.Kill() // it may have ended
+	_ = s.cmd.Process.Kill() // It may have exited already.
 	<-s.done
 }
