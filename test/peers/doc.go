@@ -1,15 +1,18 @@
-// Command peers compares multiraftd with what its users would take instead: NATS JetStream, etcd, dragonboat and Apache Kafka. For each
-// workload it runs every system once per round, in an order that moves on, each time as three new server processes with
-// new data on this machine, under the same clients, windows, sizes and turns of partitions (cmd/mrbench/load), through the
-// system's own Go client. At the end stand the medians, the ratio of multiraftd to each system over the pairs of the
-// rounds with its 95 % interval, and what each system promises when it acknowledges, with its settings.
+// Command peers benchmarks multiraftd against NATS JetStream, etcd, dragonboat and Apache Kafka.
+// For each workload it runs every system once per round, in rotating order. Each run starts three
+// new servers with empty data on this machine. All systems get the same clients, windows, record
+// sizes and partition order (cmd/mrbench/load), through their own Go client. The output has the
+// medians, the paired ratio of multiraftd to each system with its 95% confidence interval, and each
+// system's settings and durability guarantee.
 //
 //	bin/compare -rounds 1 -duration 2s -workloads 16B -systems multiraftd,nats-always
 //
-// `make compare-kafka` compares it with Apache Kafka, by Kafka's protocol and through one client for both. There the table also
-// has what the servers took of processors and memory, and how fast everything was read back.
+// `make compare-kafka` compares multiraftd with Apache Kafka over the Kafka protocol, using the
+// same client for both. Its table also shows the servers' CPU and memory use, and the read
+// throughput.
 //
-// `make compare` builds what it needs; the other systems are modules of their own below test/tools/peers, none of them a
-// dependency of multiraftd's. Servers, clients and disks share the machine: the ratios say how the systems compare here,
-// not what each can do elsewhere. It judges nothing.
+// `make compare` builds what it needs. The other systems are separate modules under
+// test/tools/peers, so multiraftd does not depend on them. Servers and clients share one machine,
+// so the ratios do not predict results on other hardware. The command has no pass or fail
+// thresholds.
 package main

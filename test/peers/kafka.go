@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	overKafka = "kafkaload" // drives Apache Kafka and multiraftd alike
-	readyMax  = "3m"        // Java takes a minute to start where others use the processors too
+	kafkaLoadProgram = "kafkaload" // load generator for both Apache Kafka and multiraftd
+	readyTimeout     = "3m"        // Java can take a minute to start on a busy machine
 )
 
-// serving has servers for Kafka's clients, on the addresses of s, while it runs then with their processes.
-type serving func(ctx context.Context, bin string, s *servers, then func(pids []int) error) error
+// serveFunc starts Kafka-protocol servers on the addresses of s, and calls then with their PIDs.
+type serveFunc func(ctx context.Context, bin string, s *servers, then func(pids []int) error) error
 
-// loaded puts a load on servers.
-func loaded(serve serving) func(context.Context, load) (trial.Figures, error) {
+// kafkaRunner returns a system's run function, which starts servers with serve and measures them.
+func kafkaRunner(serve serveFunc) func(context.Context, load) (trial.Figures, error) {
 	return func(ctx context.Context, l load) (trial.Figures, error) {
 		return withServers(func(s *servers) (f trial.Figures, err error) {
 			err = serve(ctx, l.bin, s, func(pids []int) error {
@@ -34,8 +34,8 @@ func loaded(serve serving) func(context.Context, load) (trial.Figures, error) {
 	}
 }
 
-// multiraftdOverKafka is multiraftd with an address for Kafka's clients.
-func multiraftdOverKafka(ctx context.Context, bin string, s *servers, then func(pids []int) error) error {
+// serveMultiraftd is the serveFunc for multiraftd with Kafka listeners.
+func serveMultiraftd(ctx context.Context, bin string, s *servers, then func(pids []int) error) error {
 	config := localcluster.Config{Bin: bin, Dir: s.dir, NodeFlags: make(map[int][]string)}
 	for i, addr := range s.clients {
 		config.NodeFlags[i+1] = []string{"--kafka-addr", addr}
@@ -45,16 +45,17 @@ func multiraftdOverKafka(ctx context.Context, bin string, s *servers, then func(
 	})
 }
 
-// kafka is Apache Kafka with settings in addition to those that a cluster of three needs.
-func kafka(settings ...string) serving {
+// serveKafka returns the serveFunc for Apache Kafka. settings are added to those that a three-node
+// cluster needs.
+func serveKafka(settings ...string) serveFunc {
 	return func(ctx context.Context, bin string, s *servers, then func(pids []int) error) error {
-		k := apachekafka.Servers{Lib: load{bin: bin}.peer(kafkaServer), Dir: s.dir, Data: s.dir, Brokers: s.clients, Controllers: s.peers, Settings: settings}
+		k := apachekafka.Servers{Lib: load{bin: bin}.programPath(kafkaJarDir), Dir: s.dir, Data: s.dir, Brokers: s.clients, Controllers: s.peers, Settings: settings}
 		if err := k.Format(ctx); err != nil {
 			return err
 		}
 		var pids []int
 		for i := range serverCount {
-			p, err := k.Start(i, s.log(i))
+			p, err := k.Start(i, s.logFile(i))
 			if err != nil {
 				return err
 			}
@@ -65,14 +66,14 @@ func kafka(settings ...string) serving {
 	}
 }
 
-// loadOverKafka warms servers up, puts the load on them, and reads all that was stored.
+// loadOverKafka warms up the servers, runs the load, and reads everything back.
 func (s *servers) loadOverKafka(ctx context.Context, l load, pids []int) (trial.Figures, error) {
 	addrs := strings.Join(s.clients, ",")
-	flags := []string{"-addr", addrs, "-timeout", readyMax}
+	flags := []string{"-addr", addrs, "-timeout", readyTimeout}
 	if l.warmup > 0 {
 		warmup := l
 		warmup.duration = l.warmup
-		if _, err := s.load(ctx, warmup, overKafka, flags...); err != nil {
+		if _, err := s.load(ctx, warmup, kafkaLoadProgram, flags...); err != nil {
 			return trial.Figures{}, err
 		}
 	}
@@ -80,7 +81,7 @@ func (s *servers) loadOverKafka(ctx context.Context, l load, pids []int) (trial.
 	if err != nil {
 		return trial.Figures{}, err
 	}
-	f, err := s.load(ctx, l, overKafka, flags...)
+	f, err := s.load(ctx, l, kafkaLoadProgram, flags...)
 	if err != nil {
 		return trial.Figures{}, err
 	}
@@ -89,13 +90,13 @@ func (s *servers) loadOverKafka(ctx context.Context, l load, pids []int) (trial.
 		return trial.Figures{}, err
 	}
 	f.MemoryMB, f.CPUMicros = after.Memory/1e6, float64((after.CPU-before.CPU).Microseconds())/float64(f.Records)
-	f.ReadMBPerS, err = readBack(exec.CommandContext(ctx, l.peer(overKafka), "read", "-addr", addrs))
+	f.ReadMBPerS, err = readBack(exec.CommandContext(ctx, l.programPath(kafkaLoadProgram), "read", "-addr", addrs))
 	return f, err
 }
 
-// readBack runs a reading kafkaload.
+// readBack runs a `kafkaload read` command and returns its throughput.
 func readBack(cmd *exec.Cmd) (mbPerS float64, err error) {
-	said, err := cmd.Output()
+	output, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return 0, fmt.Errorf("reading back: %w: %s", err, exit.Stderr)
 	}
@@ -107,6 +108,6 @@ func readBack(cmd *exec.Cmd) (mbPerS float64, err error) {
 			MBPerS float64 `json:"mb_per_s"`
 		}
 	}
-	err = json.Unmarshal(said, &report)
+	err = json.Unmarshal(output, &report)
 	return report.Read.MBPerS, err
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	bin       string
 	rounds    int
@@ -25,11 +25,11 @@ type options struct {
 	warmup    time.Duration
 	workloads []workload
 	systems   []system
-	restarts  int // members of a group that are restarted, instead of workloads; 0 = workloads
+	restarts  int // if positive, restart a consumer group of this size instead of running workloads
 }
 
 func main() {
-	o, err := parse(os.Args[1:])
+	o, err := parseFlags(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
@@ -48,7 +48,7 @@ func main() {
 	}
 }
 
-func parse(args []string) (options, error) {
+func parseFlags(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench, and with the other systems in peers/")
@@ -56,8 +56,8 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.duration, "duration", 3*time.Second, "how long to append, each time")
 	f.DurationVar(&o.warmup, "warmup", 20*time.Second, "how long the same load runs before, uncounted, on systems that are reached by Kafka's protocol: Java compiles as it runs")
 	f.IntVar(&o.restarts, "restarts", 0, "instead of workloads: restart so many consumers of a group one after the other, here and on Apache Kafka")
-	workloadNames := f.String("workloads", names(workloads), "which workloads; also "+names(kafkaWorkloads))
-	systemNames := f.String("systems", names(systems), "which systems; also "+names(kafkaSystems)+". The others are compared with the first")
+	workloadNames := f.String("workloads", joinNames(workloads), "which workloads; also "+joinNames(kafkaWorkloads))
+	systemNames := f.String("systems", joinNames(systems), "which systems; also "+joinNames(kafkaSystems)+". The others are compared with the first")
 	if err := f.Parse(args); err != nil {
 		return options{}, err
 	}
@@ -65,41 +65,41 @@ func parse(args []string) (options, error) {
 		return options{}, fmt.Errorf("want -rounds 1 and a positive -duration at least, not %d and %v", o.rounds, o.duration)
 	}
 	var errs [2]error
-	o.workloads, errs[0] = choose(slices.Concat(workloads, kafkaWorkloads), *workloadNames)
-	o.systems, errs[1] = choose(slices.Concat(systems, kafkaSystems), *systemNames)
+	o.workloads, errs[0] = selectByName(slices.Concat(workloads, kafkaWorkloads), *workloadNames)
+	o.systems, errs[1] = selectByName(slices.Concat(systems, kafkaSystems), *systemNames)
 	return o, errors.Join(errs[:]...)
 }
 
 // named is a workload or a system.
-type named interface{ called() string }
+type named interface{ displayName() string }
 
-func names[T named](all []T) string {
+func joinNames[T named](all []T) string {
 	list := make([]string, len(all))
 	for i, one := range all {
-		list[i] = one.called()
+		list[i] = one.displayName()
 	}
 	return strings.Join(list, ",")
 }
 
-// choose finds those with names in a list, in the list's order.
-func choose[T named](all []T, list string) (chosen []T, err error) {
+// selectByName returns the elements named in a comma-separated list, in the list's order.
+func selectByName[T named](all []T, list string) (chosen []T, err error) {
 	for name := range strings.SplitSeq(list, ",") {
-		i := slices.IndexFunc(all, func(one T) bool { return one.called() == name })
+		i := slices.IndexFunc(all, func(one T) bool { return one.displayName() == name })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no %q; there are %s", name, names(all))
+			return nil, fmt.Errorf("there is no %q; there are %s", name, joinNames(all))
 		}
 		chosen = append(chosen, all[i])
 	}
 	return chosen, nil
 }
 
-// errFailed: some runs have no figures. Why was told when it happened.
-var errFailed = errors.New("some runs failed; the tables say how many")
+// errRunsFailed has no details, because each failure was printed when it happened.
+var errRunsFailed = errors.New("some runs failed; the tables say how many")
 
-// compare runs all workloads and prints a table for each, then the notes on the systems. A run that fails is told and
-// counted, and the rest goes on.
+// compare runs all workloads and prints a table for each, followed by notes on the systems. A
+// failed run is reported and counted, and the other runs continue.
 func compare(ctx context.Context, o options, out, progress io.Writer) error {
-	versions, err := readVersions(filepath.Join(o.bin, peersFolder), o.systems)
+	versions, err := readVersions(filepath.Join(o.bin, peersDir), o.systems)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func compare(ctx context.Context, o options, out, progress io.Writer) error {
 			}
 			t.rows[at].add(f, err)
 			failed = failed || err != nil
-			fmt.Fprintf(progress, "%4.0f s  %s, round %d: %s: %s\n", time.Since(begun).Seconds(), w.name, round+1, s.name, outcome(f, err))
+			fmt.Fprintf(progress, "%4.0f s  %s, round %d: %s: %s\n", time.Since(begun).Seconds(), w.name, round+1, s.name, formatOutcome(f, err))
 			return nil
 		})
 		if err != nil {
@@ -125,12 +125,12 @@ func compare(ctx context.Context, o options, out, progress io.Writer) error {
 	}
 	printNotes(out, o.systems, versions)
 	if failed {
-		return errFailed
+		return errRunsFailed
 	}
 	return nil
 }
 
-func outcome(f trial.Figures, err error) string {
+func formatOutcome(f trial.Figures, err error) string {
 	if err != nil {
 		return "failed: " + err.Error()
 	}

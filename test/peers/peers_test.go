@@ -13,22 +13,22 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-func TestTheFlagsChooseWorkloadsAndSystems(t *testing.T) {
-	o, err := parse([]string{"-workloads", "one,16B", "-systems", "etcd,multiraftd", "-rounds", "2", "-duration", "1s"})
-	if err != nil || names(o.workloads) != "one,16B" || names(o.systems) != "etcd,multiraftd" || o.rounds != 2 || o.duration != time.Second {
+func TestFlagsSelectWorkloadsAndSystems(t *testing.T) {
+	o, err := parseFlags([]string{"-workloads", "one,16B", "-systems", "etcd,multiraftd", "-rounds", "2", "-duration", "1s"})
+	if err != nil || joinNames(o.workloads) != "one,16B" || joinNames(o.systems) != "etcd,multiraftd" || o.rounds != 2 || o.duration != time.Second {
 		t.Errorf("%+v, %v", o, err)
 	}
-	if o, err = parse(nil); err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
+	if o, err = parseFlags(nil); err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
 		t.Errorf("without flags: %+v, %v", o, err)
 	}
 	for _, bad := range []string{"-workloads=all", "-systems=", "-rounds=0", "-duration=0s", "-duration=fast"} {
-		if _, err := parse([]string{bad}); err == nil {
+		if _, err := parseFlags([]string{bad}); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
 	}
 }
 
-func TestEverySystemGetsTheSameLoadUnlessItsNotesSayWhatElse(t *testing.T) {
+func TestSystemsGetSameLoadUnlessNoted(t *testing.T) {
 	o := options{bin: "bin", duration: time.Second}
 	for _, w := range workloads {
 		for _, s := range systems {
@@ -46,14 +46,14 @@ func TestEverySystemGetsTheSameLoadUnlessItsNotesSayWhatElse(t *testing.T) {
 	}
 }
 
-func TestALoadOfMultiraftdBatchesOrNot(t *testing.T) {
+func TestSendModeSetsBatchingFlags(t *testing.T) {
 	many, one := load{workload: workloads[0]}, load{workload: workloads[2]}
 	for _, c := range []struct {
-		mode mode
+		mode sendMode
 		load load
-		want string // of its own, after the flags of the topic
+		want string // the flags that follow the topic flags
 	}{
-		{stream, many, ""}, {single, many, "--batch-bytes 1 --linger 0"}, {unary, many, "--batch-bytes 1 --linger 0 --mode unary"}, {stream, one, "--linger 0"},
+		{modeStream, many, ""}, {modeSingle, many, "--batch-bytes 1 --linger 0"}, {modeUnary, many, "--batch-bytes 1 --linger 0 --mode unary"}, {modeStream, one, "--linger 0"},
 	} {
 		got := c.mode.flags(c.load)
 		if own := strings.Join(got[slices.Index(got, "3")+1:], " "); own != c.want {
@@ -62,7 +62,7 @@ func TestALoadOfMultiraftdBatchesOrNot(t *testing.T) {
 	}
 }
 
-func TestNATSIsToldToFsyncOrLeftToItsDefault(t *testing.T) {
+func TestNATSConfigSyncInterval(t *testing.T) {
 	s := &servers{dir: "/d", clients: []string{"c1", "c2", "c3"}, peers: []string{"p1", "p2", "p3"}}
 	always, left := natsConfig(s, 1, "always"), natsConfig(s, 1, "")
 	for _, line := range []string{"server_name: server2\n", `listen: "c2"`, `listen: "p2"`, `routes: ["nats-route://p1", "nats-route://p2", "nats-route://p3"]`, `store_dir: "/d/data2"`} {
@@ -75,9 +75,9 @@ func TestNATSIsToldToFsyncOrLeftToItsDefault(t *testing.T) {
 	}
 }
 
-func TestATableHasTheColumnsForWhichThereAreFigures(t *testing.T) {
-	x := newTable(workloads[0], []system{{name: "ours", fsync: majority}})
-	f := figures(100, 1)
+func TestTableOmitsEmptyColumns(t *testing.T) {
+	x := newTable(workloads[0], []system{{name: "ours", fsync: fsyncMajority}})
+	f := newResult(100, 1)
 	f.MemoryMB = 64
 	x.rows[0].add(f, nil)
 	var out strings.Builder
@@ -87,22 +87,22 @@ func TestATableHasTheColumnsForWhichThereAreFigures(t *testing.T) {
 	}
 }
 
-func figures(rate, p50 float64) trial.Figures {
+func newResult(rate, p50 float64) trial.Figures {
 	f := trial.Figures{RecordsPerS: rate, MBPerS: rate / 1e6}
 	f.Latency.P50, f.Latency.P99 = p50, 2*p50
 	return f
 }
 
-func TestATableHasMediansAndRatiosOfTheRoundsInWhichBothHaveFigures(t *testing.T) {
-	x := newTable(workloads[0], []system{{name: "ours", fsync: majority}, {name: "theirs", fsync: notYet}, {name: "broken", fsync: majority}})
+func TestTableIgnoresFailedRounds(t *testing.T) {
+	x := newTable(workloads[0], []system{{name: "ours", fsync: fsyncMajority}, {name: "theirs", fsync: fsyncNone}, {name: "broken", fsync: fsyncMajority}})
 	failed := errors.New("failed")
-	for round, f := range []trial.Figures{figures(100, 1), figures(200, 2), figures(900, 30)} {
+	for round, f := range []trial.Figures{newResult(100, 1), newResult(200, 2), newResult(900, 30)} {
 		x.rows[0].add(f, nil)
 		var err error
 		if round == 1 {
 			err = failed
 		}
-		x.rows[1].add(figures(f.RecordsPerS/4, 1000), err)
+		x.rows[1].add(newResult(f.RecordsPerS/4, 1000), err)
 		x.rows[2].add(trial.Figures{}, failed)
 	}
 	var out strings.Builder
@@ -120,7 +120,7 @@ func TestATableHasMediansAndRatiosOfTheRoundsInWhichBothHaveFigures(t *testing.T
 	}
 }
 
-func TestAWorkloadWithNothingToBatchLeavesOutThoseWhoDoNot(t *testing.T) {
+func TestTableSkipsUnbatchedAtWindowOne(t *testing.T) {
 	for _, w := range workloads {
 		there := slices.ContainsFunc(newTable(w, systems).rows, func(r *row) bool { return r.system.name == "multiraftd-single" })
 		if there != (w.window > 1) {
@@ -129,34 +129,35 @@ func TestAWorkloadWithNothingToBatchLeavesOutThoseWhoDoNot(t *testing.T) {
 	}
 }
 
-func TestARunThatFailsIsCountedAndTheRestGoesOn(t *testing.T) {
+func TestCompareContinuesAfterFailedRun(t *testing.T) {
 	turn := 0
-	broken := system{name: "broken", fsync: majority, run: func(context.Context, load) (trial.Figures, error) { return trial.Figures{}, errors.New("no disk") }}
-	works := system{name: "works", fsync: majority, run: func(context.Context, load) (trial.Figures, error) {
+	broken := system{name: "broken", fsync: fsyncMajority, run: func(context.Context, load) (trial.Figures, error) { return trial.Figures{}, errors.New("no disk") }}
+	works := system{name: "works", fsync: fsyncMajority, run: func(context.Context, load) (trial.Figures, error) {
 		turn++
-		return figures(100, 1), nil
+		return newResult(100, 1), nil
 	}}
 	var out, progress strings.Builder
 	err := compare(t.Context(), options{rounds: 2, workloads: workloads[:1], systems: []system{works, broken}}, &out, &progress)
-	if !errors.Is(err, errFailed) || turn != 2 || !strings.Contains(out.String(), "| broken (2 of 2 runs failed) |") || !strings.Contains(progress.String(), "broken: failed: no disk") {
+	if !errors.Is(err, errRunsFailed) || turn != 2 || !strings.Contains(out.String(), "| broken (2 of 2 runs failed) |") || !strings.Contains(progress.String(), "broken: failed: no disk") {
 		t.Errorf("%v after %d turns\n%s\n%s", err, turn, &out, &progress)
 	}
 }
 
-func TestASystemThatWasNotBuiltIsNamed(t *testing.T) {
+func TestCompareReportsMissingBinaries(t *testing.T) {
 	err := compare(t.Context(), options{bin: t.TempDir(), rounds: 1, workloads: workloads, systems: systems}, io.Discard, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "make compare") {
 		t.Error(err)
 	}
 }
 
-// One real run of two systems, each as three processes: make test-compare builds them.
-func TestThreeProcessesOfEachAcknowledgeWhatTheirClientsAppend(t *testing.T) {
+// This runs real three-process clusters of multiraftd, NATS and Kafka, which `make test-compare`
+// builds.
+func TestCompareRunsRealSystems(t *testing.T) {
 	bin := os.Getenv("COMPARE_TEST_BIN")
 	if bin == "" {
 		t.Skip("make test-compare builds the systems, and says where they are")
 	}
-	chosen, err := choose(systems, "multiraftd,multiraftd-single,multiraftd-unary,nats-always,nats-default")
+	chosen, err := selectByName(systems, "multiraftd,multiraftd-single,multiraftd-unary,nats-always,nats-default")
 	chosen = append(chosen, kafkaSystems...)
 	if err != nil {
 		t.Fatal(err)

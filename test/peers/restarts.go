@@ -19,18 +19,20 @@ const (
 	partitionsPerMember = 2
 )
 
-// A group of consumers is restarted like a program that is updated: one member after the other, while records come in.
+// This file compares rolling restarts of a consumer group: the members restart one by one, as in a
+// deployment, while records are produced.
 
-// restartServers are compared by make compare-restarts.
+// restartServers lists the systems that `make compare-restarts` compares.
 var restartServers = []struct {
 	name  string
-	serve serving
+	serve serveFunc
 }{
-	{"multiraftd", multiraftdOverKafka},
-	{"Kafka as installed", kafka("min.insync.replicas=2")},
+	{"multiraftd", serveMultiraftd},
+	{"Kafka as installed", serveKafka("min.insync.replicas=2")},
 }
 
-// restartProtocols are how the members agree on who reads what. All are franz-go's, otherwise with its defaults.
+// restartProtocols lists the rebalance protocols. All use franz-go, with otherwise default
+// settings.
 var restartProtocols = []struct {
 	name  string
 	flags []string
@@ -40,8 +42,8 @@ var restartProtocols = []struct {
 	{"assigned by the servers (KIP-848)", []string{"-served"}},
 }
 
-// restarted is what kafkarestarts prints.
-type restarted struct {
+// restartResult is the output of kafkarestarts.
+type restartResult struct {
 	FirstMS   float64 `json:"first_record_ms"`
 	RestartS  float64 `json:"restart_s"`
 	DelayP50  float64 `json:"delay_p50_ms"`
@@ -50,14 +52,14 @@ type restarted struct {
 	ReadTwice float64 `json:"read_twice"`
 }
 
-// restartRow is one protocol on one system.
+// restartRow holds the results of one protocol on one system.
 type restartRow struct {
 	protocol, server int
-	figures          []restarted
+	results          []restartResult
 	failed           int
 }
 
-// compareRestarts restarts groups on all systems, which take turns, and prints a table.
+// compareRestarts measures a rolling restart for each protocol and system, and prints a table.
 func compareRestarts(ctx context.Context, o options, out, progress io.Writer) error {
 	var rows []restartRow
 	for protocol := range restartProtocols {
@@ -68,7 +70,7 @@ func compareRestarts(ctx context.Context, o options, out, progress io.Writer) er
 	begun, failed := time.Now(), false
 	err := trial.Rounds(o.rounds, len(rows), func(round, at int) error {
 		r := &rows[at]
-		f, err := restart(ctx, o, *r)
+		f, err := measureRestart(ctx, o, *r)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -82,32 +84,32 @@ func compareRestarts(ctx context.Context, o options, out, progress io.Writer) er
 	}
 	printRestarts(out, o, rows)
 	if failed {
-		return errFailed
+		return errRunsFailed
 	}
 	return nil
 }
 
-func (r *restartRow) add(f restarted, err error) {
+func (r *restartRow) add(f restartResult, err error) {
 	if err != nil {
 		r.failed++
 		return
 	}
-	r.figures = append(r.figures, f)
+	r.results = append(r.results, f)
 }
 
-func restart(ctx context.Context, o options, r restartRow) (restarted, error) {
-	return withServers(func(s *servers) (f restarted, err error) {
+func measureRestart(ctx context.Context, o options, r restartRow) (restartResult, error) {
+	return withServers(func(s *servers) (f restartResult, err error) {
 		err = restartServers[r.server].serve(ctx, o.bin, s, func([]int) error {
 			flags := append([]string{"-addr", strings.Join(s.clients, ","), "-members", fmt.Sprint(o.restarts), "-partitions", fmt.Sprint(partitionsPerMember * o.restarts)},
 				restartProtocols[r.protocol].flags...)
-			said, err := exec.CommandContext(ctx, load{bin: o.bin}.peer(restartsProgram), flags...).Output()
+			output, err := exec.CommandContext(ctx, load{bin: o.bin}.programPath(restartsProgram), flags...).Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				return fmt.Errorf("%w: %s", err, exit.Stderr)
 			}
 			if err != nil {
 				return err
 			}
-			return json.Unmarshal(said, &f)
+			return json.Unmarshal(output, &f)
 		})
 		return f, err
 	})
@@ -118,20 +120,20 @@ func printRestarts(out io.Writer, o options, rows []restartRow) {
 	fmt.Fprintln(out, "| Members | System | first record after, ms | all restarted after, s | records read late by, ms: p50 / p99 / most | read twice |")
 	fmt.Fprintln(out, "|---|---|---|---|---|---|")
 	for _, r := range rows {
-		of := func(get func(restarted) float64) string {
-			if len(r.figures) == 0 {
+		of := func(get func(restartResult) float64) string {
+			if len(r.results) == 0 {
 				return "-"
 			}
 			var all []float64
-			for _, f := range r.figures {
+			for _, f := range r.results {
 				all = append(all, get(f))
 			}
 			slices.Sort(all)
 			return trial.Digits(all[len(all)/2])
 		}
 		fmt.Fprintf(out, "| %s | %s | %s | %s | %s / %s / %s | %s |\n", restartProtocols[r.protocol].name, restartServers[r.server].name,
-			of(func(f restarted) float64 { return f.FirstMS }), of(func(f restarted) float64 { return f.RestartS }),
-			of(func(f restarted) float64 { return f.DelayP50 }), of(func(f restarted) float64 { return f.DelayP99 }),
-			of(func(f restarted) float64 { return f.DelayMax }), of(func(f restarted) float64 { return f.ReadTwice }))
+			of(func(f restartResult) float64 { return f.FirstMS }), of(func(f restartResult) float64 { return f.RestartS }),
+			of(func(f restartResult) float64 { return f.DelayP50 }), of(func(f restartResult) float64 { return f.DelayP99 }),
+			of(func(f restartResult) float64 { return f.DelayMax }), of(func(f restartResult) float64 { return f.ReadTwice }))
 	}
 }

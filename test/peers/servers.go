@@ -15,24 +15,26 @@ import (
 
 const serverCount = 3
 
-// servers are the processes of another system, with a folder for their data and two loopback addresses for each.
+// servers holds the processes of a compared system, their data directory, and two loopback
+// addresses for each.
 type servers struct {
 	dir       string
-	clients   []string // where each takes clients
-	peers     []string // where each takes the others
+	clients   []string // client listener addresses
+	peers     []string // peer listener addresses
 	processes []*localcluster.Process
 }
 
-// withServers gives f a new folder and addresses, and ends what it has started.
-func withServers[T any](f func(*servers) (T, error)) (figures T, err error) {
+// withServers calls f with a new directory and free addresses, and then kills the servers that f
+// started.
+func withServers[T any](f func(*servers) (T, error)) (result T, err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-peers-")
 	if err != nil {
-		return figures, err
+		return result, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	base, err := localcluster.FreePorts(2 * serverCount)
 	if err != nil {
-		return figures, err
+		return result, err
 	}
 	s := &servers{dir: dir}
 	for i := range serverCount {
@@ -45,7 +47,7 @@ func withServers[T any](f func(*servers) (T, error)) (figures T, err error) {
 
 // start starts the next server.
 func (s *servers) start(program string, args ...string) error {
-	p, err := localcluster.Launch(exec.Command(program, args...), s.log(len(s.processes)))
+	p, err := localcluster.Launch(exec.Command(program, args...), s.logFile(len(s.processes)))
 	if err != nil {
 		return err
 	}
@@ -53,16 +55,19 @@ func (s *servers) start(program string, args ...string) error {
 	return nil
 }
 
-func (s *servers) log(i int) string { return filepath.Join(s.dir, fmt.Sprintf("server%d.log", i+1)) }
+func (s *servers) logFile(i int) string {
+	return filepath.Join(s.dir, fmt.Sprintf("server%d.log", i+1))
+}
 
-func (s *servers) data(i int) string { return filepath.Join(s.dir, fmt.Sprintf("data%d", i+1)) }
+func (s *servers) dataDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("data%d", i+1)) }
 
-// load runs a load program against the servers. That one of them has ended meanwhile is an error, with the end of its log.
+// load runs a load generator against the servers. If a server has exited, the error includes the
+// end of its log.
 func (s *servers) load(ctx context.Context, l load, program string, args ...string) (trial.Figures, error) {
-	f, err := trial.Load(exec.CommandContext(ctx, l.peer(program), append(l.flags("-"), args...)...))
+	f, err := trial.Load(exec.CommandContext(ctx, l.programPath(program), append(l.flags("-"), args...)...))
 	for i, p := range s.processes {
 		if !p.Running() {
-			err = errors.Join(err, fmt.Errorf("server %d has ended by itself; the end of its log:\n%s", i+1, localcluster.Tail(s.log(i))))
+			err = errors.Join(err, fmt.Errorf("server %d has ended by itself; the end of its log:\n%s", i+1, localcluster.Tail(s.logFile(i))))
 		}
 	}
 	return f, err
@@ -79,8 +84,9 @@ func (s *servers) close() error {
 	return errors.Join(errs...)
 }
 
-// nats runs NATS servers with JetStream. sync is its sync_interval; empty = its default.
-func nats(sync string) func(context.Context, load) (trial.Figures, error) {
+// natsRunner returns the run function for NATS JetStream. sync is its sync_interval, or empty for
+// the default.
+func natsRunner(sync string) func(context.Context, load) (trial.Figures, error) {
 	return func(ctx context.Context, l load) (trial.Figures, error) {
 		return withServers(func(s *servers) (trial.Figures, error) {
 			for i := range serverCount {
@@ -88,7 +94,7 @@ func nats(sync string) func(context.Context, load) (trial.Figures, error) {
 				if err := os.WriteFile(file, []byte(natsConfig(s, i, sync)), 0o644); err != nil {
 					return trial.Figures{}, err
 				}
-				if err := s.start(l.peer("nats-server"), "--config", file); err != nil {
+				if err := s.start(l.programPath("nats-server"), "--config", file); err != nil {
 					return trial.Figures{}, err
 				}
 			}
@@ -111,13 +117,13 @@ cluster {
 jetstream {
   store_dir: %q%s
 }
-`, i+1, s.clients[i], s.peers[i], strings.Join(s.peers, `", "nats-route://`), s.data(i), sync)
+`, i+1, s.clients[i], s.peers[i], strings.Join(s.peers, `", "nats-route://`), s.dataDir(i), sync)
 }
 
-func etcd(ctx context.Context, l load) (trial.Figures, error) {
+func runEtcd(ctx context.Context, l load) (trial.Figures, error) {
 	return withServers(func(s *servers) (trial.Figures, error) {
 		for i := range serverCount {
-			if err := s.start(l.peer("etcd"), etcdFlags(s, i)...); err != nil {
+			if err := s.start(l.programPath("etcd"), etcdFlags(s, i)...); err != nil {
 				return trial.Figures{}, err
 			}
 		}
@@ -131,15 +137,16 @@ func etcdFlags(s *servers, i int) []string {
 		members[j] = fmt.Sprintf("server%d=http://%s", j+1, addr)
 	}
 	client, peer := "http://"+s.clients[i], "http://"+s.peers[i]
-	return []string{"--name", fmt.Sprintf("server%d", i+1), "--data-dir", s.data(i),
+	return []string{"--name", fmt.Sprintf("server%d", i+1), "--data-dir", s.dataDir(i),
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 		"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
 		"--quota-backend-bytes", fmt.Sprint(8 << 30), "--log-level", "warn"}
 }
 
-// dragonboat runs in the process of its load.
-func dragonboat(ctx context.Context, l load) (trial.Figures, error) {
+// runDragonboat starts no servers, because dragonboat is a library that runs inside its load
+// generator.
+func runDragonboat(ctx context.Context, l load) (trial.Figures, error) {
 	return withServers(func(s *servers) (trial.Figures, error) {
 		return s.load(ctx, l, "dragonboatload", "-addr", strings.Join(s.peers, ","), "-dir", s.dir)
 	})

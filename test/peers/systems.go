@@ -9,35 +9,37 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// callersMax is how many calls of one record each are in flight at most, for systems that answer record by record: etcd
-// refuses more than 5,000 that are committed and not applied.
+// callersMax limits the calls in flight for systems that take one record per call. etcd rejects
+// requests when more than 5,000 entries are committed but not applied.
 const callersMax = 4096
 
-// system is one way to store records.
+// system is one product and configuration in the comparison.
 type system struct {
 	name string
-	// fsync is what the disks hold when a record is acknowledged.
+	// fsync describes which replicas have fsynced a record when it is acknowledged.
 	fsync string
-	// notes are the settings, how its client batches, and what else is to be known of its figures.
+	// notes describes the settings, the client's batching, and any caveats.
 	notes string
-	// adapt is what the system gets of a workload; nil = all of it. With not it is left out.
-	adapt func(workload) (adapted workload, not bool)
+	// adapt, if set, adjusts a workload to the system's limits, or skips the system for that
+	// workload.
+	adapt func(workload) (adapted workload, skip bool)
 	run   func(context.Context, load) (trial.Figures, error)
-	// programs of the others' folder that it needs, whose modules' versions are told; none = multiraftd's own.
+	// programs lists the binaries that the system needs from peersDir. Their module versions are
+	// printed with the results. It is empty for multiraftd's own binaries.
 	programs []string
 }
 
-func (s system) called() string { return s.name }
+func (s system) displayName() string { return s.name }
 
 // load is one run of a workload.
 type load struct {
 	workload
 	bin      string
 	duration time.Duration
-	warmup   time.Duration // before it, for systems that compile as they run
+	warmup   time.Duration // unmeasured load before the run, for JIT-compiled systems
 }
 
-// load returns what the system gets of a workload.
+// load returns the run parameters for a workload, adapted to the system.
 func (s system) load(o options, w workload) load {
 	if s.adapt != nil {
 		w, _ = s.adapt(w)
@@ -46,84 +48,85 @@ func (s system) load(o options, w workload) load {
 }
 
 const (
-	majority = "on a majority"
-	notYet   = "none yet"
-	inSync   = "on all in sync, 2 at least"
+	fsyncMajority = "on a majority"
+	fsyncNone     = "none yet"
+	fsyncInSync   = "on all in sync, 2 at least"
 )
 
 var systems = []system{
-	{name: "multiraftd", fsync: majority, run: multiraftd(stream),
+	{name: "multiraftd", fsync: fsyncMajority, run: multiraftdRunner(modeStream),
 		notes: "Default settings; mrbench, batches of the client up to 256 KiB with a linger of 2 ms; none with one record in flight."},
-	{name: "multiraftd-single", fsync: majority, run: multiraftd(single), adapt: notAlone,
+	{name: "multiraftd-single", fsync: fsyncMajority, run: multiraftdRunner(modeSingle), adapt: skipIfSingleRecord,
 		notes: "The same without batches of the client: every record is a batch of its own on the stream, as NATS's are. A client has 5 of them in flight per partition at most."},
-	{name: "multiraftd-unary", fsync: majority, run: multiraftd(unary), adapt: oneCallEach,
+	{name: "multiraftd-unary", fsync: fsyncMajority, run: multiraftdRunner(modeUnary), adapt: oneCallPerClient,
 		notes: "The same, every record in a unary call of its own, as etcd's are: at most 4,096 callers, one call at a time each."},
-	{name: "nats-always", fsync: majority, run: nats("always"), programs: natsPrograms,
+	{name: "nats-always", fsync: fsyncMajority, run: natsRunner("always"), programs: natsPrograms,
 		notes: "JetStream, a file stream with 3 replicas per partition, sync_interval: always, otherwise default; asynchronous publish, a connection per client. Its client has no batches."},
-	{name: "nats-default", fsync: notYet, run: nats(""), programs: natsPrograms,
+	{name: "nats-default", fsync: fsyncNone, run: natsRunner(""), programs: natsPrograms,
 		notes: "The same with the default sync_interval of 2 minutes: a majority has written the record and not fsynced it; power loss can take what was acknowledged."},
-	{name: "etcd", fsync: majority, run: etcd, adapt: asCallers, programs: []string{"etcd", "etcdload"},
+	{name: "etcd", fsync: fsyncMajority, run: runEtcd, adapt: limitCallers, programs: []string{"etcd", "etcdload"},
 		notes: "Default settings but for a quota of 8 GiB. One Raft group: partitions are prefixes of keys, a record is a Put of a new key. At most 4,096 concurrent calls; its client has no batches."},
-	{name: "dragonboat", fsync: majority, run: dragonboat, programs: []string{"dragonboatload"},
+	{name: "dragonboat", fsync: fsyncMajority, run: runDragonboat, programs: []string{"dragonboatload"},
 		notes: "Default log store. A library: three NodeHosts and the clients in one process, who propose at the leader without a connection; the state machine does nothing. Both are in its favour."},
 }
 
-// kafkaSystems are compared by make compare-kafka, all of them through the same client.
+// kafkaSystems lists the systems that `make compare-kafka` compares, all through the same client.
 var kafkaSystems = []system{
-	{name: "multiraftd-kafka", fsync: majority, run: loaded(multiraftdOverKafka), programs: []string{overKafka},
+	{name: "multiraftd-kafka", fsync: fsyncMajority, run: kafkaRunner(serveMultiraftd), programs: []string{kafkaLoadProgram},
 		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},
-	{name: "kafka-flush", fsync: inSync, run: loaded(kafka("min.insync.replicas=2", "log.flush.interval.messages=1")), programs: []string{overKafka, kafkaServer},
+	{name: "kafka-flush", fsync: fsyncInSync, run: kafkaRunner(serveKafka("min.insync.replicas=2", "log.flush.interval.messages=1")), programs: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "KRaft, three servers that are brokers and controllers, the heap and options of its scripts; an fsync per batch, of the log and its three indexes."},
-	{name: "kafka-default", fsync: notYet, run: loaded(kafka("min.insync.replicas=2")), programs: []string{overKafka, kafkaServer},
+	{name: "kafka-default", fsync: fsyncNone, run: kafkaRunner(serveKafka("min.insync.replicas=2")), programs: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "The same as it is installed: it leaves fsyncs to the operating system; power loss can take what was acknowledged."},
 }
 
 var natsPrograms = []string{"nats-server", "natsload"}
 
-// notAlone leaves a system out where there is nothing to batch.
-func notAlone(w workload) (workload, bool) { return w, w.window == 1 }
+// skipIfSingleRecord skips a system if only one record is in flight, because batching then makes no
+// difference.
+func skipIfSingleRecord(w workload) (workload, bool) { return w, w.window == 1 }
 
-func asCallers(w workload) (workload, bool) {
+func limitCallers(w workload) (workload, bool) {
 	w.window = min(w.window, callersMax)
 	return w, false
 }
 
-func oneCallEach(w workload) (workload, bool) {
-	w, _ = asCallers(w)
+func oneCallPerClient(w workload) (workload, bool) {
+	w, _ = limitCallers(w)
 	w.clients = w.window
 	return w, false
 }
 
-// mode says how mrbench sends.
-type mode int
+// sendMode selects how mrbench sends records.
+type sendMode int
 
 const (
-	stream mode = iota
-	single      // a record per batch
-	unary       // a record per batch and call
+	modeStream sendMode = iota
+	modeSingle          // one record per batch
+	modeUnary           // one record per unary call
 )
 
-func multiraftd(m mode) func(context.Context, load) (trial.Figures, error) {
+func multiraftdRunner(m sendMode) func(context.Context, load) (trial.Figures, error) {
 	return func(ctx context.Context, l load) (trial.Figures, error) {
 		return trial.Multiraftd(ctx, trial.Config{Bin: l.bin, LoadBin: l.bin, Load: append(l.flags("--"), m.flags(l)...)})
 	}
 }
 
-func (m mode) flags(l load) []string {
+func (m sendMode) flags(l load) []string {
 	f := []string{"--topic", "compare", "--create", "--replicas", fmt.Sprint(replicas)}
-	if m != stream {
+	if m != modeStream {
 		f = append(f, "--batch-bytes", "1")
 	}
-	if m != stream || l.window == 1 {
+	if m != modeStream || l.window == 1 {
 		f = append(f, "--linger", "0")
 	}
-	if m == unary {
+	if m == modeUnary {
 		f = append(f, "--mode", "unary")
 	}
 	return f
 }
 
-// flags are those that mrbench and the load programs of the others have in common.
+// flags returns the flags that mrbench and the other load generators share.
 func (l load) flags(dashes string) []string {
 	var f []string
 	for _, one := range []struct {
@@ -135,7 +138,7 @@ func (l load) flags(dashes string) []string {
 	return f
 }
 
-// peersFolder of bin/ holds the other systems and their load programs.
-const peersFolder = "peers"
+// peersDir is the subdirectory of bin/ with the other systems and their load generators.
+const peersDir = "peers"
 
-func (l load) peer(program string) string { return filepath.Join(l.bin, peersFolder, program) }
+func (l load) programPath(program string) string { return filepath.Join(l.bin, peersDir, program) }

@@ -11,8 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// table is what came out under one workload. Its rows are the systems that take it; the first is what the others are
-// compared with.
+// table holds the results of one workload, with one row per system. The first row is the baseline.
 type table struct {
 	workload workload
 	rows     []*row
@@ -20,23 +19,23 @@ type table struct {
 
 type row struct {
 	system  system
-	figures []*trial.Figures // by round; nil = the run failed
+	results []*trial.Figures // by round; nil if the run failed
 }
 
-// add notes what came of the next round.
+// add records the result of the next round.
 func (r *row) add(f trial.Figures, err error) {
 	if err != nil {
-		r.figures = append(r.figures, nil)
+		r.results = append(r.results, nil)
 		return
 	}
-	r.figures = append(r.figures, &f)
+	r.results = append(r.results, &f)
 }
 
 func newTable(w workload, systems []system) *table {
 	t := &table{workload: w}
 	for _, s := range systems {
 		if s.adapt != nil {
-			if _, not := s.adapt(w); not {
+			if _, skip := s.adapt(w); skip {
 				continue
 			}
 		}
@@ -45,9 +44,9 @@ func newTable(w workload, systems []system) *table {
 	return t
 }
 
-// column returns one figure of every round that did not fail.
+// column returns one statistic for every successful round.
 func (r *row) column(of func(*trial.Figures) float64) (values []float64) {
-	for _, f := range r.figures {
+	for _, f := range r.results {
 		if f != nil {
 			values = append(values, of(f))
 		}
@@ -55,11 +54,12 @@ func (r *row) column(of func(*trial.Figures) float64) (values []float64) {
 	return values
 }
 
-// ratio is of the records per second of base to those of r, over the rounds in which both have figures.
+// ratio formats the throughput of base divided by that of r, over the rounds in which both
+// succeeded.
 func (r *row) ratio(base *row) string {
 	var these, those []float64
-	for i, f := range r.figures {
-		if b := base.figures[i]; f != nil && b != nil {
+	for i, f := range r.results {
+		if b := base.results[i]; f != nil && b != nil {
 			these, those = append(these, b.RecordsPerS), append(those, f.RecordsPerS)
 		}
 	}
@@ -73,23 +73,24 @@ func (r *row) ratio(base *row) string {
 	}
 }
 
-// name has the number of failed runs with it.
+// name returns the system's name, with the number of failed runs if there were any.
 func (r *row) name() string {
-	if failed := len(r.figures) - len(r.column(recordsPerS)); failed > 0 {
-		return fmt.Sprintf("%s (%d of %d runs failed)", r.system.name, failed, len(r.figures))
+	if failed := len(r.results) - len(r.column(recordsPerS)); failed > 0 {
+		return fmt.Sprintf("%s (%d of %d runs failed)", r.system.name, failed, len(r.results))
 	}
 	return r.system.name
 }
 
 func recordsPerS(f *trial.Figures) float64 { return f.RecordsPerS }
 
-// column is a median that a table shows.
+// column is a statistic whose median the table shows.
 type column struct {
-	name string
-	of   func(*trial.Figures) float64
+	name  string
+	value func(*trial.Figures) float64
 }
 
-// columns are in a table's order. Those after the first always ones are there if some system has a figure.
+// columns is in display order. The first requiredColumns are always shown, and the others only if a
+// system has a value.
 var columns = []column{
 	{"records/s", recordsPerS},
 	{"MB/s", func(f *trial.Figures) float64 { return f.MBPerS }},
@@ -100,20 +101,20 @@ var columns = []column{
 	{"MB of memory", func(f *trial.Figures) float64 { return f.MemoryMB }},
 }
 
-const alwaysColumns = 4
+const requiredColumns = 4
 
-// columns are those for which there are figures.
+// columns returns the columns to show.
 func (t *table) columns() []column {
-	shown := slices.Clone(columns[:alwaysColumns])
-	for _, c := range columns[alwaysColumns:] {
-		if slices.ContainsFunc(t.rows, func(r *row) bool { return trial.Median(r.column(c.of)) > 0 }) {
+	shown := slices.Clone(columns[:requiredColumns])
+	for _, c := range columns[requiredColumns:] {
+		if slices.ContainsFunc(t.rows, func(r *row) bool { return trial.Median(r.column(c.value)) > 0 }) {
 			shown = append(shown, c)
 		}
 	}
 	return shown
 }
 
-// print writes a table in Markdown: medians over the rounds, and ratios of pairs.
+// print writes the medians and the paired ratios as a Markdown table.
 func (t *table) print(w io.Writer) {
 	base, shown := t.rows[0], t.columns()
 	fmt.Fprint(w, "| System | fsync before ack |")
@@ -124,7 +125,7 @@ func (t *table) print(w io.Writer) {
 	for _, r := range t.rows {
 		fmt.Fprintf(w, "| %s | %s |", r.name(), r.system.fsync)
 		for _, c := range shown {
-			fmt.Fprintf(w, " %s |", trial.Digits(trial.Median(r.column(c.of))))
+			fmt.Fprintf(w, " %s |", trial.Digits(trial.Median(r.column(c.value))))
 		}
 		if r == base {
 			fmt.Fprintln(w, " |")
@@ -135,7 +136,7 @@ func (t *table) print(w io.Writer) {
 	fmt.Fprintln(w)
 }
 
-// printNotes says of each system what its figures are of.
+// printNotes prints each system's durability guarantee, settings and versions.
 func printNotes(w io.Writer, systems []system, versions map[string]string) {
 	fmt.Fprintf(w, "Figures are medians over the rounds; MB are 10^6 bytes of values. Ratios are of records/s, over the pairs of the rounds.\n\n")
 	for _, s := range systems {
@@ -147,15 +148,15 @@ func printNotes(w io.Writer, systems []system, versions map[string]string) {
 	}
 }
 
-// told are the modules whose versions are worth telling.
-var told = []string{"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/client/v3", "github.com/lni/dragonboat/v3", "github.com/twmb/franz-go"}
+// reportedModules lists the modules whose versions are printed.
+var reportedModules = []string{"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/client/v3", "github.com/lni/dragonboat/v3", "github.com/twmb/franz-go"}
 
-// kafkaServer is the folder with Apache Kafka's archives, beside the programs of the others.
-const kafkaServer = "kafka"
+// kafkaJarDir is the subdirectory of peersDir with Apache Kafka's JAR files.
+const kafkaJarDir = "kafka"
 
-// readKafkaVersion finds the archive that the server is in.
-func readKafkaVersion(folder string) (string, error) {
-	found, err := filepath.Glob(filepath.Join(folder, kafkaServer, "kafka_*.jar"))
+// readKafkaVersion returns the name of the Kafka server's JAR file, which includes its version.
+func readKafkaVersion(dir string) (string, error) {
+	found, err := filepath.Glob(filepath.Join(dir, kafkaJarDir, "kafka_*.jar"))
 	if err == nil && len(found) != 1 {
 		err = fmt.Errorf("%d archives of Apache Kafka", len(found))
 	}
@@ -165,13 +166,13 @@ func readKafkaVersion(folder string) (string, error) {
 	return strings.TrimSuffix(filepath.Base(found[0]), ".jar"), nil
 }
 
-// readVersions looks into the programs of the systems, by system.
-func readVersions(folder string, systems []system) (map[string]string, error) {
+// readVersions returns the versions of each system's programs, by system name.
+func readVersions(dir string, systems []system) (map[string]string, error) {
 	versions := make(map[string]string)
 	for _, s := range systems {
 		var list []string
 		for _, program := range s.programs {
-			of, err := versionsIn(folder, program)
+			of, err := versionsIn(dir, program)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w; make compare builds it, make compare-kafka Apache Kafka", s.name, err)
 			}
@@ -183,18 +184,18 @@ func readVersions(folder string, systems []system) (map[string]string, error) {
 	return versions, nil
 }
 
-// versionsIn looks into one program.
-func versionsIn(folder, program string) (list []string, err error) {
-	if program == kafkaServer {
-		v, err := readKafkaVersion(folder)
+// versionsIn returns the versions of the reportedModules in one program, or the Kafka version.
+func versionsIn(dir, program string) (list []string, err error) {
+	if program == kafkaJarDir {
+		v, err := readKafkaVersion(dir)
 		return []string{v}, err
 	}
-	info, err := buildinfo.ReadFile(filepath.Join(folder, program))
+	info, err := buildinfo.ReadFile(filepath.Join(dir, program))
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range append(info.Deps, &info.Main) {
-		if slices.Contains(told, m.Path) {
+		if slices.Contains(reportedModules, m.Path) {
 			list = append(list, m.Path+" "+m.Version)
 		}
 	}

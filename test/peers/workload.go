@@ -2,16 +2,17 @@ package main
 
 import "fmt"
 
-// Replicas of every partition, in every system.
+// replicas is the replication factor in every system.
 const replicas = 3
 
-// workload is what every system is put under. Where a system cannot take it as it is, its adapt says what it gets.
+// workload is a load that all systems run. system.adapt adjusts it for a system that cannot run it
+// unchanged.
 type workload struct {
 	name       string
 	partitions int
 	clients    int
-	window     int // records in flight, all clients together
-	size       int // bytes of a record
+	window     int // records in flight, over all clients
+	size       int // record size in bytes
 }
 
 var workloads = []workload{
@@ -21,16 +22,17 @@ var workloads = []workload{
 	{name: "256clients", partitions: 48, clients: 256, window: 256 * 64, size: 16},
 }
 
-// kafkaWorkloads are those of make compare-kafka, with as many records in flight as its client library allows by default.
+// kafkaWorkloads lists the workloads of `make compare-kafka`. The large windows match the default
+// limit of the client library.
 var kafkaWorkloads = []workload{
 	{name: "kafka-100B", partitions: 48, clients: 4, window: 40_000, size: 100},
 	{name: "kafka-1KiB", partitions: 48, clients: 4, window: 40_000, size: 1024},
 	{name: "kafka-one", partitions: 1, clients: 1, window: 1, size: 100},
 }
 
-func (w workload) called() string { return w.name }
+func (w workload) displayName() string { return w.name }
 
-// String says all of it.
+// String describes all parameters of the workload.
 func (w workload) String() string {
 	return fmt.Sprintf("%d partitions, %d replicas, records of %d B, %d clients, %d records in flight", w.partitions, replicas, w.size, w.clients, w.window)
 }
