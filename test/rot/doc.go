@@ -1,3 +1,4 @@
-// Package rot is a store that loses values, for tests: a read of one is an error that names the group and a file, as a checksum
-// would tell, and the store says so by itself too (store.Scrubbing). What is written anew is sound again.
+// Package rot wraps a store to simulate bit rot in tests. Reading a corrupt value returns a
+// checksum error that names the Raft group and a file, and also reports the error through
+// store.Scrubbing. Overwriting or deleting a value clears its corruption.
 package rot

@@ -12,33 +12,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// File is what errors name.
+// File is the file name in every corruption error.
 const File = "000007.seg"
 
-// errChecksum is the cause in each error.
+// errChecksum is the cause of every corruption error.
 var errChecksum = errors.New("checksum mismatch")
 
-// KV is a store of which some values are lost.
+// KV is a store in which selected values are corrupt.
 type KV struct {
 	store.KV
-	mu    sync.Mutex
-	lost  map[string]bool // by key
-	found func(*store.DamageError)
+	mu       sync.Mutex
+	corrupt  map[string]bool // set of corrupt keys
+	onDamage func(*store.DamageError)
 
 	unrepairable bool
 }
 
-// Wrap returns kv, of which nothing is lost yet.
-func Wrap(kv store.KV) *KV { return &KV{KV: kv, lost: map[string]bool{}} }
+// Wrap returns a KV around kv with no corrupt values.
+func Wrap(kv store.KV) *KV { return &KV{KV: kv, corrupt: map[string]bool{}} }
 
-// OnDamage is part of store.Scrubbing.
+// OnDamage implements store.Scrubbing.
 func (k *KV) OnDamage(f func(*store.DamageError)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.found = f
+	k.onDamage = f
 }
 
-// Rot loses the values of a group whose keys match, as they are stored now, and returns how many.
+// Rot corrupts the currently stored values of group g whose keys match, and returns their number.
 func (k *KV) Rot(g raftcore.GroupID, match func(key []byte) bool) (lost int, err error) {
 	v, err := k.KV.View()
 	if err != nil {
@@ -48,7 +48,7 @@ func (k *KV) Rot(g raftcore.GroupID, match func(key []byte) bool) (lost int, err
 	defer k.mu.Unlock()
 	err = v.Scan([]byte{0}, []byte{0xff}, false, func(key, _ []byte) bool {
 		if of, _, ok := store.KeyGroup(key); ok && of == g && match(key) {
-			k.lost[string(key)] = true
+			k.corrupt[string(key)] = true
 			lost++
 		}
 		return true
@@ -56,21 +56,21 @@ func (k *KV) Rot(g raftcore.GroupID, match func(key []byte) bool) (lost int, err
 	return lost, errors.Join(err, v.Close())
 }
 
-// Scrub looks at all that is lost, and returns how many values that are.
+// Scrub reports every corrupt value to the OnDamage callback, and returns their number.
 func (k *KV) Scrub() int {
 	k.mu.Lock()
-	keys := slices.Sorted(maps.Keys(k.lost))
+	keys := slices.Sorted(maps.Keys(k.corrupt))
 	k.mu.Unlock()
 	for _, key := range keys {
-		_ = k.look([]byte(key)) // who has asked for it by OnDamage is told
+		_ = k.checkKey([]byte(key)) // The callback receives the error.
 	}
 	return len(keys)
 }
 
-// Entry matches the entries of Raft's log.
+// Entry matches the keys of Raft log entries.
 func Entry(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
-// State matches the applied state, without which a replica does not open.
+// State matches the key of the applied state, which a replica needs in order to open.
 func State(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
 
 // EntryAt returns a matcher for the log entry with index i.
@@ -78,23 +78,25 @@ func EntryAt(i raftcore.Index) func(key []byte) bool {
 	return func(key []byte) bool { return Entry(key) && binary.BigEndian.Uint64(key[len(key)-8:]) == uint64(i) }
 }
 
-// Commit is part of store.KV.
+// Commit implements store.KV. It clears the corruption of every key that the batch writes or
+// deletes.
 func (k *KV) Commit(b *store.Batch, sync bool) error {
 	k.mu.Lock()
 	for _, op := range b.Ops() {
 		if op.Kind == store.DeleteRange {
-			maps.DeleteFunc(k.lost, func(key string, _ bool) bool { // each by itself: the order does not matter
+			// The order does not matter, because each key is tested independently.
+			maps.DeleteFunc(k.corrupt, func(key string, _ bool) bool {
 				return bytes.Compare(op.Key, []byte(key)) <= 0 && bytes.Compare([]byte(key), op.Value) < 0
 			})
 		} else {
-			delete(k.lost, string(op.Key))
+			delete(k.corrupt, string(op.Key))
 		}
 	}
 	k.mu.Unlock()
 	return k.KV.Commit(b, sync)
 }
 
-// Restore is part of store.Restorer.
+// Restore implements store.Restorer.
 func (k *KV) Restore(key, value []byte) (bool, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -108,7 +110,7 @@ func (k *KV) Restore(key, value []byte) (bool, error) {
 	stored, err := v.Get(key)
 	same := err == nil && bytes.Equal(stored, value)
 	if same {
-		delete(k.lost, string(key))
+		delete(k.corrupt, string(key))
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		err = nil
@@ -116,23 +118,24 @@ func (k *KV) Restore(key, value []byte) (bool, error) {
 	return same, errors.Join(err, v.Close())
 }
 
-// RejectRepairs makes Restore reject every value, so that only a replacement helps.
+// RejectRepairs makes Restore reject every value, so that a corrupt replica must be replaced.
 func (k *KV) RejectRepairs() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unrepairable = true
 }
 
-// View is part of store.KV.
+// View implements store.KV.
 func (k *KV) View() (store.View, error) {
 	v, err := k.KV.View()
 	return &view{v, k}, err
 }
 
-// look returns an error for a value that is lost, and tells whoever wants to know.
-func (k *KV) look(key []byte) error {
+// checkKey returns an error if the value of key is corrupt, and also passes it to the OnDamage
+// callback.
+func (k *KV) checkKey(key []byte) error {
 	k.mu.Lock()
-	lost, found := k.lost[string(key)], k.found
+	lost, found := k.corrupt[string(key)], k.onDamage
 	k.mu.Unlock()
 	if !lost {
 		return nil
@@ -150,19 +153,19 @@ type view struct {
 	kv *KV
 }
 
-// Get is part of store.View.
+// Get implements store.View.
 func (v *view) Get(key []byte) ([]byte, error) {
-	if err := v.kv.look(key); err != nil {
+	if err := v.kv.checkKey(key); err != nil {
 		return nil, err
 	}
 	return v.View.Get(key)
 }
 
-// Scan is part of store.View.
+// Scan implements store.View.
 func (v *view) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
 	var damage error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		damage = v.kv.look(key)
+		damage = v.kv.checkKey(key)
 		return damage == nil && f(key, value)
 	})
 	return errors.Join(damage, err)
