@@ -8,13 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// writtenMetric counts what a node's store has written to its disk. Builds that don't have it get no figure.
+// writtenMetric counts the bytes that a node's store has written to disk. Builds without this
+// metric get no WrittenPerByte.
 const writtenMetric = "multiraft_store_written_bytes_total"
 
-// costs are what the nodes of a cluster have taken since they were started.
+// costs is the resource use of a cluster's nodes since they started.
 type costs struct {
 	Usage
-	written float64 // bytes, by all stores
+	written float64 // bytes written by all stores
 }
 
 func costsOf(ctx context.Context, c *localcluster.Cluster, nodes []int) (s costs, err error) {
@@ -34,8 +35,9 @@ func usageOfNodes(c *localcluster.Cluster, nodes []int) (Usage, error) {
 	return UsageOf(pids)
 }
 
-// WithCosts runs a load and adds to its figures what nodes of a cluster took for it, each with a replica of everything. Stores
-// go on writing after a load, which belongs to it as well: so the nodes are looked at settle after its end.
+// WithCosts runs a load and adds the nodes' resource use to its results. It assumes that every node
+// has a replica of every partition. Stores keep writing after a load ends, so it waits for settle
+// before the final sample.
 func WithCosts(ctx context.Context, c *localcluster.Cluster, nodes []int, settle time.Duration, load func() (Figures, error)) (Figures, error) {
 	before, err := costsOf(ctx, c, nodes)
 	if err != nil {
@@ -54,12 +56,12 @@ func WithCosts(ctx context.Context, c *localcluster.Cluster, nodes []int, settle
 	if err != nil {
 		return Figures{}, err
 	}
-	f.charge(before, after, len(nodes))
+	f.setCosts(before, after, len(nodes))
 	return f, nil
 }
 
-// charge sets what a load has cost the nodes between two looks at them.
-func (f *Figures) charge(before, after costs, replicas int) {
+// setCosts fills in the resource use of a load from the samples before and after it.
+func (f *Figures) setCosts(before, after costs, replicas int) {
 	f.MemoryMB = after.Memory / 1e6
 	f.CPUMicros = float64((after.CPU - before.CPU).Microseconds()) / float64(f.Records)
 	valueBytes := float64(f.Records) * f.MBPerS * 1e6 / f.RecordsPerS
@@ -67,27 +69,27 @@ func (f *Figures) charge(before, after costs, replicas int) {
 }
 
 const (
-	// Nodes are at rest when they have taken no more than restCPUMax within restInterval.
-	restInterval = time.Second
-	restCPUMax   = restInterval / 5
-	restWaitMax  = 2 * time.Minute
+	// Nodes are idle when together they use at most idleCPUMax of CPU time within idleInterval.
+	idleInterval = time.Second
+	idleCPUMax   = idleInterval / 5
+	idleWaitMax  = 2 * time.Minute
 )
 
-// AtRest waits until nodes have nothing more to do. A store may compact for longer than its load took, at the cost of whoever is
-// measured next.
+// AtRest waits until the nodes are idle. A store can compact for longer than its load ran, which
+// would slow down the next measurement.
 func AtRest(ctx context.Context, c *localcluster.Cluster, nodes []int) error {
-	ctx, cancel := context.WithTimeout(ctx, restWaitMax)
+	ctx, cancel := context.WithTimeout(ctx, idleWaitMax)
 	defer cancel()
-	for before := -restInterval; ; {
+	for before := -idleInterval; ; {
 		now, err := usageOfNodes(c, nodes)
-		if err != nil || now.CPU-before <= restCPUMax {
+		if err != nil || now.CPU-before <= idleCPUMax {
 			return err
 		}
 		before = now.CPU
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the nodes do not come to rest: %w", ctx.Err())
-		case <-time.After(restInterval):
+		case <-time.After(idleInterval):
 		}
 	}
 }

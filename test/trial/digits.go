@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Digits shows three significant ones at least, and no exponent.
+// Digits formats v without an exponent, with up to two decimals to reach three significant digits.
 func Digits(v float64) string {
 	switch {
 	case math.IsNaN(v):
@@ -19,7 +19,7 @@ func Digits(v float64) string {
 	return fmt.Sprintf("%.2f", v)
 }
 
-// Median of no values is not a number.
+// Median returns the median of values, or NaN if there are none.
 func Median(values []float64) float64 {
 	if len(values) == 0 {
 		return math.NaN()

@@ -1,6 +1,7 @@
-// Package trial is one measurement and what is made of many: three processes of multiraftd with new data, one load by
-// mrbench, its figures; the order in which things that are compared take turns; and the ratio of two of them with its
-// interval. test/bench compares trees and flags with it, test/peers compares other systems.
+// Package trial provides the building blocks of benchmark comparisons. It runs one mrbench load
+// against a new three-node cluster, rotates the order of the compared configurations, and computes
+// their ratio with a confidence interval. test/bench uses it to compare builds and flags, and
+// test/peers to compare other systems.
 //
-// It prints nothing and judges nothing.
+// The package prints nothing and has no pass or fail thresholds.
 package trial

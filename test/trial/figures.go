@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Figures are those of a load program that are compared. MB are 10^6 bytes of values; latencies are from the append of a
-// record to its acknowledgement.
+// Figures holds the results of one benchmark run. A MB is 10^6 bytes of record values. Latency is
+// the time from appending a record to its acknowledgement.
 type Figures struct {
 	Records     uint64  `json:"records"`
 	RecordsPerS float64 `json:"records_per_s"`
@@ -17,20 +17,21 @@ type Figures struct {
 		P50 float64 `json:"p50"`
 		P99 float64 `json:"p99"`
 	} `json:"latency_ms"`
-	// Of comparisons that look at them: the memory of a server at the end of the load, the processor time of all servers for a
-	// record, and how fast all of it was read back.
+	// Only some comparisons set these: the average memory per server at the end of the load, the
+	// CPU time of all servers per record, and the throughput of reading everything back.
 	MemoryMB   float64 `json:"-"`
 	CPUMicros  float64 `json:"-"`
 	ReadMBPerS float64 `json:"-"`
-	// WrittenPerByte is how many bytes the store of a node has written for one byte of values; 0 = not known.
+	// WrittenPerByte is the write amplification: the bytes that one node's store wrote per byte of
+	// record values. It is 0 if unknown.
 	WrittenPerByte float64 `json:"-"`
 }
 
-// Parse reads the report of mrbench append -o json or mrbench read -o json, or of a program that says the same
-// (test/tools/peers). A load that lost or did nothing has no figures.
-func Parse(said []byte) (Figures, error) {
+// Parse parses the JSON report of `mrbench append`, `mrbench read` or a load generator in
+// test/tools/peers. It fails if the load had errors or no throughput.
+func Parse(output []byte) (Figures, error) {
 	var report struct{ Append, Read *Figures }
-	if err := json.Unmarshal(said, &report); err != nil {
+	if err := json.Unmarshal(output, &report); err != nil {
 		return Figures{}, fmt.Errorf("reading the report of a load: %w", err)
 	}
 	f := cmp.Or(report.Append, report.Read, &Figures{})

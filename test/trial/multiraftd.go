@@ -14,15 +14,15 @@ import (
 
 const healthWaitMax = 60 * time.Second
 
-// Config says what to run.
+// Config describes one benchmark run of multiraftd.
 type Config struct {
-	Bin     string   // folder of multiraftd and mrctl
-	Flags   []string // of multiraftd start, in addition
-	LoadBin string   // folder of mrbench
-	Load    []string // arguments of mrbench append, but for the addresses
+	Bin     string   // directory of multiraftd and mrctl
+	Flags   []string // additional flags for `multiraftd start`
+	LoadBin string   // directory of mrbench
+	Load    []string // arguments for `mrbench append`, without --addr
 }
 
-// Multiraftd runs a load once, against three new processes with new data.
+// Multiraftd runs a load once against a new three-node cluster with empty data.
 func Multiraftd(ctx context.Context, config Config) (f Figures, err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-trial-")
 	if err != nil {
@@ -36,7 +36,8 @@ func Multiraftd(ctx context.Context, config Config) (f Figures, err error) {
 	return f, err
 }
 
-// WithCluster starts a cluster, gives it to f when it is healthy, and ends it. A node that ended by itself is an error.
+// WithCluster starts a cluster, calls f once it is healthy, and kills it. It fails if a node exited
+// unexpectedly.
 func WithCluster(ctx context.Context, config localcluster.Config, f func(*localcluster.Cluster) error) (err error) {
 	c, err := localcluster.New(config)
 	if err != nil {
@@ -54,9 +55,9 @@ func WithCluster(ctx context.Context, config localcluster.Config, f func(*localc
 	return errors.Join(f(c), c.Err())
 }
 
-// Load runs a load program to its end and reads its figures.
+// Load runs a load generator to completion and parses its report.
 func Load(cmd *exec.Cmd) (Figures, error) {
-	said, err := cmd.Output()
+	output, err := cmd.Output()
 	name := filepath.Base(cmd.Path)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return Figures{}, fmt.Errorf("%s: %w: %s", name, err, exit.Stderr)
@@ -64,7 +65,7 @@ func Load(cmd *exec.Cmd) (Figures, error) {
 	if err != nil {
 		return Figures{}, fmt.Errorf("%s: %w", name, err)
 	}
-	f, err := Parse(said)
+	f, err := Parse(output)
 	if err != nil {
 		return Figures{}, fmt.Errorf("%s: %w", name, err)
 	}

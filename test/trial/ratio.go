@@ -2,8 +2,8 @@ package trial
 
 import "math"
 
-// Rounds calls run for every arm once per round, in an order that moves on by one with each round, so that what changes
-// on the machine meanwhile hits all alike. It ends with the first error.
+// Rounds calls run once per round for every arm (compared configuration). The order rotates, so
+// that drift on the machine affects all arms equally. It stops at the first error.
 func Rounds(rounds, arms int, run func(round, arm int) error) error {
 	for round := range rounds {
 		for i := range arms {
@@ -15,8 +15,8 @@ func Rounds(rounds, arms int, run func(round, arm int) error) error {
 	return nil
 }
 
-// Ratio is the geometric mean of the ratios of the pairs, with its 95 % interval by Student's t. From one pair no interval
-// is known: it is 0 to infinity.
+// Ratio returns the geometric mean of figures[i]/base[i], with its 95% confidence interval from
+// Student's t-distribution. For a single pair the interval is 0 to infinity.
 func Ratio(figures, base []float64) (ratio, low, high float64) {
 	n := float64(len(figures))
 	var sum, squares float64
@@ -33,11 +33,12 @@ func Ratio(figures, base []float64) (ratio, low, high float64) {
 	return math.Exp(mean), math.Exp(mean - half), math.Exp(mean + half)
 }
 
-// studentT is the 97.5 % quantile for so many degrees of freedom.
+// studentT returns the 97.5% quantile of the t-distribution with the given degrees of freedom.
 func studentT(degrees int) float64 {
 	table := []float64{12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120, 2.110, 2.101, 2.093}
 	if degrees <= len(table) {
 		return table[degrees-1]
 	}
-	return 2.093 - 0.133*(1-float64(len(table))/float64(degrees)) // to 1.960; it errs to the wide side
+	// This approaches 1.960, and errs toward a wider interval.
+	return 2.093 - 0.133*(1-float64(len(table))/float64(degrees))
 }

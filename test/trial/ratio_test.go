@@ -7,13 +7,14 @@ import (
 	"testing"
 )
 
-func TestTheRatioOfPairsComesWithItsInterval(t *testing.T) {
+func TestRatioConfidenceInterval(t *testing.T) {
 	base := []float64{100, 200, 400, 100}
 	ratio, low, high := Ratio([]float64{90, 180, 360, 90}, base)
 	if math.Abs(ratio-0.9) > 1e-9 || math.Abs(low-0.9) > 1e-6 || math.Abs(high-0.9) > 1e-6 {
 		t.Errorf("pairs that all have the ratio 0.9: %v, %v to %v", ratio, low, high)
 	}
-	// Log ratios +-0.1: standard deviation 0.11547, its mean's 0.057735, t 3.182.
+	// Log ratios of +-0.1 give a standard deviation of 0.11547, a standard error of 0.057735, and t
+	// = 3.182.
 	up, down := math.Exp(0.1), math.Exp(-0.1)
 	ratio, low, high = Ratio([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
 	if math.Abs(ratio-1) > 1e-9 || math.Abs(math.Log(high)-0.18371) > 1e-4 || math.Abs(math.Log(low)+0.18371) > 1e-4 {
@@ -24,13 +25,13 @@ func TestTheRatioOfPairsComesWithItsInterval(t *testing.T) {
 	}
 }
 
-func TestOnePairHasNoInterval(t *testing.T) {
+func TestRatioOfOnePairIsUnbounded(t *testing.T) {
 	if ratio, low, high := Ratio([]float64{3}, []float64{2}); math.Abs(ratio-1.5) > 1e-9 || low != 0 || !math.IsInf(high, 1) {
 		t.Errorf("%v, %v to %v", ratio, low, high)
 	}
 }
 
-func TestEveryArmHasItsTurnInEveryRoundAndNoneIsAlwaysFirst(t *testing.T) {
+func TestRoundsRotatesArms(t *testing.T) {
 	var turns [][2]int
 	if err := Rounds(3, 3, func(round, arm int) error {
 		turns = append(turns, [2]int{round, arm})

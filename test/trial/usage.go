@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// Usage is what processes have taken of a machine.
+// Usage is the resource use of a set of processes.
 type Usage struct {
-	// Memory is what they hold, on average, in bytes: what is resident less the pages of files, which the system takes back
-	// when it needs them.
+	// Memory is the average resident memory per process, in bytes. It excludes file-backed pages,
+	// which the kernel can reclaim.
 	Memory float64
-	// CPU is the time for which they have had a processor, all together.
+	// CPU is the total CPU time of the processes.
 	CPU time.Duration
 }
 
-// UsageOf looks at processes.
+// UsageOf reads the resource use of processes from /proc.
 func UsageOf(pids []int) (u Usage, err error) {
 	for _, pid := range pids {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -28,28 +28,29 @@ func UsageOf(pids []int) (u Usage, err error) {
 		if err != nil {
 			return u, err
 		}
-		u.Memory += memoryIn(string(status)) / float64(len(pids))
-		u.CPU += cpuIn(string(stat))
+		u.Memory += parseMemory(string(status)) / float64(len(pids))
+		u.CPU += parseCPUTime(string(stat))
 	}
 	return u, nil
 }
 
-// memoryIn reads /proc/PID/status.
-func memoryIn(status string) (bytes float64) {
+// parseMemory returns the anonymous and shared resident memory from the text of /proc/PID/status.
+func parseMemory(status string) (bytes float64) {
 	for line := range strings.Lines(status) {
 		name, value, _ := strings.Cut(line, ":")
 		if name == "RssAnon" || name == "RssShmem" {
-			kib, _ := strconv.Atoi(strings.TrimSuffix(strings.TrimSpace(value), " kB")) // the kernel's own digits
+			// The kernel always prints a valid number.
+			kib, _ := strconv.Atoi(strings.TrimSuffix(strings.TrimSpace(value), " kB"))
 			bytes += float64(kib) * 1024
 		}
 	}
 	return bytes
 }
 
-// cpuIn reads /proc/PID/stat.
-func cpuIn(stat string) time.Duration {
-	const tick = 10 * time.Millisecond // of Linux, on all that we build for
-	// After the name, which may hold anything, the times of programs and kernel are the 12th and 13th field.
+// parseCPUTime returns the user and system time from the text of /proc/PID/stat.
+func parseCPUTime(stat string) time.Duration {
+	const tick = 10 * time.Millisecond // USER_HZ is 100 on all supported Linux platforms.
+	// utime and stime are fields 12 and 13 after the process name, which may contain any character.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	user, _ := strconv.Atoi(fields[11])
 	system, _ := strconv.Atoi(fields[12])
