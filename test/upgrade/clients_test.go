@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// earlierCtl runs the mrctl of the earlier build.
-func (r *rig) earlierCtl(stdin string, args ...string) string {
+// oldCtl runs the mrctl of the earlier release.
+func (r *fixture) oldCtl(stdin string, args ...string) string {
 	r.t.Helper()
 	cmd := r.Command(r.ctx, filepath.Join(r.from.dir(), "mrctl"), append([]string{"--addr", r.Addr()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -18,10 +18,10 @@ func (r *rig) earlierCtl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// both reads a topic by clients of both builds.
-func (r *rig) both(topic, want string) {
+// readWithBothClients checks that the current and the earlier mrctl both read want from the topic.
+func (r *fixture) readWithBothClients(topic, want string) {
 	r.t.Helper()
-	for build, ctl := range map[string]func(string, ...string) string{"this": r.ctl, "the earlier": r.earlierCtl} {
+	for build, ctl := range map[string]func(string, ...string) string{"this": r.ctl, "the earlier": r.oldCtl} {
 		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
 			r.t.Errorf("%s build reads %d bytes of %s, want %d", build, len(got), topic, len(want))
 		}
@@ -29,19 +29,20 @@ func (r *rig) both(topic, want string) {
 }
 
 // Clients of both builds read what either one appends, compressed or not.
-func TestClientsOfBothBuilds(t *testing.T) { eachRelease(t, testClientsOfBothBuilds) }
+func TestClientsOfBothBuilds(t *testing.T) { forEachRelease(t, testClientsOfBothBuilds) }
 
-func testClientsOfBothBuilds(t *testing.T, r *rig) {
+func testClientsOfBothBuilds(t *testing.T, r *fixture) {
 	r.ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	r.ctl(numbers(), "append", "t", "--compress", "zstd") // nodes of the earlier build get it without
-	r.both("t", numbers())
+	// Nodes of the earlier release get it uncompressed.
+	r.ctl(numberedLines(), "append", "t", "--compress", "zstd")
+	r.readWithBothClients("t", numberedLines())
 	dir := filepath.Join(t.TempDir(), "backup")
 	r.ctl("", "backup", dir)
-	r.earlierCtl("", "restore", dir, "--topic", "t", "--as", "restored")
-	r.both("restored", numbers())
-	r.restart("", 1, 2, 3, 4, 5)
+	r.oldCtl("", "restore", dir, "--topic", "t", "--as", "restored")
+	r.readWithBothClients("restored", numberedLines())
+	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.ctl("", "cluster", "finalize")
-	r.ctl(numbers(), "append", "t", "--compress", "zstd")
-	r.earlierCtl(numbers(), "append", "t")
-	r.both("t", numbers()+numbers()+numbers())
+	r.ctl(numberedLines(), "append", "t", "--compress", "zstd")
+	r.oldCtl(numberedLines(), "append", "t")
+	r.readWithBothClients("t", numberedLines()+numberedLines()+numberedLines())
 }

@@ -1,6 +1,8 @@
-// Package upgrade runs clusters whose nodes are of two builds: this one and a release, for each release.
-// They are upgraded, taken back and upgraded for good, while topics are created and records appended.
+// Package upgrade tests clusters that mix the current build with each earlier release. They are
+// upgraded, rolled back, upgraded again and finalized, while topics are created and records
+// appended.
 //
-// It has tests alone, which need both builds: make test-upgrade builds the releases from the history of this repository.
-// Two builds of the state machines on one log are the simulator's (test/sim).
+// The package contains only tests. They need the old binaries, which `make test-upgrade` builds
+// from this repository's history. The simulator (test/sim) covers two versions of the state
+// machines on one log.
 package upgrade

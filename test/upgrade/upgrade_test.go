@@ -17,35 +17,35 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// rig is a cluster of five processes, founded by the earlier build, and what was appended to it.
-type rig struct {
+// fixture is a five-node cluster that was bootstrapped with an earlier release.
+type fixture struct {
 	*localcluster.Cluster
-	t       *testing.T
-	ctx     context.Context
-	from    release
-	earlier string
-	topics  int
-	kafka   map[int]string // where nodes of this build serve Kafka's clients
+	t          *testing.T
+	ctx        context.Context
+	from       release
+	oldBinary  string
+	topicCount int
+	kafkaAddrs map[int]string // Kafka listener addresses, by node ID
 }
 
 const recordsPerTopic = 300
 
 // release is an earlier build.
 type release struct {
-	version uint32 // of its clusters; its programs are in bin/v<version>
-	refusal string // what it prints for a data directory of a later version
+	version uint32 // its cluster version; its binaries are in bin/v<version>
+	refusal string // its error text for a data directory of a later version
 }
 
-// eachRelease runs a test on a cluster of each release.
-func eachRelease(t *testing.T, test func(*testing.T, *rig)) {
+// forEachRelease runs a test once per release, on a cluster bootstrapped with that release.
+func forEachRelease(t *testing.T, test func(*testing.T, *fixture)) {
 	for _, from := range []release{{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"}, {7, "a later build is needed"}} {
-		t.Run(from.dir(), func(t *testing.T) { test(t, newRig(t, from)) })
+		t.Run(from.dir(), func(t *testing.T) { test(t, newFixture(t, from)) })
 	}
 }
 
 func (r release) dir() string { return fmt.Sprint("v", r.version) }
 
-func newRig(t *testing.T, from release) *rig {
+func newFixture(t *testing.T, from release) *fixture {
 	t.Helper()
 	bin := os.Getenv("UPGRADE_TEST_BIN")
 	if bin == "" {
@@ -62,10 +62,10 @@ func newRig(t *testing.T, from release) *rig {
 			t.Error(err)
 		}
 	})
-	r := &rig{Cluster: c, t: t, ctx: ctx, from: from, earlier: filepath.Join(bin, from.dir(), "multiraftd"), kafka: map[int]string{}}
+	r := &fixture{Cluster: c, t: t, ctx: ctx, from: from, oldBinary: filepath.Join(bin, from.dir(), "multiraftd"), kafkaAddrs: map[int]string{}}
 	for id := 1; id <= 5; id++ {
-		r.kafka[id] = testkit.Addr(t)
-		r.SetBuild(id, r.earlier)
+		r.kafkaAddrs[id] = testkit.Addr(t)
+		r.SetBuild(id, r.oldBinary)
 		r.must(r.Start(id))
 	}
 	r.must(r.Healthy(ctx))
@@ -77,23 +77,23 @@ const kafkaVersion = 4
 
 // SetBuild selects the binary for a node's next start; "" selects this build. The node gets a Kafka
 // listener if its build supports one.
-func (r *rig) SetBuild(id int, build string) {
+func (r *fixture) SetBuild(id int, build string) {
 	r.Cluster.SetBuild(id, build)
 	if r.SetNodeFlags(id, nil); build == "" || r.from.version >= kafkaVersion {
-		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafka[id]})
+		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafkaAddrs[id]})
 	}
 }
 
-// servesKafka says whether a node answers the first request of Kafka's clients.
-func (r *rig) servesKafka(id int) bool {
+// servesKafka reports whether a node responds to a Kafka ApiVersions request.
+func (r *fixture) servesKafka(id int) bool {
 	r.t.Helper()
-	conn, err := net.Dial("tcp", r.kafka[id])
+	conn, err := net.Dial("tcp", r.kafkaAddrs[id])
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
 	r.must(conn.SetDeadline(time.Now().Add(time.Minute)))
-	_, err = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255}) // ApiVersions 0
+	_, err = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255}) // ApiVersions v0
 	r.must(err)
 	var answer [8]byte
 	_, err = io.ReadFull(conn, answer[:])
@@ -101,14 +101,14 @@ func (r *rig) servesKafka(id int) bool {
 	return answer[7] == 1
 }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) ctl(stdin string, args ...string) string {
+func (r *fixture) ctl(stdin string, args ...string) string {
 	r.t.Helper()
 	cmd := r.Ctl(r.ctx, args...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -119,8 +119,9 @@ func (r *rig) ctl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// restart gives nodes a build, one after the other, with a healthy cluster in between.
-func (r *rig) restart(build string, ids ...int) {
+// rollingRestart restarts the nodes one by one with the given binary, and waits for a healthy
+// cluster after each.
+func (r *fixture) rollingRestart(build string, ids ...int) {
 	r.t.Helper()
 	for _, id := range ids {
 		if code, err := r.Stop(id); err != nil || code != 0 {
@@ -132,17 +133,17 @@ func (r *rig) restart(build string, ids ...int) {
 	}
 }
 
-// use creates a topic and appends to it.
-func (r *rig) use() {
+// writeNewTopic creates a topic, appends to it, and reads it back.
+func (r *fixture) writeNewTopic() {
 	r.t.Helper()
-	name := fmt.Sprint("t", r.topics)
+	name := fmt.Sprint("t", r.topicCount)
 	r.ctl("", "topic", "create", name, "--partitions", "3", "--replicas", "3")
-	r.ctl(numbers(), "append", name)
-	r.topics++
-	r.read(name)
+	r.ctl(numberedLines(), "append", name)
+	r.topicCount++
+	r.verifyTopic(name)
 }
 
-func numbers() string {
+func numberedLines() string {
 	var lines strings.Builder
 	for i := range recordsPerTopic {
 		fmt.Fprintln(&lines, 1000+i)
@@ -150,21 +151,21 @@ func numbers() string {
 	return lines.String()
 }
 
-func (r *rig) read(topic string) {
+func (r *fixture) verifyTopic(topic string) {
 	r.t.Helper()
 	got := strings.Fields(r.ctl("", "read", topic, "--from", "start", "--to", "end"))
 	slices.Sort(got)
-	if strings.Join(got, "\n")+"\n" != numbers() {
+	if strings.Join(got, "\n")+"\n" != numberedLines() {
 		r.t.Errorf("topic %s has %d records, want 1000 to %d", topic, len(got), 999+recordsPerTopic)
 	}
 }
 
-// readAll reads everything back, and holds the replicas of the metadata against each other.
-func (r *rig) readAll() {
+// verifyAll reads every topic back, and checks that the metadata replicas agree.
+func (r *fixture) verifyAll() {
 	r.t.Helper()
 	r.must(r.Healthy(r.ctx))
-	for i := range r.topics {
-		r.read(fmt.Sprint("t", i))
+	for i := range r.topicCount {
+		r.verifyTopic(fmt.Sprint("t", i))
 	}
 	var group struct {
 		Replicas []struct {
@@ -184,8 +185,8 @@ func (r *rig) readAll() {
 	}
 }
 
-// version is what the cluster may use.
-func (r *rig) version() (v uint32) {
+// version returns the cluster version, which determines the features that may be used.
+func (r *fixture) version() (v uint32) {
 	r.t.Helper()
 	var status struct{ Version uint32 }
 	r.must(json.Unmarshal([]byte(r.ctl("", "cluster", "status", "-o", "json")), &status))
@@ -193,68 +194,69 @@ func (r *rig) version() (v uint32) {
 }
 
 // An upgrade is rolled back and then finalized while the cluster is in use.
-func TestUpgradeRollbackFinalize(t *testing.T) { eachRelease(t, testUpgradeRollbackFinalize) }
+func TestUpgradeRollbackFinalize(t *testing.T) { forEachRelease(t, testUpgradeRollbackFinalize) }
 
-func testUpgradeRollbackFinalize(t *testing.T, r *rig) {
-	r.use()
-	r.restart("", 1, 2, 3, 4, 5)
-	r.use()
-	r.restart(r.earlier, 2, 4)
-	r.use()
+func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
+	r.writeNewTopic()
+	r.rollingRestart("", 1, 2, 3, 4, 5)
+	r.writeNewTopic()
+	r.rollingRestart(r.oldBinary, 2, 4)
+	r.writeNewTopic()
 	if out, err := r.Ctl(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil || !strings.Contains(string(out), "upgrade") {
 		t.Errorf("finalized with two nodes of the earlier build: %v, %s", err, out)
 	}
-	r.restart("", 2, 4)
-	r.readAll()
+	r.rollingRestart("", 2, 4)
+	r.verifyAll()
 	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= kafkaVersion) {
 		t.Errorf("version %d before it was finalized, and Kafka's clients are served: %v", v, r.servesKafka(1))
 	}
 	r.ctl("", "cluster", "finalize")
-	r.use()
+	r.writeNewTopic()
 	if v := r.version(); v < 8 {
 		t.Errorf("version %d", v)
 	}
-	for id := range r.kafka { // in any order
+	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}
-	for _, id := range []int{2, 4} { // one at a time: two are a majority of some groups
+	// Stop one node at a time, because two are a majority of some Raft groups.
+	for _, id := range []int{2, 4} {
 		_, err := r.Stop(id)
 		r.must(err)
-		r.SetBuild(id, r.earlier)
+		r.SetBuild(id, r.oldBinary)
 		r.must(r.Start(id))
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.Tail(id), r.from.refusal) {
 			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.Tail(id))
 		}
-		r.use()
+		r.writeNewTopic()
 		r.SetBuild(id, "")
 		r.must(r.Start(id))
-		r.readAll()
+		r.verifyAll()
 	}
 }
 
 // A node that was down during the finalize is refused while it runs the earlier build.
-func TestFinalizeRefusesOldNode(t *testing.T) { eachRelease(t, testFinalizeRefusesOldNode) }
+func TestFinalizeRefusesOldNode(t *testing.T) { forEachRelease(t, testFinalizeRefusesOldNode) }
 
-func testFinalizeRefusesOldNode(t *testing.T, r *rig) {
-	r.use()
-	r.restart("", 1, 2, 3, 4, 5)
+func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {
+	r.writeNewTopic()
+	r.rollingRestart("", 1, 2, 3, 4, 5)
 	_, err := r.Stop(2)
 	r.must(err)
 	r.ctl("", "cluster", "finalize")
-	r.use()
-	r.SetBuild(2, r.earlier)
+	r.writeNewTopic()
+	r.SetBuild(2, r.oldBinary)
 	r.must(r.Start(2))
 	testkit.Eventually(t, "node 2 asks for a later build", func() bool {
 		r.must(r.Err())
 		return strings.Contains(r.Tail(2), "a later build is needed")
 	})
-	r.use()
-	r.restartAlone(2)
-	r.readAll()
+	r.writeNewTopic()
+	r.forceUpgrade(2)
+	r.verifyAll()
 }
 
-// restartAlone gives a node this build, whatever the cluster's health was.
-func (r *rig) restartAlone(id int) {
+// forceUpgrade restarts a node with the current build, without checking the cluster's health.
+func (r *fixture) forceUpgrade(id int) {
 	r.t.Helper()
 	_, err := r.Stop(id)
 	r.must(err)
