@@ -1,6 +1,7 @@
-// Package apachekafka runs Apache Kafka as it comes from Maven Central (test/tools/peers/kafkaserver), for what compares
-// multiraftd with it: three processes on loopback, each of them broker and controller, started as Kafka's own scripts do.
+// Package apachekafka runs the Apache Kafka release from Maven Central
+// (test/tools/peers/kafkaserver) for comparisons with multiraftd. It starts three processes on
+// loopback, each both broker and controller, with the options of Kafka's own scripts.
 //
-// It does not wait until they are ready: a client that tries again finds out. Processes and folders are the caller's to end
-// and to remove.
+// It does not wait until they are ready, so clients must retry. The caller kills the processes and
+// removes the directories.
 package apachekafka

@@ -13,45 +13,46 @@ import (
 
 const clusterID = "bXVsdGlyYWZ0ZC1jb21wYQ"
 
-// java is how Kafka's scripts start it.
-var java = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+// jvmOptions holds the options that Kafka's start scripts use.
+var jvmOptions = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
 	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
 
-// Servers says what to run. All fields but Settings are required.
+// Servers describes a Kafka cluster. All fields except Settings are required.
 type Servers struct {
-	Lib         string   // folder of the archives
-	Dir         string   // existing folder for the servers' settings and logs
-	Data        string   // existing folder for their data; may be Dir
-	Brokers     []string // where each takes clients
-	Controllers []string // where each takes the others
-	Settings    []string // in addition to those that a cluster needs, as name=value
+	Lib         string   // directory of the JAR files
+	Dir         string   // existing directory for the servers' settings and logs
+	Data        string   // existing directory for their data; may be Dir
+	Brokers     []string // broker listener address of each server
+	Controllers []string // controller listener address of each server
+	Settings    []string // additional properties, as name=value
 }
 
-// Format writes the settings of all servers, and prepares their data folders as Kafka wants it.
+// Format writes each server's properties file, and formats its data directory with Kafka's
+// StorageTool.
 func (s *Servers) Format(ctx context.Context) error {
 	for i := range s.Brokers {
-		if err := os.WriteFile(s.file(i), []byte(s.properties(i)), 0o644); err != nil {
+		if err := os.WriteFile(s.propertiesFile(i), []byte(s.properties(i)), 0o644); err != nil {
 			return err
 		}
-		format := exec.CommandContext(ctx, "java", s.command("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.file(i))...)
-		if said, err := format.CombinedOutput(); err != nil {
-			return fmt.Errorf("formatting the folder of server %d: %w: %s", i+1, err, said)
+		format := exec.CommandContext(ctx, "java", s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFile(i))...)
+		if output, err := format.CombinedOutput(); err != nil {
+			return fmt.Errorf("formatting the folder of server %d: %w: %s", i+1, err, output)
 		}
 	}
 	return nil
 }
 
-// Start starts server i, from 0, with its output in a file log.
+// Start starts server i, counting from 0, and appends its output to the file log.
 func (s *Servers) Start(i int, log string) (*localcluster.Process, error) {
-	return localcluster.Launch(exec.Command("java", s.command("kafka.Kafka", s.file(i))...), log)
+	return localcluster.Launch(exec.Command("java", s.javaArgs("kafka.Kafka", s.propertiesFile(i))...), log)
 }
 
-func (s *Servers) command(class string, args ...string) []string {
-	command := append([]string{"-cp", filepath.Join(s.Lib, "*")}, java...)
+func (s *Servers) javaArgs(class string, args ...string) []string {
+	command := append([]string{"-cp", filepath.Join(s.Lib, "*")}, jvmOptions...)
 	return append(append(command, class), args...)
 }
 
-func (s *Servers) file(i int) string {
+func (s *Servers) propertiesFile(i int) string {
 	return filepath.Join(s.Dir, fmt.Sprintf("server%d.properties", i+1))
 }
 
