@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// coldFS notes what goes past the cache.
+// coldFS records the bytes of the last write that bypassed the page cache.
 type coldFS struct {
 	FS
 	cold []byte
@@ -14,7 +14,7 @@ type coldFS struct {
 
 type coldFile struct {
 	File
-	in *coldFS
+	fs *coldFS
 }
 
 func (c *coldFS) Open(name string) (File, error) {
@@ -23,11 +23,12 @@ func (c *coldFS) Open(name string) (File, error) {
 }
 
 func (f coldFile) WriteCold(warm, cold [][]byte, at int64) error {
-	f.in.cold = bytes.Join(cold, nil)
+	f.fs.cold = bytes.Join(cold, nil)
 	return f.WriteParts(slices.Concat(warm, cold), at)
 }
 
-// openCold returns a journal, and an Append to it that tells what went past the cache.
+// openCold returns a journal and an append function that returns the bytes that bypassed the page
+// cache and the span of the first value.
 func openCold(t *testing.T) (*Journal, func(...Value) (cold []byte, first Span)) {
 	fs := &coldFS{FS: NewMemory()}
 	j, err := Open(Options{FS: fs}, 0, nil)
@@ -42,7 +43,7 @@ func openCold(t *testing.T) (*Journal, func(...Value) (cold []byte, first Span))
 
 func coldValue(n int) Value { return Value{Data: bytes.Repeat([]byte{'c'}, n), Cold: true} }
 
-func TestOnlyALongRunOfColdValuesAtAFramesEndGoesPastTheCache(t *testing.T) {
+func TestOnlyLongColdTailBypassesCache(t *testing.T) {
 	_, write := openCold(t)
 	half, warm := coldValue(coldBytesMin/2), Value{Data: []byte("warm")}
 	for name, c := range map[string]struct {
@@ -59,10 +60,10 @@ func TestOnlyALongRunOfColdValuesAtAFramesEndGoesPastTheCache(t *testing.T) {
 	}
 }
 
-func TestColdValuesThatAreReadSendTheNextOnesThroughTheCache(t *testing.T) {
+func TestColdReadSuspendsCacheBypass(t *testing.T) {
 	j, write := openCold(t)
 	run := coldValue(coldBytesMin)
-	_, small := write(coldValue(2*coldBytesMin/missFactor), run)
+	_, small := write(coldValue(2*coldBytesMin/coldMissFactor), run)
 	_, err := j.Inspect(nil, small)
 	must(t, err)
 	if cold, _ := write(run); cold == nil {

@@ -6,28 +6,29 @@ import (
 )
 
 const (
-	frameMagic     = 0x316a726d // "mrj1"
-	headBytes      = 4 + 4 + 4 + 4 + 8 + 8
-	valueHeadBytes = 4 + 4
-	sealed         = 1<<32 - 1 // in the place of the number of values
+	frameMagic       = 0x316a726d // "mrj1"
+	frameHeaderBytes = 4 + 4 + 4 + 4 + 8 + 8
+	valueHeaderBytes = 4 + 4
+	sealMarker       = 1<<32 - 1 // replaces the value count in the frame that ends a segment
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Frame is a commit that a replay has found.
+// Frame is one commit, as read during replay.
 type Frame struct {
-	Ops    []byte // valid during the call
-	Values []Span // likewise
+	Ops    []byte // valid only during the replay callback
+	Values []Span // valid only during the replay callback
 	End    Position
 
-	head   int // bytes of it, with Ops
-	synced Position
-	seal   bool
+	headerBytes int // length of the header, including Ops
+	synced      Position
+	isSeal      bool
 }
 
-// appendHead appends all of a frame's head but ops, whose checksum it includes.
-func appendHead(dst, ops []byte, values []Value, at, synced Position) []byte {
-	var head [headBytes]byte
+// appendFrameHeader appends a frame header to dst, except for ops, which the caller writes next.
+// The header checksum covers ops.
+func appendFrameHeader(dst, ops []byte, values []Value, at, synced Position) []byte {
+	var head [frameHeaderBytes]byte
 	binary.LittleEndian.PutUint32(head[:], frameMagic)
 	binary.LittleEndian.PutUint32(head[8:], uint32(len(ops)))
 	binary.LittleEndian.PutUint32(head[12:], uint32(len(values)))
@@ -44,38 +45,39 @@ func appendHead(dst, ops []byte, values []Value, at, synced Position) []byte {
 
 // appendSeal appends the frame that ends a segment.
 func appendSeal(dst []byte, at, synced Position) []byte {
-	dst = appendHead(dst, nil, nil, at, synced)
-	binary.LittleEndian.PutUint32(dst[12:], sealed)
+	dst = appendFrameHeader(dst, nil, nil, at, synced)
+	binary.LittleEndian.PutUint32(dst[12:], sealMarker)
 	binary.LittleEndian.PutUint32(dst[4:], crc32.Checksum(dst[8:], castagnoli))
 	return dst
 }
 
-// headSize returns how long the head of a frame that should be at a position is, or 0 if b does not begin with one.
-func headSize(b []byte, at Position) int {
-	if len(b) < headBytes || binary.LittleEndian.Uint32(b) != frameMagic || Position(binary.LittleEndian.Uint64(b[16:])) != at {
+// frameHeaderSize returns the length of the frame header at the start of b, or 0 if b does not
+// start with the header of a frame at position at.
+func frameHeaderSize(b []byte, at Position) int {
+	if len(b) < frameHeaderBytes || binary.LittleEndian.Uint32(b) != frameMagic || Position(binary.LittleEndian.Uint64(b[16:])) != at {
 		return 0
 	}
 	ops, values := uint64(binary.LittleEndian.Uint32(b[8:])), uint64(binary.LittleEndian.Uint32(b[12:]))
-	if values == sealed {
+	if values == sealMarker {
 		values = 0
 	}
-	return int(headBytes + values*valueHeadBytes + ops)
+	return int(frameHeaderBytes + values*valueHeaderBytes + ops)
 }
 
-// decodeFrame returns the frame whose whole head b is, or false if the head is not what was written.
+// decodeFrame decodes the complete frame header in b. It returns false on a checksum mismatch.
 func decodeFrame(b []byte, at Position, spans []Span) (Frame, bool) {
 	if crc32.Checksum(b[8:], castagnoli) != binary.LittleEndian.Uint32(b[4:]) {
 		return Frame{}, false
 	}
-	f := Frame{head: len(b), synced: Position(binary.LittleEndian.Uint64(b[24:]))}
+	f := Frame{headerBytes: len(b), synced: Position(binary.LittleEndian.Uint64(b[24:]))}
 	count := int(binary.LittleEndian.Uint32(b[12:]))
-	if f.seal = count == sealed; f.seal {
+	if f.isSeal = count == sealMarker; f.isSeal {
 		count = 0
 	}
 	f.End = at + Position(len(b))
-	f.Values, f.Ops = spans[:0], b[headBytes+count*valueHeadBytes:]
+	f.Values, f.Ops = spans[:0], b[frameHeaderBytes+count*valueHeaderBytes:]
 	for i := range count {
-		v := b[headBytes+i*valueHeadBytes:]
+		v := b[frameHeaderBytes+i*valueHeaderBytes:]
 		s := Span{f.End, binary.LittleEndian.Uint32(v), binary.LittleEndian.Uint32(v[4:])}
 		f.Values, f.End = append(f.Values, s), f.End+Position(s.Bytes)
 	}

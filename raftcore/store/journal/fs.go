@@ -2,23 +2,24 @@ package journal
 
 import "io"
 
-// FS is the directory of a journal. Names are durable after SyncDir.
+// FS is the directory that holds a journal. Creating or removing a file is durable after SyncDir.
 type FS interface {
-	// Open opens a file to read and write, and creates it if it is missing.
+	// Open opens a file for reading and writing, and creates it if it is missing.
 	Open(name string) (File, error)
-	// List returns the files and their lengths.
+	// List returns the size of each file, by name.
 	List() (map[string]int64, error)
 	Remove(name string) error
 	SyncDir() error
 }
 
-// File is one segment on the disk.
+// File is an open segment file.
 type File interface {
-	// ReadAt returns io.EOF with the bytes that there are, as io.ReaderAt says.
+	// At the end of the file, ReadAt returns the available bytes and io.EOF.
 	io.ReaderAt
-	// WriteParts writes the parts one after the other, from an offset on. It may change the slice, not the bytes.
+	// WriteParts writes the parts consecutively, starting at offset at. It may modify the parts
+	// slice, but not the bytes.
 	WriteParts(parts [][]byte, at int64) error
-	// Sync makes all that was written durable.
+	// Sync makes all earlier writes durable.
 	Sync() error
 	Close() error
 }

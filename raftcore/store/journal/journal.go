@@ -12,22 +12,25 @@ import (
 
 const (
 	segmentBytesDefault = 64 << 20
-	// A small frame is followed by zeros for some like it: these overwrite blocks that the file has, and their syncs need not write
-	// what the file system keeps about it. That writes each byte twice, so it is done only while the usual frame fits into a block:
-	// the disk writes that much for each sync anyway.
-	zeroAheadFrames   = 32
-	usualFrames       = 16 // of about so many, the latest, the usual frame is the mean
-	smallFrameBytes   = 16 << 10
-	blockBytes        = 4 << 10
-	headRetainedBytes = 1 << 20
+	// A small frame is followed by enough zeros for zeroAheadFrames frames of its size. Later
+	// frames then overwrite allocated blocks, so their fsyncs need not write file system metadata.
+	// This writes each byte twice, so it is done only while the average frame fits in one block,
+	// which is the least that an fsync writes anyway.
+	zeroAheadFrames        = 32
+	avgWindowFrames        = 16 // approximate window of the moving average of frame sizes
+	smallFrameBytes        = 16 << 10
+	blockBytes             = 4 << 10
+	retainedHeaderBytesMax = 1 << 20
 )
 
-// Options say where a journal is.
+// Options configure Open.
 type Options struct {
 	FS FS
-	// SegmentBytes is how long a segment gets before the next one begins; 0 = 64 MiB. Space comes back in such pieces.
+	// SegmentBytes is the size at which a new segment is started; 0 means 64 MiB. Disk space is
+	// reclaimed one segment at a time.
 	SegmentBytes int64
-	// OnCut is called by Open if the last segment was not closed, with the position at which it ends now; may be nil.
+	// OnCut, if not nil, is called by Open when the last segment was not closed cleanly. end is the
+	// position at which its valid frames end.
 	OnCut func(end Position)
 }
 
@@ -36,29 +39,30 @@ type Journal struct {
 	segments
 	segmentBytes int64
 	onCut        func(Position)
-	bypass       bypass
+	bypass       cacheBypass
 
-	// Of the goroutine that appends.
-	current *segment
-	offset  int64    // where the next frame goes
-	zeroed  int64    // the file is written up to here
-	usual   int64    // bytes of a frame
-	vouched Position // the end at the latest Vouch
-	head    []byte
-	parts   [][]byte
-	spans   []Span
+	// The fields in this block belong to the appending goroutine.
+	current       *segment
+	offset        int64    // offset of the next frame in the current segment
+	zeroedTo      int64    // the file has been filled with zeros up to this offset
+	avgFrameBytes int64    // moving average of the frame size
+	syncMarkedTo  Position // end of the journal at the last Vouch
+	headerBuf     []byte
+	parts         [][]byte
+	spans         []Span
 
-	end     atomic.Uint64 // Position
-	synced  atomic.Uint64 // Position
-	syncing sync.Mutex    // guards written and broken
-	written File          // of current, for syncs
-	broken  error         // the first failure
+	end         atomic.Uint64 // the Position that End returns
+	synced      atomic.Uint64 // the Position that Synced returns
+	syncMu      sync.Mutex    // guards currentFile and failure
+	currentFile File          // file of the current segment
+	failure     error         // the first write or fsync error; never cleared
 }
 
-// End returns where the next frame goes: what is before it was appended.
+// End returns the position just after the last appended frame.
 func (j *Journal) End() Position { return Position(j.end.Load()) }
 
-// Append writes one commit, and returns where its values lie, valid until the next call. It is not durable yet.
+// Append writes one commit as a frame and returns the locations of its values. The returned slice
+// is valid until the next call. The frame is not durable until Sync.
 func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 	if err := j.failed(); err != nil {
 		return nil, err
@@ -69,34 +73,35 @@ func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 		}
 	}
 	at, synced := j.End(), j.Synced()
-	head := appendHead(j.head[:0], ops, values, at, synced)
+	head := appendFrameHeader(j.headerBuf[:0], ops, values, at, synced)
 	j.parts = append(j.parts[:0], head, ops)
 	j.spans = j.spans[:0]
 	end := at + Position(len(head)+len(ops))
 	for i, v := range values {
-		j.spans = append(j.spans, Span{end, uint32(v.bytes()), binary.LittleEndian.Uint32(head[headBytes+i*valueHeadBytes+4:])})
+		j.spans = append(j.spans, Span{end, uint32(v.bytes()), binary.LittleEndian.Uint32(head[frameHeaderBytes+i*valueHeaderBytes+4:])})
 		j.parts = append(j.parts, v.Head, v.Data)
 		end += Position(v.bytes())
 	}
-	if j.head = head; cap(head) > headRetainedBytes {
-		j.head = nil
+	if j.headerBuf = head; cap(head) > retainedHeaderBytesMax {
+		j.headerBuf = nil
 	}
 	j.zeroAhead(end.Offset())
 	return j.spans, j.write(end.Offset(), j.coldParts(values, end))
 }
 
-// zeroAhead adds zeros behind a small frame among small ones that ends at an offset, if the file does not reach beyond it.
+// zeroAhead adds zeros after the frame that ends at offset end, if it and the recent frames are
+// small and the file does not yet extend past it.
 func (j *Journal) zeroAhead(end int64) {
 	bytes := end - j.offset
-	j.usual += (bytes - j.usual) / usualFrames
-	if end <= j.zeroed || bytes > smallFrameBytes || j.usual > blockBytes || end >= j.segmentBytes {
+	j.avgFrameBytes += (bytes - j.avgFrameBytes) / avgWindowFrames
+	if end <= j.zeroedTo || bytes > smallFrameBytes || j.avgFrameBytes > blockBytes || end >= j.segmentBytes {
 		return
 	}
-	j.zeroed = min((end+zeroAheadFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
-	j.parts = append(j.parts, zeros[:j.zeroed-end])
+	j.zeroedTo = min((end+zeroAheadFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
+	j.parts = append(j.parts, zeros[:j.zeroedTo-end])
 }
 
-// write writes j.parts, a frame that ends at an offset.
+// write writes the frame in j.parts, which ends at offset end.
 func (j *Journal) write(end int64, coldParts int) error {
 	err := j.writeParts(coldParts)
 	clear(j.parts)
@@ -111,13 +116,14 @@ func (j *Journal) write(end int64, coldParts int) error {
 
 var zeros = make([]byte, zeroAheadFrames*smallFrameBytes+blockBytes)
 
-// Vouch records durably how far the journal is synced, so that a later Open can tell the loss of its
-// last frames from a torn tail. Like Append, it is called by one goroutine at a time.
+// Vouch writes a durable marker of how far the journal is synced, so that a later Open can
+// distinguish the loss of the last frames from a torn tail. Like Append, it must be called by one
+// goroutine at a time.
 //
-// The record is an empty frame at the start of the next block, ahead of the frames: a disk loses or
-// tears whole blocks, so a record in the last block would be lost with them. Later frames overwrite it.
+// The marker is an empty frame at the start of the next block. A disk loses or tears whole blocks,
+// so a marker in the last block would be lost with the frames. Later frames overwrite it.
 func (j *Journal) Vouch() error {
-	if j.vouched >= j.End() {
+	if j.syncMarkedTo >= j.End() {
 		return j.failed()
 	}
 	if err := j.Sync(); err != nil {
@@ -125,57 +131,59 @@ func (j *Journal) Vouch() error {
 	}
 	end := j.End()
 	at := (j.offset/blockBytes + 1) * blockBytes
-	err := j.written.WriteParts([][]byte{appendHead(nil, nil, nil, At(j.current.id, at), end)}, at)
+	err := j.currentFile.WriteParts([][]byte{appendFrameHeader(nil, nil, nil, At(j.current.id, at), end)}, at)
 	if err == nil {
-		err = j.written.Sync()
+		err = j.currentFile.Sync()
 	}
 	if err != nil {
 		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.current.id), err))
 	}
-	j.vouched, j.zeroed = end, max(j.zeroed, at+headBytes)
+	j.syncMarkedTo, j.zeroedTo = end, max(j.zeroedTo, at+frameHeaderBytes)
 	return nil
 }
 
-// Sync makes all that was appended before durable.
+// Sync makes all frames appended so far durable.
 func (j *Journal) Sync() error {
 	to := j.end.Load()
-	j.syncing.Lock()
-	defer j.syncing.Unlock()
-	if j.broken != nil || j.synced.Load() >= to {
-		return j.broken
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	if j.failure != nil || j.synced.Load() >= to {
+		return j.failure
 	}
-	to = j.end.Load() // what came meanwhile is in the same file: begin waits for the lock
-	if err := j.written.Sync(); err != nil {
-		j.broken = fmt.Errorf("fsync journal segment %s: %w", Name(Position(to).Segment()), err)
-		return j.broken
+	// Include frames appended while waiting for the lock. They are in the same file, because
+	// startSegment takes the lock too.
+	to = j.end.Load()
+	if err := j.currentFile.Sync(); err != nil {
+		j.failure = fmt.Errorf("fsync journal segment %s: %w", Name(Position(to).Segment()), err)
+		return j.failure
 	}
 	j.synced.Store(to)
 	return nil
 }
 
-// Synced returns up to where all is durable.
+// Synced returns the position up to which the journal is durable.
 func (j *Journal) Synced() Position { return Position(j.synced.Load()) }
 
 func (j *Journal) failed() error {
-	j.syncing.Lock()
-	defer j.syncing.Unlock()
-	return j.broken
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	return j.failure
 }
 
 func (j *Journal) fail(err error) error {
-	j.syncing.Lock()
-	defer j.syncing.Unlock()
-	if j.broken == nil {
-		j.broken = err
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	if j.failure == nil {
+		j.failure = err
 	}
-	return j.broken
+	return j.failure
 }
 
-// seal ends the current segment, durably.
+// seal appends the frame that ends the current segment, and fsyncs it.
 func (j *Journal) seal() error {
 	synced := j.Synced()
 	j.parts = append(j.parts[:0], appendSeal(nil, j.End(), synced))
-	if err := j.write(j.offset+headBytes, 0); err != nil {
+	if err := j.write(j.offset+frameHeaderBytes, 0); err != nil {
 		return err
 	}
 	return j.Sync()
@@ -187,31 +195,34 @@ func (j *Journal) rotate() error {
 	}
 	next := j.current.id + 1
 	j.release(j.current)
-	return j.begin(next)
+	return j.startSegment(next)
 }
 
-// begin starts a segment. What came before is sealed and synced.
-func (j *Journal) begin(id uint32) error {
+// startSegment creates segment id and makes it current. All earlier segments must be sealed and
+// synced.
+func (j *Journal) startSegment(id uint32) error {
 	s, err := j.create(id)
 	if err != nil {
 		return j.fail(fmt.Errorf("create journal segment %s: %w", Name(id), err))
 	}
-	j.syncing.Lock()
-	defer j.syncing.Unlock()
-	j.current, j.written, j.offset, j.zeroed = s, s.file, 0, 0
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	j.current, j.currentFile, j.offset, j.zeroedTo = s, s.file, 0, 0
 	j.end.Store(uint64(At(id, 0)))
 	j.synced.Store(uint64(At(id, 0)))
-	j.vouched = At(id, 0) // the seal vouches for what came before
+	j.syncMarkedTo = At(id, 0) // the previous segment is sealed, so it needs no sync marker
 	return nil
 }
 
-// AppendValue appends the value of a Span to dst. Its segment must be pinned. ErrDamaged if it is not what was written.
+// AppendValue reads the value at s and appends it to dst. The segment must be pinned. It returns
+// ErrDamaged if the value differs from what was written.
 func (j *Journal) AppendValue(dst []byte, s Span) ([]byte, error) {
-	j.bypass.asked(s)
+	j.bypass.noteRead(s)
 	return j.Inspect(dst, s)
 }
 
-// Inspect is AppendValue for a value that nobody waits for: it is no reason to keep others in the cache.
+// Inspect is like AppendValue, but for background reads: it does not count as a sign that cold
+// values should go through the page cache.
 func (j *Journal) Inspect(dst []byte, s Span) ([]byte, error) {
 	at, end := len(dst), len(dst)+int(s.Bytes)
 	if cap(dst) < end {
@@ -243,7 +254,7 @@ func (j *Journal) read(b []byte, at Position) error {
 	return err
 }
 
-// Close seals the journal, durably, and closes its files.
+// Close seals and fsyncs the current segment, and closes all files.
 func (j *Journal) Close() error {
 	err := j.failed()
 	if err == nil {

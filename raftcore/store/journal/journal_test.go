@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// crash loses power: of each unsynced write any part may have reached the disk, also of later ones more than of earlier ones.
+// crash simulates a power loss. Any prefix of each unsynced write may survive, so a later write can
+// survive while an earlier one does not.
 func crash(m FS, rnd *rand.Rand) *Memory {
 	luck := rnd.IntN(4)
 	return m.(*Memory).Crash(func(_ uint64, bytes int) int {
@@ -30,7 +31,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// commit is what a test has appended.
+// commit records one frame that a test has appended.
 type commit struct {
 	ops    string
 	values []string
@@ -38,7 +39,7 @@ type commit struct {
 	end    Position
 }
 
-func (c *commit) same(o *commit) bool {
+func (c *commit) equal(o *commit) bool {
 	return c.ops == o.ops && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
 }
 
@@ -53,7 +54,7 @@ func appendTo(t testing.TB, j *Journal, ops string, values ...string) commit {
 	return commit{ops, values, slices.Clone(spans), j.End()}
 }
 
-// reopen opens a journal and returns what it replays, with the values read.
+// reopen opens a journal and returns the replayed commits, including their values.
 func reopen(o Options, from Position) (j *Journal, replayed []commit, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.Ops) > 0 {
@@ -76,7 +77,7 @@ func reopen(o Options, from Position) (j *Journal, replayed []commit, err error)
 	return j, replayed, nil
 }
 
-func drawCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) commit {
+func appendRandomCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) commit {
 	var values []string
 	for range rnd.IntN(4) {
 		values = append(values, string(bytes.Repeat([]byte{byte('a' + n%26)}, rnd.IntN(700))))
@@ -84,23 +85,23 @@ func drawCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) commit {
 	return appendTo(t, j, fmt.Sprintf("commit %d", n), values...)
 }
 
-func TestACrashLeavesAPrefixThatHasAllThatWasSynced(t *testing.T) {
+func TestCrashKeepsSyncedPrefix(t *testing.T) {
 	for seed := range uint64(500) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{FS: NewMemory(), SegmentBytes: 2 << 10}
 		var from Position
-		var there []commit // from from on
+		var there []commit // commits expected in a replay that starts at from
 		for range 4 {
 			j, replayed, err := reopen(o, from)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.same(&b) }) {
+			if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.equal(&b) }) {
 				t.Fatalf("seed %d: %d commits came back, %d were there", seed, len(replayed), len(there))
 			}
 			synced := len(there)
 			for range rnd.IntN(30) {
-				there = append(there, drawCommit(t, j, rnd, rnd.IntN(1000)))
+				there = append(there, appendRandomCommit(t, j, rnd, rnd.IntN(1000)))
 				switch rnd.IntN(6) {
 				case 0:
 					must(t, j.Sync())
@@ -111,7 +112,7 @@ func TestACrashLeavesAPrefixThatHasAllThatWasSynced(t *testing.T) {
 					synced = len(there)
 				}
 			}
-			if synced > 0 && rnd.IntN(2) == 0 { // the caller's index is as far
+			if synced > 0 && rnd.IntN(2) == 0 { // as if the caller had flushed its index
 				from, there, synced = there[synced-1].end, there[synced:], 0
 			}
 			if rnd.IntN(5) == 0 {
@@ -132,8 +133,8 @@ func TestACrashLeavesAPrefixThatHasAllThatWasSynced(t *testing.T) {
 	}
 }
 
-// TestAFlippedBitIsNeverReadAsContent flips each kind of byte of a journal that was closed, or only synced and vouched for.
-func TestAFlippedBitIsNeverReadAsContent(t *testing.T) {
+// A flipped bit in a synced journal is either detected or leaves all commits unchanged.
+func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 	for seed := range uint64(700) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		m := NewMemory()
@@ -142,7 +143,7 @@ func TestAFlippedBitIsNeverReadAsContent(t *testing.T) {
 		must(t, err)
 		var there []commit
 		for n := range 10 {
-			there = append(there, drawCommit(t, j, rnd, n))
+			there = append(there, appendRandomCommit(t, j, rnd, n))
 			must(t, j.Sync())
 		}
 		must(t, j.Vouch())
@@ -157,14 +158,15 @@ func TestAFlippedBitIsNeverReadAsContent(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.same(&b) }) { // it was in a frame that vouches only
+		// Open may succeed only if the flipped bit was in the marker that Vouch wrote.
+		if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.equal(&b) }) {
 			t.Fatalf("seed %d: %d of %d commits came back, and nobody was told", seed, len(replayed), len(there))
 		}
 		must(t, j.Close())
 	}
 }
 
-func TestAfterAFailureNothingIsAppended(t *testing.T) {
+func TestWriteFailureIsPermanent(t *testing.T) {
 	for _, first := range []string{"write", "sync", "rotation"} {
 		m := NewMemory()
 		j, _, err := reopen(Options{FS: m, SegmentBytes: 1 << 10}, 0)
@@ -185,7 +187,8 @@ func TestAfterAFailureNothingIsAppended(t *testing.T) {
 			t.Fatalf("%s: got %v", first, err)
 		}
 		m.Fail(nil)
-		for what, err := range map[string]error{"Sync": j.Sync(), "Vouch": j.Vouch(), "Close": j.Close()} { // all of them, in any order
+		// The order of the checks does not matter.
+		for what, err := range map[string]error{"Sync": j.Sync(), "Vouch": j.Vouch(), "Close": j.Close()} {
 			if !errors.Is(err, broken) {
 				t.Fatalf("a %s fails, and then %s returns %v", first, what, err)
 			}
@@ -193,7 +196,7 @@ func TestAfterAFailureNothingIsAppended(t *testing.T) {
 	}
 }
 
-func TestADroppedSegmentStaysWhileItIsPinned(t *testing.T) {
+func TestPinKeepsDroppedSegment(t *testing.T) {
 	m := NewMemory()
 	j, _, err := reopen(Options{FS: m, SegmentBytes: 100}, 0)
 	must(t, err)
@@ -224,26 +227,26 @@ func TestADroppedSegmentStaysWhileItIsPinned(t *testing.T) {
 	must(t, j.Close())
 }
 
-func TestOnlySomeFilesAreOpen(t *testing.T) {
+func TestOpenFilesAreLimited(t *testing.T) {
 	j, _, err := reopen(Options{FS: NewMemory(), SegmentBytes: 10}, 0)
 	must(t, err)
 	var all []commit
-	for range 3 * filesMax {
+	for range 3 * openFilesMax {
 		all = append(all, appendTo(t, j, "x", "value"))
 	}
 	for _, c := range all {
 		v, err := j.AppendValue([]byte("a "), c.spans[0])
-		if err != nil || string(v) != "a value" || j.opened > filesMax {
-			t.Fatalf("%q, %v, %d files open", v, err, j.opened)
+		if err != nil || string(v) != "a value" || j.openFiles > openFilesMax {
+			t.Fatalf("%q, %v, %d files open", v, err, j.openFiles)
 		}
 	}
 	must(t, j.Close())
-	if j.opened != 0 {
-		t.Fatalf("%d files stay open", j.opened)
+	if j.openFiles != 0 {
+		t.Fatalf("%d files stay open", j.openFiles)
 	}
 }
 
-func TestWhatIsNoJournalIsRefused(t *testing.T) {
+func TestOpenRejectsInvalidDirectory(t *testing.T) {
 	m := NewMemory()
 	_, err := m.Open("letter.txt")
 	must(t, err)
@@ -256,7 +259,7 @@ func TestWhatIsNoJournalIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzReplay opens a segment of any content.
+// FuzzReplay checks that opening an arbitrary segment succeeds or returns ErrDamaged.
 func FuzzReplay(f *testing.F) {
 	m := NewMemory()
 	j, _, err := reopen(Options{FS: m}, 0)
@@ -278,7 +281,7 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-// countingFS counts what is written.
+// countingFS counts the bytes written.
 type countingFS struct {
 	FS
 	bytes int
@@ -301,7 +304,7 @@ func (f *countingFile) WriteParts(parts [][]byte, at int64) error {
 	return f.File.WriteParts(parts, at)
 }
 
-func TestZerosAheadOfSmallFramesAreFewWhereLargeOnesFollow(t *testing.T) {
+func TestZeroFillOnlyWhileFramesAreSmall(t *testing.T) {
 	c := &countingFS{FS: NewMemory()}
 	j, _, err := reopen(Options{FS: c}, 0)
 	must(t, err)
@@ -322,7 +325,7 @@ func TestZerosAheadOfSmallFramesAreFewWhereLargeOnesFollow(t *testing.T) {
 	}
 }
 
-func TestFramesOfSeveralBlocksAreWrittenOnce(t *testing.T) {
+func TestMultiBlockFramesAreWrittenOnce(t *testing.T) {
 	c := &countingFS{FS: NewMemory()}
 	j, _, err := reopen(Options{FS: c}, 0)
 	must(t, err)
@@ -335,24 +338,24 @@ func TestFramesOfSeveralBlocksAreWrittenOnce(t *testing.T) {
 	}
 }
 
-// slowFS lets something happen while a file is being deleted.
-type slowFS struct {
+// removeHookFS calls onRemove before it deletes a file.
+type removeHookFS struct {
 	FS
-	meanwhile func()
+	onRemove func()
 }
 
-func (s *slowFS) Remove(name string) error {
-	s.meanwhile()
+func (s *removeHookFS) Remove(name string) error {
+	s.onRemove()
 	return s.FS.Remove(name)
 }
 
-func TestNobodyWaitsWhileFilesAreDeleted(t *testing.T) {
-	fs, removed := &slowFS{FS: NewMemory()}, 0
+func TestCleanDeletesWithoutHoldingLock(t *testing.T) {
+	fs, removed := &removeHookFS{FS: NewMemory()}, 0
 	j, _, err := reopen(Options{FS: fs, SegmentBytes: 1}, 0)
 	must(t, err)
 	appendTo(t, j, "first")
 	appendTo(t, j, "second")
-	fs.meanwhile = func() {
+	fs.onRemove = func() {
 		if removed++; !j.mu.TryLock() {
 			t.Fatal("the lock is held that each read takes, and each new segment")
 		}

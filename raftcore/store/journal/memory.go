@@ -7,14 +7,14 @@ import (
 	"sync"
 )
 
-// Memory is an FS in memory that forgets as a disk does: Crash keeps of what was not synced whatever it is told. It depends on
-// nothing but the calls made, so that a simulated run can be repeated.
+// Memory is an in-memory FS that can lose unsynced writes as a disk does; see Crash. It is
+// deterministic, so that a simulation can be repeated.
 type Memory struct {
-	mu     sync.Mutex
-	files  map[string]*memoryFile
-	synced map[string]*memoryFile // the names that are durable
-	writes uint64
-	fault  error
+	mu          sync.Mutex
+	files       map[string]*memoryFile
+	synced      map[string]*memoryFile // directory entries as of the last SyncDir
+	writes      uint64
+	injectedErr error
 }
 
 // NewMemory returns an empty directory.
@@ -35,28 +35,29 @@ type memoryWrite struct {
 	data   []byte
 }
 
-// Writes returns how many writes there have been. They have the numbers from 1 on.
+// Writes returns the number of writes so far. Writes are numbered from 1.
 func (m *Memory) Writes() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.writes
 }
 
-// Fail makes all writes and syncs fail from now on; nil ends that.
+// Fail makes all later writes and syncs return err. A nil err makes them succeed again.
 func (m *Memory) Fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.fault = err
+	m.injectedErr = err
 }
 
-// Crash returns what a power loss leaves. keep is told of each write that was not synced, file by file, and says how many of its bytes
-// have reached the disk.
+// Crash returns the directory as a power loss would leave it. It calls keep for each unsynced
+// write, file by file, and keep returns how many of its bytes reached the disk.
 func (m *Memory) Crash(keep func(write uint64, bytes int) int) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	after := NewMemory()
 	after.writes = m.writes
-	for id := uint32(1); len(after.files) < len(m.synced); id++ { // in order: keep may draw
+	// Visit the files in order, because keep may draw random numbers.
+	for id := uint32(1); len(after.files) < len(m.synced); id++ {
 		f := m.synced[Name(id)]
 		if f == nil {
 			continue
@@ -71,7 +72,7 @@ func (m *Memory) Crash(keep func(write uint64, bytes int) int) *Memory {
 	return after
 }
 
-// Flip changes a bit of a file.
+// Flip inverts one bit of a file to simulate corruption.
 func (m *Memory) Flip(name string, at int64, bit uint8) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,44 +87,44 @@ func (m *Memory) Flip(name string, at int64, bit uint8) error {
 	return nil
 }
 
-// Open is part of FS.
+// Open implements FS.
 func (m *Memory) Open(name string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.files[name] == nil {
 		m.files[name] = &memoryFile{dir: m}
 	}
-	return m.files[name], m.fault
+	return m.files[name], m.injectedErr
 }
 
-// List is part of FS.
+// List implements FS.
 func (m *Memory) List() (map[string]int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	list := make(map[string]int64, len(m.files))
-	for name, f := range m.files { // into a map: there is no order
+	for name, f := range m.files { // fills a map, so the order does not matter
 		list[name] = int64(len(f.data))
 	}
 	return list, nil
 }
 
-// Remove is part of FS. Before SyncDir a crash brings the file back.
+// Remove implements FS. A crash before the next SyncDir restores the file.
 func (m *Memory) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.files, name)
-	return m.fault
+	return m.injectedErr
 }
 
-// SyncDir is part of FS.
+// SyncDir implements FS.
 func (m *Memory) SyncDir() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.fault != nil {
-		return m.fault
+	if m.injectedErr != nil {
+		return m.injectedErr
 	}
 	clear(m.synced)
-	for name, f := range m.files { // into a map: there is no order
+	for name, f := range m.files { // fills a map, so the order does not matter
 		m.synced[name] = f
 	}
 	return nil
@@ -153,8 +154,8 @@ func (f *memoryFile) ReadAt(p []byte, at int64) (int, error) {
 func (f *memoryFile) WriteParts(parts [][]byte, at int64) error {
 	f.dir.mu.Lock()
 	defer f.dir.mu.Unlock()
-	if f.dir.fault != nil {
-		return f.dir.fault
+	if f.dir.injectedErr != nil {
+		return f.dir.injectedErr
 	}
 	f.dir.writes++
 	w := memoryWrite{f.dir.writes, at, bytes.Join(parts, nil)}
@@ -166,8 +167,8 @@ func (f *memoryFile) WriteParts(parts [][]byte, at int64) error {
 func (f *memoryFile) Sync() error {
 	f.dir.mu.Lock()
 	defer f.dir.mu.Unlock()
-	if f.dir.fault != nil {
-		return f.dir.fault
+	if f.dir.injectedErr != nil {
+		return f.dir.injectedErr
 	}
 	for _, w := range f.unsynced {
 		f.synced = overwrite(f.synced, w.data, w.at)

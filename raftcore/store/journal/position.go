@@ -6,13 +6,14 @@ import (
 	"hash/crc32"
 )
 
-// ErrDamaged: what was synced is not there any more, or has changed. The wrapping error names the file.
+// ErrDamaged means that synced data is missing or corrupt. The wrapping error names the file.
 var ErrDamaged = errors.New("the data on disk differs from what was written")
 
-// ErrForeign: the directory holds something else than segments.
+// ErrForeign means that the directory contains a file that is not a segment.
 var ErrForeign = errors.New("the journal directory must contain only Raft log segment files")
 
-// Position is a place in the journal: a segment, and an offset in it. Later is greater. The zero Position is before all.
+// Position is a location in the journal: a segment number and an offset in that segment. Later
+// positions are greater, and the zero Position precedes all others.
 type Position uint64
 
 // At returns the position of an offset in a segment.
@@ -21,12 +22,12 @@ func At(segment uint32, offset int64) Position { return Position(segment)<<32 | 
 // Segment returns the number of the segment.
 func (p Position) Segment() uint32 { return uint32(p >> 32) }
 
-// Offset returns where in its segment p is.
+// Offset returns the byte offset of p in its segment.
 func (p Position) Offset() int64 { return int64(uint32(p)) }
 
 func (p Position) String() string { return fmt.Sprintf("byte %d of %s", p.Offset(), Name(p.Segment())) }
 
-// Span is where a value lies, and its checksum.
+// Span holds the position, length and checksum of a stored value.
 type Span struct {
 	At    Position
 	Bytes uint32
@@ -36,7 +37,8 @@ type Span struct {
 // Value is a value to be written: Head, followed by Data.
 type Value struct {
 	Head, Data []byte
-	// Cold: nobody is expected to read it soon. Such values at the end of a frame may go past the system's cache.
+	// Cold is a hint that the value will not be read soon. Cold values at the end of a frame may
+	// bypass the page cache.
 	Cold bool
 }
 
@@ -45,7 +47,7 @@ func (v Value) bytes() int { return len(v.Head) + len(v.Data) }
 // Name returns the name of a segment's file.
 func Name(segment uint32) string { return fmt.Sprintf("%08d.seg", segment) }
 
-// Matches reports whether value has the length and the checksum of the value that was written to s.
+// Matches reports whether value has the length and checksum recorded in s.
 func (s Span) Matches(value []byte) bool {
 	return len(value) == int(s.Bytes) && crc32.Checksum(value, castagnoli) == s.Sum
 }

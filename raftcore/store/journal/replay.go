@@ -8,11 +8,12 @@ import (
 	"io"
 )
 
-// WindowBytes is how much a replay reads at a time.
+// WindowBytes is the number of bytes that replay reads at a time.
 const WindowBytes = 64 << 10
 
-// Open opens the journal in o.FS, or creates it. It calls replay for the frames from a position on, in order, and begins a segment
-// behind them. from is a position that End has returned, or 0. ErrDamaged and ErrForeign say that it must not be used.
+// Open opens or creates the journal in o.FS. It calls replay for each frame starting at from, in
+// order, and then starts a new segment. from must be 0 or a position returned by End. ErrDamaged
+// and ErrForeign mean that the journal must not be used.
 func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error) {
 	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes, onCut: o.OnCut}
 	if j.segmentBytes == 0 {
@@ -20,7 +21,7 @@ func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error)
 	}
 	next, err := j.replay(from, replay)
 	if err == nil {
-		err = j.begin(next)
+		err = j.startSegment(next)
 	}
 	if err != nil {
 		return nil, errors.Join(err, j.closeAll())
@@ -28,13 +29,14 @@ func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error)
 	return j, nil
 }
 
-// replay replays the segments from a position on, and returns the number of the next one.
+// replay replays all frames starting at from, and returns the number for the next segment.
 func (j *Journal) replay(from Position, replay func(*Frame) error) (next uint32, err error) {
-	ids, err := j.find()
+	ids, err := j.discover()
 	if err != nil {
 		return 0, err
 	}
-	next = max(from.Segment(), 1) // earlier ones hold values only, and have gaps
+	// Earlier segments are kept only for their values, and some of them may have been deleted.
+	next = max(from.Segment(), 1)
 	for i, id := range ids {
 		if id < next {
 			continue
@@ -53,24 +55,24 @@ func (j *Journal) replay(from Position, replay func(*Frame) error) (next uint32,
 	return next, nil
 }
 
-// replaySegment replays a segment from a position in it on. Only the last one may have no seal: it gets one where its valid frames
-// end.
+// replaySegment replays one segment, starting at from. Only the last segment may lack a seal, in
+// which case one is written after its last valid frame.
 func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) error) error {
 	s, err := j.open(from.Segment())
 	if err != nil {
 		return err
 	}
 	defer j.release(s)
-	r := &reader{file: s.file, segment: s.id, size: s.bytes.Load()}
-	known := from // the caller knows what was synced only
+	r := &segmentReader{file: s.file, segment: s.id, size: s.bytes.Load()}
+	known := from // the caller's position is known to have been synced
 	if last {
-		if known, err = r.known(from); err != nil {
+		if known, err = r.findSynced(from); err != nil {
 			return err
 		}
 	}
 	end, isSealed, err := r.walk(from, func(f *Frame) (bool, error) {
 		if last && f.End > known {
-			if whole, err := j.isWhole(f); !whole || err != nil {
+			if whole, err := j.valuesIntact(f); !whole || err != nil {
 				return false, err
 			}
 		}
@@ -87,19 +89,19 @@ func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) er
 	if j.onCut != nil {
 		j.onCut(end)
 	}
-	return cut(s.file, end)
+	return sealAt(s.file, end)
 }
 
-// cut puts a seal where the valid frames end.
-func cut(file File, end Position) error {
+// sealAt writes and fsyncs a seal at end, which discards any data after it.
+func sealAt(file File, end Position) error {
 	if err := file.WriteParts([][]byte{appendSeal(nil, end, end)}, end.Offset()); err != nil {
 		return err
 	}
 	return file.Sync()
 }
 
-// isWhole says whether the values of a frame are what was written.
-func (j *Journal) isWhole(f *Frame) (bool, error) {
+// valuesIntact reports whether all values of f match their checksums.
+func (j *Journal) valuesIntact(f *Frame) (bool, error) {
 	var buf []byte
 	for _, s := range f.Values {
 		var err error
@@ -112,19 +114,20 @@ func (j *Journal) isWhole(f *Frame) (bool, error) {
 	return true, nil
 }
 
-// reader reads a segment forward.
-type reader struct {
-	file    File
-	segment uint32
-	size    int64
-	at      int64 // of buf, in the file
-	buf     []byte
-	spans   []Span
+// segmentReader is a buffered reader of the frames in one segment.
+type segmentReader struct {
+	file      File
+	segment   uint32
+	size      int64
+	bufOffset int64 // file offset of buf[0]
+	buf       []byte
+	spans     []Span
 }
 
-// bytes returns the n bytes from an offset on, or fewer at the end of the file. They are valid until the next call.
-func (r *reader) bytes(at int64, n int) ([]byte, error) {
-	if at < r.at || at+int64(n) > r.at+int64(len(r.buf)) {
+// bytes returns n bytes starting at offset at, or fewer at the end of the file. The slice is valid
+// until the next call.
+func (r *segmentReader) bytes(at int64, n int) ([]byte, error) {
+	if at < r.bufOffset || at+int64(n) > r.bufOffset+int64(len(r.buf)) {
 		buf := r.buf[:cap(r.buf)]
 		if len(buf) < max(n, WindowBytes) {
 			buf = make([]byte, max(n, WindowBytes))
@@ -133,19 +136,19 @@ func (r *reader) bytes(at int64, n int) ([]byte, error) {
 		if err != nil && err != io.EOF {
 			return nil, err
 		}
-		r.at, r.buf = at, buf[:got]
+		r.bufOffset, r.buf = at, buf[:got]
 	}
-	from := at - r.at
+	from := at - r.bufOffset
 	return r.buf[min(from, int64(len(r.buf))):min(from+int64(n), int64(len(r.buf)))], nil
 }
 
-// frame returns the frame at a position, or nil if no valid head is there.
-func (r *reader) frame(at Position) (*Frame, error) {
-	b, err := r.bytes(at.Offset(), headBytes)
+// frame returns the frame at the given position, or nil if there is no valid header there.
+func (r *segmentReader) frame(at Position) (*Frame, error) {
+	b, err := r.bytes(at.Offset(), frameHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
-	n := headSize(b, at)
+	n := frameHeaderSize(b, at)
 	if n == 0 || int64(n) > r.size-at.Offset() {
 		return nil, nil
 	}
@@ -160,11 +163,12 @@ func (r *reader) frame(at Position) (*Frame, error) {
 	return &f, nil
 }
 
-// walk calls f for the frames from a position on, up to a seal, or to the first that has no valid head.
-func (r *reader) walk(from Position, f func(*Frame) (bool, error)) (end Position, isSealed bool, err error) {
+// walk calls f for each frame starting at from. It stops at a seal, at an invalid header, or when f
+// returns false.
+func (r *segmentReader) walk(from Position, f func(*Frame) (bool, error)) (end Position, isSealed bool, err error) {
 	for at := from; ; {
 		frame, err := r.frame(at)
-		if err != nil || frame == nil || frame.seal {
+		if err != nil || frame == nil || frame.isSeal {
 			return at, frame != nil, err
 		}
 		if more, err := f(frame); err != nil || !more {
@@ -174,9 +178,10 @@ func (r *reader) walk(from Position, f func(*Frame) (bool, error)) (end Position
 	}
 }
 
-// known returns the latest position that was synced: from is one, and whatever valid head there is may name another. First it makes
-// durable what can be read: after the end of a process that may be in the system's memory only.
-func (r *reader) known(from Position) (known Position, err error) {
+// findSynced returns the highest position known to have been synced: from, or the synced position
+// in any valid header. It first fsyncs the file, because after a process crash readable data may
+// exist only in the page cache.
+func (r *segmentReader) findSynced(from Position) (known Position, err error) {
 	if err := r.file.Sync(); err != nil {
 		return 0, err
 	}
@@ -195,12 +200,13 @@ func (r *reader) known(from Position) (known Position, err error) {
 	case isSealed:
 		return known, nil
 	}
-	beyond, err := r.knownBeyond(end.Offset() + 1)
+	beyond, err := r.scanForSynced(end.Offset() + 1)
 	return max(known, beyond), err
 }
 
-// knownBeyond looks for valid heads at all offsets from one on: behind one that is damaged nobody knows where the next begins.
-func (r *reader) knownBeyond(at int64) (known Position, err error) {
+// scanForSynced returns the highest synced position in any valid header at or after offset at. It
+// tries every offset, because the start of the frame after a corrupt header is unknown.
+func (r *segmentReader) scanForSynced(at int64) (known Position, err error) {
 	magic := binary.LittleEndian.AppendUint32(nil, frameMagic)
 	buf := make([]byte, WindowBytes)
 	for {
@@ -210,10 +216,10 @@ func (r *reader) knownBeyond(at int64) (known Position, err error) {
 		}
 		for i := 0; ; i++ {
 			next := bytes.Index(buf[i:n], magic)
-			if i += next; next < 0 || n-i < headBytes {
+			if i += next; next < 0 || n-i < frameHeaderBytes {
 				break
 			}
-			if headSize(buf[i:n], At(r.segment, at+int64(i))) == 0 {
+			if frameHeaderSize(buf[i:n], At(r.segment, at+int64(i))) == 0 {
 				continue
 			}
 			frame, err := r.frame(At(r.segment, at+int64(i)))
@@ -227,6 +233,6 @@ func (r *reader) knownBeyond(at int64) (known Position, err error) {
 		if n < len(buf) {
 			return known, nil
 		}
-		at += int64(n - headBytes)
+		at += int64(n - frameHeaderBytes)
 	}
 }

@@ -25,7 +25,8 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	}
 }
 
-// cleanPages is a Memory after a failed fsync: unsynced writes stay readable, and Sync skips them.
+// cleanPages models the page cache after a failed fsync: unsynced writes stay readable, but Sync
+// skips them.
 type cleanPages struct{ *Memory }
 
 type cleanPagesFile struct{ *memoryFile }

@@ -10,51 +10,51 @@ import (
 	"sync/atomic"
 )
 
-// filesMax is how many segments have an open file at a time: a terabyte has 16,000.
-const filesMax = 256
+// openFilesMax limits the number of open segment files. A terabyte takes about 16,000 segments.
+const openFilesMax = 256
 
 // segment is one file of the journal.
 type segment struct {
-	id    uint32
-	bytes atomic.Int64
-	file  File   // nil = closed
-	users int    // while there are any it stays open
-	used  uint64 // when it was last opened, in openings
+	id      uint32
+	bytes   atomic.Int64
+	file    File   // nil while closed
+	refs    int    // the file stays open while this is positive
+	lastUse uint64 // value of segments.useClock at the last use, for LRU eviction
 }
 
-// segments are the files of a journal.
+// segments tracks the segment files of a journal, their open descriptors and the pins on them.
 type segments struct {
 	fs FS
 
-	mu       sync.Mutex
-	all      map[uint32]*segment
-	openings uint64
-	opened   int
-	oldest   *Pin
-	newest   *Pin
+	mu        sync.Mutex
+	byID      map[uint32]*segment
+	useClock  uint64
+	openFiles int
+	oldestPin *Pin
+	newestPin *Pin
 }
 
-// Pin keeps segments readable that are dropped after it was taken. Pins form a chain, and those taken without a drop between them
-// are one.
+// Pin keeps segments readable that are dropped after the pin was taken. Pins form a linked list
+// from oldest to newest, and callers that pin between the same two drops share one Pin.
 type Pin struct {
 	holders int
-	dropped []uint32 // at its end
+	dropped []uint32 // segments dropped while this was the newest pin
 	next    *Pin
 }
 
 func newSegments(fs FS) segments {
 	first := new(Pin)
-	return segments{fs: fs, all: map[uint32]*segment{}, oldest: first, newest: first}
+	return segments{fs: fs, byID: map[uint32]*segment{}, oldestPin: first, newestPin: first}
 }
 
-// find lists the segments that there are, in order.
-func (s *segments) find() ([]uint32, error) {
+// discover registers the segments in the directory and returns their numbers in ascending order.
+func (s *segments) discover() ([]uint32, error) {
 	files, err := s.fs.List()
 	if err != nil {
 		return nil, err
 	}
 	ids := make([]uint32, 0, len(files))
-	for name, bytes := range files { // sorted below: the order of the map must not show
+	for name, bytes := range files { // map order does not matter: ids is sorted below
 		digits, ok := strings.CutSuffix(name, ".seg")
 		id, err := strconv.ParseUint(digits, 10, 32)
 		if !ok || err != nil || Name(uint32(id)) != name {
@@ -62,17 +62,17 @@ func (s *segments) find() ([]uint32, error) {
 		}
 		found := &segment{id: uint32(id)}
 		found.bytes.Store(bytes)
-		s.all[found.id] = found
+		s.byID[found.id] = found
 		ids = append(ids, found.id)
 	}
 	slices.Sort(ids)
 	return ids, nil
 }
 
-// create makes a segment, whose name is durable then. It is open until it is released.
+// create creates a segment file and fsyncs the directory. The caller must release the segment.
 func (s *segments) create(id uint32) (*segment, error) {
 	s.mu.Lock()
-	s.all[id] = &segment{id: id}
+	s.byID[id] = &segment{id: id}
 	s.mu.Unlock()
 	created, err := s.open(id)
 	if err != nil {
@@ -81,16 +81,16 @@ func (s *segments) create(id uint32) (*segment, error) {
 	return created, s.fs.SyncDir()
 }
 
-// open returns a segment whose file is open until it is released.
+// open returns a segment with its file open. The file stays open at least until release.
 func (s *segments) open(id uint32) (*segment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	found := s.all[id]
+	found := s.byID[id]
 	if found == nil {
 		return nil, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, Name(id))
 	}
 	if found.file == nil {
-		if err := s.makeRoom(); err != nil {
+		if err := s.evictIdleFile(); err != nil {
 			return nil, err
 		}
 		file, err := s.fs.Open(Name(id))
@@ -98,56 +98,56 @@ func (s *segments) open(id uint32) (*segment, error) {
 			return nil, err
 		}
 		found.file = file
-		s.opened++
+		s.openFiles++
 	}
-	s.openings++
-	found.users++
-	found.used = s.openings
+	s.useClock++
+	found.refs++
+	found.lastUse = s.useClock
 	return found, nil
 }
 
 func (s *segments) release(of *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	of.users--
+	of.refs--
 }
 
-// makeRoom closes the file that was opened longest ago, if there are too many.
-func (s *segments) makeRoom() error {
-	if s.opened < filesMax {
+// evictIdleFile closes the least recently used idle file if openFilesMax files are open.
+func (s *segments) evictIdleFile() error {
+	if s.openFiles < openFilesMax {
 		return nil
 	}
 	var idle *segment
-	for _, candidate := range s.all { // any order gives the same: used differs
-		if candidate.file != nil && candidate.users == 0 && (idle == nil || candidate.used < idle.used) {
+	for _, candidate := range s.byID { // map order does not matter: lastUse is unique
+		if candidate.file != nil && candidate.refs == 0 && (idle == nil || candidate.lastUse < idle.lastUse) {
 			idle = candidate
 		}
 	}
-	return s.shut(idle)
+	return s.closeFile(idle)
 }
 
-func (s *segments) shut(of *segment) error {
+func (s *segments) closeFile(of *segment) error {
 	if of == nil || of.file == nil {
 		return nil
 	}
 	file := of.file
 	of.file = nil
-	s.opened--
+	s.openFiles--
 	return file.Close()
 }
 
-// Segment is what a caller may know of a segment.
+// Segment holds the number and size of a segment.
 type Segment struct {
 	ID    uint32
 	Bytes int64
 }
 
-// Segments returns the segments that were not dropped, in order.
+// Segments returns the segments that have not been dropped, in ascending order.
 func (s *segments) Segments() []Segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list := make([]Segment, 0, len(s.all))
-	for id, segment := range s.all { // sorted below: the order of the map must not show
+	list := make([]Segment, 0, len(s.byID))
+	for id, segment := range s.byID { // map order does not matter: list is sorted below
 		list = append(list, Segment{id, segment.bytes.Load()})
 	}
 	slices.SortFunc(list, func(a, b Segment) int { return int(a.ID) - int(b.ID) })
@@ -155,7 +155,7 @@ func (s *segments) Segments() []Segment {
 }
 
 func (s *segments) isDropped(id uint32) bool {
-	for p := s.oldest; p != nil; p = p.next {
+	for p := s.oldestPin; p != nil; p = p.next {
 		if slices.Contains(p.dropped, id) {
 			return true
 		}
@@ -163,70 +163,72 @@ func (s *segments) isDropped(id uint32) bool {
 	return false
 }
 
-// Bytes returns how much the files hold, with those that are only pinned.
+// Bytes returns the total size of the segments, including dropped ones that are not yet deleted.
 func (s *segments) Bytes() (sum int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, segment := range s.all { // a sum has no order
+	for _, segment := range s.byID { // map order does not affect the sum
 		sum += segment.bytes.Load()
 	}
 	return sum
 }
 
-// Pin keeps all that can be read now readable until it is given back with Unpin.
+// Pin keeps every value that is readable now readable until Unpin is called.
 func (s *segments) Pin() *Pin {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest.holders++
-	return s.newest
+	s.newestPin.holders++
+	return s.newestPin
 }
 
-// Unpin gives a Pin back.
+// Unpin releases a Pin.
 func (s *segments) Unpin(p *Pin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.holders--
 }
 
-// Drop says that nobody will pin these segments again to read them. Clean deletes them.
+// Drop marks segments as no longer needed. Existing pins keep them readable; Clean deletes them
+// once those pins are released.
 func (s *segments) Drop(ids ...uint32) {
 	if len(ids) == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest.dropped = append(s.newest.dropped, ids...)
-	s.newest.next = new(Pin)
-	s.newest = s.newest.next
+	s.newestPin.dropped = append(s.newestPin.dropped, ids...)
+	s.newestPin.next = new(Pin)
+	s.newestPin = s.newestPin.next
 }
 
-// Keeps says whether a Pin keeps files of dropped segments from being deleted.
+// Keeps reports whether p prevents dropped segments from being deleted.
 func (s *segments) Keeps(p *Pin) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return p.next != nil
 }
 
-// Clean deletes the files of dropped segments that no pin keeps. Gigabytes take a file system seconds: nobody who reads or appends
-// waits for that.
+// Clean deletes the files of dropped segments that are no longer pinned. Deleting gigabytes can
+// take seconds, so it does so without holding the lock that reads and appends need.
 func (s *segments) Clean() error {
-	ids, err := s.forgetUnpinned()
+	ids, err := s.detachUnpinned()
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = s.fs.Remove(Name(ids[i]))
 	}
 	return err
 }
 
-// forgetUnpinned closes the dropped segments that no pin keeps, and returns them.
-func (s *segments) forgetUnpinned() (ids []uint32, err error) {
+// detachUnpinned closes and unregisters the dropped segments that are no longer pinned, and returns
+// their numbers.
+func (s *segments) detachUnpinned() (ids []uint32, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ; s.oldest.holders == 0 && s.oldest.next != nil; s.oldest = s.oldest.next {
-		ids = append(ids, s.oldest.dropped...)
+	for ; s.oldestPin.holders == 0 && s.oldestPin.next != nil; s.oldestPin = s.oldestPin.next {
+		ids = append(ids, s.oldestPin.dropped...)
 	}
 	for _, id := range ids {
-		err = errors.Join(err, s.shut(s.all[id]))
-		delete(s.all, id)
+		err = errors.Join(err, s.closeFile(s.byID[id]))
+		delete(s.byID, id)
 	}
 	return ids, err
 }
@@ -235,8 +237,8 @@ func (s *segments) closeAll() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var errs []error
-	for _, segment := range s.all { // all are closed, in whatever order
-		errs = append(errs, s.shut(segment))
+	for _, segment := range s.byID { // the order of closing does not matter
+		errs = append(errs, s.closeFile(segment))
 	}
 	return errors.Join(errs...)
 }
