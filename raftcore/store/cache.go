@@ -8,20 +8,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recentBytesDefault is what all logs of a node may keep in memory together.
+// recentBytesDefault is the default limit on the total size of a node's entry caches.
 const recentBytesDefault = 128 << 20
 
-// Recent bounds the recent entries that all logs of a node keep in memory together. No log waits for another, or touches what
-// another one has: whoever takes it past its bound gives up as much of its own at once, the oldest entries first. Those
-// who have not appended for longest have given theirs before: each log lets go, tick by tick, of what nobody needs (LetGo).
+// Recent is the memory budget shared by the entry caches of all logs on a node. A log never waits
+// for another log or touches its cache: the log whose append exceeds the budget immediately evicts
+// the excess from its own cache, oldest entries first. Idle logs hold little, because on each tick
+// every log releases the entries that are no longer needed (see Log.LetGo).
 //
-// It is safe for use by many goroutines. A nil Recent bounds nothing.
+// Recent is safe for concurrent use. A nil Recent sets no limit.
 type Recent struct {
 	bytesMax int64
 	bytes    atomic.Int64
 }
 
-// NewRecent returns the account of a node; 0 = 128 MiB.
+// NewRecent returns a cache budget of bytesMax bytes; 0 means 128 MiB.
 func NewRecent(bytesMax int) *Recent {
 	if bytesMax == 0 {
 		bytesMax = recentBytesDefault
@@ -29,10 +30,11 @@ func NewRecent(bytesMax int) *Recent {
 	return &Recent{bytesMax: int64(bytesMax)}
 }
 
-// Bytes returns what is kept.
+// Bytes returns the total size of the cached entries.
 func (r *Recent) Bytes() int64 { return r.bytes.Load() }
 
-// add counts what a log keeps more, or less, and returns how much too much that is.
+// add adjusts the total by bytes, which may be negative, and returns by how much the total exceeds
+// the budget.
 func (r *Recent) add(bytes int) (over int) {
 	if r == nil || bytes == 0 {
 		return 0
@@ -40,80 +42,84 @@ func (r *Recent) add(bytes int) (over int) {
 	return int(max(0, r.bytes.Add(int64(bytes))-r.bytesMax))
 }
 
-// ShareCache counts what the log keeps in memory in an account of all logs, until it is dropped. To be called before anything else.
-func (l *Log) ShareCache(all *Recent) { l.cache.all = all }
+// ShareCache charges the log's entry cache to a budget shared with other logs. Call it before any
+// other method.
+func (l *Log) ShareCache(all *Recent) { l.cache.budget = all }
 
-// LetGo frees the cached entries up to one that nobody will ask for: all members have it, and it is applied here. The term of the last
-// of them stays known: what is sent next says what it follows.
+// LetGo evicts the cached entries up to index i. Call it once all members have them and this
+// replica has applied them. The term of entry i is remembered, because the next MsgApp needs it.
 func (l *Log) LetGo(i raftcore.Index) {
 	next := l.last + 1
 	if first := l.cache.first(next); i < first || i >= next {
 		return
 	}
-	l.memo = raftcore.Position{Index: i, Term: l.cache.slice(i, i+1, next)[0].GetTerm()}
+	l.termMemo = raftcore.Position{Index: i, Term: l.cache.slice(i, i+1, next)[0].GetTerm()}
 	l.cache.dropTo(i, next)
 }
 
-// cachedEntryBytes is what a cached entry costs on top of its data: the message and the fields it points to.
+// cachedEntryBytes is the memory overhead of a cached entry: the struct and the fields it points
+// to.
 const cachedEntryBytes = 128
 
-// entryCache keeps the newest entries of one log as raft handed them over: replication to followers that
-// keep up and apply never read the store.
+// entryCache holds the newest entries of one log, exactly as etcd/raft passed them, so that
+// applying them and replicating them to up-to-date followers never reads the store.
 //
-// Slices of it are handed out, so entries are only appended behind len, or into a new array; a slot is never
-// written twice. The price is that entries evicted from the front stay in memory until the array is
-// replaced, which happens as soon as they weigh more than those that are left.
+// Callers receive subslices of ents, so an array slot is never overwritten: entries are only
+// appended, or copied to a new array. As a result, entries evicted from the front stay in memory
+// until the array is reallocated, which happens once they take more space than the remaining ones.
 //
-// Invariant: ents are contiguous and end with the last entry of the log, or are empty.
+// Invariant: ents is empty, or is contiguous and ends with the last entry of the log.
 type entryCache struct {
-	ents     []*raftpb.Entry
-	bytes    int // of ents
-	stale    int // bytes of entries evicted but still in the array
-	bytesMax int
+	ents         []*raftpb.Entry
+	bytes        int // total size of ents
+	evictedBytes int // size of evicted entries that the array still references
+	bytesMax     int
 
-	all     *Recent // nil = this log counts for itself alone
-	counted int     // in all. Invariant: bytes + stale, after each call
+	budget       *Recent // shared by all logs of the node; nil means only bytesMax applies
+	chargedBytes int     // bytes charged to budget; equals bytes + evictedBytes between calls
 }
 
 func cachedBytes(e *raftpb.Entry) int { return cachedEntryBytes + len(e.GetData()) }
 
-// first is the index from which on the cache can answer; next is the log's last index + 1.
+// first returns the index of the first cached entry. next is the log's last index + 1.
 func (c *entryCache) first(next raftcore.Index) raftcore.Index {
 	return next - raftcore.Index(len(c.ents))
 }
 
-// slice returns the entries [lo, hi), all of them cached. The caller may append to it.
+// slice returns the entries [lo, hi), which must all be cached. The caller may append to the
+// result.
 func (c *entryCache) slice(lo, hi, next raftcore.Index) []*raftpb.Entry {
 	first := c.first(next)
 	return c.ents[lo-first : hi-first : hi-first]
 }
 
-// push replaces what the cache has from the index of ents[0] on by ents. next is last + 1 of the log as it
-// was before.
+// push appends ents, replacing any cached entries at or after the index of ents[0]. next is the
+// log's last index + 1 before the append.
 func (c *entryCache) push(ents []*raftpb.Entry, next raftcore.Index) {
 	if at := raftcore.Index(ents[0].GetIndex()); at < next {
-		c.cut(at, next)
+		c.truncateFrom(at, next)
 	}
 	for _, e := range ents {
 		c.bytes += cachedBytes(e)
 	}
 	c.ents = append(c.ents, ents...)
 	c.evict(c.bytesMax)
-	if over := c.count(); over > 0 {
-		c.evict(max(0, c.bytes+c.stale-over))
-		c.replace()
+	if over := c.updateBudget(); over > 0 {
+		c.evict(max(0, c.bytes+c.evictedBytes-over))
+		c.realloc()
 	}
 }
 
-// count tells the account of all logs what this one keeps, and returns how much too much they have.
-func (c *entryCache) count() (over int) {
-	more := c.bytes + c.stale - c.counted
-	c.counted += more
-	return c.all.add(more)
+// updateBudget charges the cache's current size to the shared budget, and returns by how much the
+// budget is exceeded.
+func (c *entryCache) updateBudget() (over int) {
+	more := c.bytes + c.evictedBytes - c.chargedBytes
+	c.chargedBytes += more
+	return c.budget.add(more)
 }
 
-// cut drops the entries from index at on.
-func (c *entryCache) cut(at, next raftcore.Index) {
+// truncateFrom drops the entries at index at and later.
+func (c *entryCache) truncateFrom(at, next raftcore.Index) {
 	if at <= c.first(next) {
 		c.drop()
 		return
@@ -123,22 +129,22 @@ func (c *entryCache) cut(at, next raftcore.Index) {
 		c.bytes -= cachedBytes(e)
 	}
 	c.ents = c.ents[:keep:keep]
-	c.count()
+	c.updateBudget()
 }
 
-// evict drops entries from the front until at most bytesMax are left.
+// evict drops the oldest entries until at most bytesMax bytes remain.
 func (c *entryCache) evict(bytesMax int) {
 	n := 0
 	for ; c.bytes > bytesMax; n++ {
 		size := cachedBytes(c.ents[n])
 		c.bytes -= size
-		c.stale += size
+		c.evictedBytes += size
 	}
 	c.ents = c.ents[n:]
-	c.renew()
+	c.maybeRealloc()
 }
 
-// dropTo drops the entries up to index i.
+// dropTo drops the entries up to and including index i.
 func (c *entryCache) dropTo(i, next raftcore.Index) {
 	first := c.first(next)
 	if i < first {
@@ -146,27 +152,27 @@ func (c *entryCache) dropTo(i, next raftcore.Index) {
 	}
 	for _, e := range c.ents[:i+1-first] {
 		c.bytes -= cachedBytes(e)
-		c.stale += cachedBytes(e)
+		c.evictedBytes += cachedBytes(e)
 	}
 	c.ents = c.ents[i+1-first:]
-	c.renew()
+	c.maybeRealloc()
 }
 
-func (c *entryCache) renew() {
+func (c *entryCache) maybeRealloc() {
 	if len(c.ents) == 0 {
 		c.drop()
-	} else if c.stale > c.bytes {
-		c.replace()
+	} else if c.evictedBytes > c.bytes {
+		c.realloc()
 	}
 }
 
-// replace lets go of what was evicted.
-func (c *entryCache) replace() {
-	c.ents, c.stale = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...), 0
-	c.count()
+// realloc copies the entries to a new array, so that evicted ones can be garbage collected.
+func (c *entryCache) realloc() {
+	c.ents, c.evictedBytes = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...), 0
+	c.updateBudget()
 }
 
 func (c *entryCache) drop() {
-	c.ents, c.bytes, c.stale = nil, 0, 0
-	c.count()
+	c.ents, c.bytes, c.evictedBytes = nil, 0, 0
+	c.updateBudget()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// openShared opens logs of some groups that share an account.
+// openShared opens the logs of several groups with a shared cache budget.
 func openShared(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Log) {
 	t.Helper()
 	kv, recent := NewMem(), NewRecent(all)
@@ -29,8 +29,9 @@ func openShared(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Lo
 	return kv, recent, logs
 }
 
-// TestFiveThousandLogsKeepNoMoreThanTheirNodeMay appends 2 MiB to each of 5,000 logs at once: alone, they would keep 5 GB.
-func TestFiveThousandLogsKeepNoMoreThanTheirNodeMay(t *testing.T) {
+// Appending 2 MiB to each of 5,000 logs must stay within the shared budget. Without it the caches
+// would hold 5 GB.
+func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 	const groups, entries, data, all = 5000, 16, 128 << 10, 128 << 20
 	_, recent, logs := openShared(t, groups, 1<<20, 0)
 	payload := make([]byte, data)
@@ -42,7 +43,9 @@ func TestFiveThousandLogsKeepNoMoreThanTheirNodeMay(t *testing.T) {
 				for g := w; g < groups; g += 2 {
 					b.Reset()
 					logs[g].Append(b, appendMsg(newEntry(i+2, 1, payload)))
-					if n := recent.Bytes(); n > all+2*(data+cachedEntryBytes) { // what the two are about to give up
+					// Each of the two goroutines may exceed the budget by one entry before it
+					// evicts.
+					if n := recent.Bytes(); n > all+2*(data+cachedEntryBytes) {
 						t.Errorf("%d bytes are kept", n)
 						return
 					}
@@ -53,7 +56,7 @@ func TestFiveThousandLogsKeepNoMoreThanTheirNodeMay(t *testing.T) {
 	wg.Wait()
 	sum := 0
 	for _, l := range logs {
-		sum += l.cache.bytes + l.cache.stale
+		sum += l.cache.bytes + l.cache.evictedBytes
 	}
 	if n := recent.Bytes(); n != int64(sum) || n < all/2 {
 		t.Errorf("%d bytes are counted, and %d kept", n, sum)
@@ -66,7 +69,7 @@ func TestFiveThousandLogsKeepNoMoreThanTheirNodeMay(t *testing.T) {
 	}
 }
 
-func TestWhoLetsGoMakesRoomForOthers(t *testing.T) {
+func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 	const data = 1000
 	kv, recent, logs := openShared(t, 2, 1<<20, 10*(data+cachedEntryBytes))
 	idle, busy := logs[0], logs[1]

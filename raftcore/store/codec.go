@@ -6,7 +6,7 @@ import (
 	"math"
 )
 
-// valueVersion is the first byte of every value.
+// valueVersion is the encoding version, stored as the first byte of every value.
 const valueVersion = 1
 
 func newValue(size int) []byte { return append(make([]byte, 0, size), valueVersion) }
@@ -15,18 +15,19 @@ func appendBytes[T ~string | ~[]byte](dst []byte, s T) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
 }
 
-// decoder takes fields off a value. After the first fault all fields are zero and err tells. A value with more than one
-// encoding is a fault in all but the one that is written: damage must not pass for content.
+// decoder reads the fields of a stored value in order. After the first error every field reads as
+// zero and err returns ErrDamaged. Non-canonical encodings are errors too, so that corruption is
+// not mistaken for valid data.
 type decoder struct {
-	rest []byte
-	what string
-	bad  bool
+	rest       []byte
+	recordName string
+	invalid    bool
 }
 
-func decode(what string, value []byte) *decoder {
-	d := &decoder{what: what}
+func newDecoder(what string, value []byte) *decoder {
+	d := &decoder{recordName: what}
 	if len(value) == 0 || value[0] != valueVersion {
-		d.bad = true
+		d.invalid = true
 		return d
 	}
 	d.rest = value[1:]
@@ -34,36 +35,36 @@ func decode(what string, value []byte) *decoder {
 }
 
 func (d *decoder) uvarint() uint64 {
-	if d.bad {
+	if d.invalid {
 		return 0
 	}
 	v, n := binary.Uvarint(d.rest)
 	if n <= 0 || n > 1 && d.rest[n-1] == 0 {
-		d.bad = true
+		d.invalid = true
 		return 0
 	}
 	d.rest = d.rest[n:]
 	return v
 }
 
-// upTo takes a number that is at most top.
-func (d *decoder) upTo(top uint64) uint64 {
+// uvarintUpTo reads a uvarint that must not exceed top.
+func (d *decoder) uvarintUpTo(top uint64) uint64 {
 	v := d.uvarint()
 	if v > top {
-		d.bad = true
+		d.invalid = true
 		return 0
 	}
 	return v
 }
 
-func (d *decoder) flag() bool { return d.upTo(1) == 1 }
+func (d *decoder) flag() bool { return d.uvarintUpTo(1) == 1 }
 
-// enum takes a value of a protobuf enum.
-func (d *decoder) enum() int32 { return int32(d.upTo(math.MaxInt32)) }
+// enum reads a protobuf enum value.
+func (d *decoder) enum() int32 { return int32(d.uvarintUpTo(math.MaxInt32)) }
 
 func (d *decoder) uint64() uint64 {
-	if d.bad || len(d.rest) < 8 {
-		d.bad = true
+	if d.invalid || len(d.rest) < 8 {
+		d.invalid = true
 		return 0
 	}
 	v := binary.BigEndian.Uint64(d.rest)
@@ -71,11 +72,12 @@ func (d *decoder) uint64() uint64 {
 	return v
 }
 
-// count takes a length that says how much follows, one byte or more for each.
+// count reads an element count. Each element takes at least one byte, so the count must not exceed
+// the remaining length.
 func (d *decoder) count() int {
 	n := d.uvarint()
 	if n > uint64(len(d.rest)) {
-		d.bad = true
+		d.invalid = true
 		return 0
 	}
 	return int(n)
@@ -88,10 +90,10 @@ func (d *decoder) bytes() []byte {
 	return b
 }
 
-// err is nil if every field was there and nothing is left.
+// err returns nil if every field was valid and the whole value was consumed.
 func (d *decoder) err() error {
-	if d.bad || len(d.rest) != 0 {
-		return fmt.Errorf("%w: cannot decode the stored %s record", ErrDamaged, d.what)
+	if d.invalid || len(d.rest) != 0 {
+		return fmt.Errorf("%w: cannot decode the stored %s record", ErrDamaged, d.recordName)
 	}
 	return nil
 }

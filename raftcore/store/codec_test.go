@@ -7,8 +7,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Damage must not pass for content: a deleted replica whose flag has turned into 16 would come back to life.
-func TestWhatNoEncoderWritesIsDamage(t *testing.T) {
+// Corruption must not be mistaken for valid data. For example, a deleted replica would run again if
+// a tombstone flag of 16 were read as false.
+func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 	state := State{Applied: 9, AppliedTerm: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}, Members: testMembers}
 	members := func(pairs ...byte) []byte {
 		s := State{Applied: 9, ConfState: &raftpb.ConfState{}}
@@ -18,7 +19,7 @@ func TestWhatNoEncoderWritesIsDamage(t *testing.T) {
 	if _, err := decodeState(members(1, 11, 2, 12)); err != nil {
 		t.Fatalf("what is written: %v", err)
 	}
-	state.Applied = indexMax + 1
+	state.Applied = entryIndexMax + 1
 	for name, row := range map[string]struct {
 		kind  string
 		value []byte
@@ -34,11 +35,11 @@ func TestWhatNoEncoderWritesIsDamage(t *testing.T) {
 		"a hard state with more behind it":  {"hard state", append(encodeHardState(1, 0, 1), 0)},
 		"a format record in another length": {"format", []byte(formatMagic)},
 	} {
-		if _, err := storedValues[row.kind](row.value); !errors.Is(err, ErrDamaged) {
+		if _, err := roundTrippers[row.kind](row.value); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	if _, err := new(Log).entryIndex(entryKey(nil, dataKey(testGroup, 1, kindEntry), indexMax+1)); !errors.Is(err, ErrDamaged) {
+	if _, err := new(Log).entryIndex(entryKey(nil, dataKey(testGroup, 1, kindEntry), entryIndexMax+1)); !errors.Is(err, ErrDamaged) {
 		t.Errorf("an entry's key near overflow: got %v", err)
 	}
 }

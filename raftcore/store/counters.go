@@ -6,19 +6,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/measure"
 )
 
-// Counters count what a KV has done since it was opened.
+// Counters holds the metrics of a KV since it was opened.
 type Counters struct {
 	Commits        atomic.Uint64 // batches committed
-	Syncs          atomic.Uint64 // of these, synced
-	Ops            atomic.Uint64 // operations in them
-	CommittedBytes atomic.Uint64 // keys and values in them
+	Syncs          atomic.Uint64 // batches committed with an fsync
+	Ops            atomic.Uint64 // operations in committed batches
+	CommittedBytes atomic.Uint64 // bytes of keys and values in committed batches
 	CommitFailures atomic.Uint64 // commits that returned an error
 	Views          atomic.Uint64 // views taken
-	WriteStalls    atomic.Uint64 // times that Pebble has held back writes
+	WriteStalls    atomic.Uint64 // times that Pebble stalled writes
 	Reclaims       atomic.Uint64 // deleted ranges that were compacted
-	Written        atomic.Uint64 // bytes given to files, of all kinds
+	Written        atomic.Uint64 // bytes written to all files
 
-	Fsync measure.Durations // of the files of the log, on a real disk
+	Fsync measure.Durations // fsync latency of journal segments and WAL files
 }
 
 // EachHistogram calls f for every histogram.
@@ -46,7 +46,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	}
 }
 
-func (c *Counters) committed(b *Batch, sync bool, err error) {
+func (c *Counters) recordCommit(b *Batch, sync bool, err error) {
 	if err != nil {
 		c.CommitFailures.Add(1)
 		return

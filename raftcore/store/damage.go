@@ -8,11 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// DamageError says what of a store is damaged: Group 0 = what all groups share. It wraps ErrDamaged.
+// DamageError describes corrupt data in a store. Group is 0 if the data is shared by all groups. It
+// wraps ErrDamaged.
 type DamageError struct {
 	Group raftcore.GroupID
 	File  string
-	Key   []byte // of the corrupt value; nil = not known
+	Key   []byte // key of the corrupt value; nil if unknown
 	Err   error
 }
 
@@ -21,7 +22,8 @@ func (e *DamageError) Error() string { return fmt.Sprintf("%s is corrupt: %v", e
 // Unwrap returns ErrDamaged and the cause.
 func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
-// Damage returns what an error of reading a group's values says is damaged; nil = nothing.
+// Damage converts an error from reading the data of group g to a DamageError. It returns nil if err
+// does not indicate corruption.
 func Damage(g raftcore.GroupID, err error) *DamageError {
 	var d *DamageError
 	switch {
@@ -30,7 +32,7 @@ func Damage(g raftcore.GroupID, err error) *DamageError {
 	case errors.As(err, &d):
 		return d
 	}
-	if file := damagedTable(err); file != "" {
+	if file := corruptPebbleFile(err); file != "" {
 		return &DamageError{Group: g, File: file, Err: err}
 	}
 	if errors.Is(err, ErrDamaged) {
@@ -39,18 +41,19 @@ func Damage(g raftcore.GroupID, err error) *DamageError {
 	return nil
 }
 
-// Scrubbing is a KV that finds damage by itself. It calls f from any goroutine when a scrub or a read has found damage to a
-// group's values, and the latest f alone.
+// Scrubbing is a KV that detects corruption in the background. It calls f, from any goroutine, when
+// a scrub or a read finds a corrupt value. Each call of OnDamage replaces the previous f.
 type Scrubbing interface {
 	OnDamage(f func(*DamageError))
 }
 
-// Mark says that a replica has lost something that it had acknowledged, and why. It never runs again: it would vote as if it
-// still had that.
+// Mark records that a replica is corrupt and has lost data that it acknowledged. The replica must
+// never run again, because it would vote as if it still had that data.
 //
-// The mark is one key in the node's space, with the group behind kindDamage, and a tombstone for an identity. So builds that do not
-// know marks do not run the replica either. Its values stay until its replacement is a voter, or it is ordered deleted: until
-// then they may be the only intact copy of some entries.
+// A mark is stored as one key in the node key space, and the replica's identity becomes a
+// tombstone, so that builds without support for marks do not run it either. The replica's data is
+// kept until its replacement is a voter or its deletion is ordered, because until then it may hold
+// the only intact copy of some entries.
 type Mark struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
@@ -58,38 +61,40 @@ type Mark struct {
 	Reason  string
 }
 
-// kindDamage is the kind of a Mark's key.
-const kindDamage byte = 'D'
+// kindCorruptMark is the key kind of a Mark. The group ID follows it.
+const kindCorruptMark byte = 'D'
 
-// markTextMax bounds each text of a Mark.
+// markTextMax limits the stored length of Mark.File and Mark.Reason, in bytes.
 const markTextMax = 512
 
-func markKey(g raftcore.GroupID) []byte {
-	return binary.BigEndian.AppendUint64(nodeKey(kindDamage), uint64(g))
+func corruptMarkKey(g raftcore.GroupID) []byte {
+	return binary.BigEndian.AppendUint64(nodeKey(kindCorruptMark), uint64(g))
 }
 
-// PutMark marks a replica for good. Commit it synced, after the last write of the replica.
+// PutMark permanently marks a replica as corrupt. Commit b with sync, after the replica's last
+// write.
 func PutMark(b *Batch, m Mark) {
 	v := binary.AppendUvarint(newValue(64), uint64(m.Replica))
 	v = appendBytes(v, m.File[:min(len(m.File), markTextMax)])
 	v = appendBytes(v, m.Reason[:min(len(m.Reason), markTextMax)])
 	gone := StoredGroup{Group: m.Group, Replica: m.Replica, Tombstone: true}
 	b.Set(groupKey(m.Group, kindIdentity), gone.encode())
-	b.Set(markKey(m.Group), v)
+	b.Set(corruptMarkKey(m.Group), v)
 }
 
-// DropMark goes with the replica's values: see PutTombstone.
-func DropMark(b *Batch, g raftcore.GroupID) { b.Delete(markKey(g)) }
+// DropMark deletes the corruption mark of g. Use it together with PutTombstone, which deletes the
+// replica's data.
+func DropMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g)) }
 
-// Marks returns the marks in the store by ascending group.
+// Marks returns the marks of all corrupt replicas in the store, in ascending group order.
 func Marks(v View) (marks []Mark, err error) {
 	var fault error
-	err = v.Scan(nodeKey(kindDamage), nodeKey(kindDamage+1), false, func(key, value []byte) bool {
-		if len(key) != len(markKey(0)) {
+	err = v.Scan(nodeKey(kindCorruptMark), nodeKey(kindCorruptMark+1), false, func(key, value []byte) bool {
+		if len(key) != len(corruptMarkKey(0)) {
 			fault = fmt.Errorf("%w: cannot read the list of corrupt replicas: a database key has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
 		}
-		d := decode("corrupt-replica marker", value)
+		d := newDecoder("corrupt-replica marker", value)
 		m := Mark{Group: raftcore.GroupID(binary.BigEndian.Uint64(key[2:])), Replica: raftcore.ReplicaID(d.uvarint())}
 		m.File, m.Reason = string(d.bytes()), string(d.bytes())
 		marks, fault = append(marks, m), d.err()

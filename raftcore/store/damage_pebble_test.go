@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestABitThatFlipsInPebblesFilesIsDamageToItsGroup(t *testing.T) {
+func TestPebbleBitFlipIsGroupCorruption(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	open := func() KV {
 		kv, err := OpenPebble(PebbleOptions{Dir: dir, OnFatal: func(err error) { t.Log(err) }})
@@ -23,7 +23,8 @@ func TestABitThatFlipsInPebblesFilesIsDamageToItsGroup(t *testing.T) {
 	key, value := append(MachinePrefix(g, 1), 'x'), bytes.Repeat([]byte("value that can be found "), 10_000)
 	kv, b := open(), new(Batch)
 	b.Set(key, value)
-	if err := errors.Join(kv.Commit(b, true), kv.Close(), open().Close()); err != nil { // the second start has it in a table
+	// Reopening flushes the value from the WAL to a table.
+	if err := errors.Join(kv.Commit(b, true), kv.Close(), open().Close()); err != nil {
 		t.Fatal(err)
 	}
 	flipped := 0

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestAMarkedReplicaIsATombstoneWithItsValues(t *testing.T) {
+func TestMarkTombstonesReplicaButKeepsData(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	for g := raftcore.GroupID(5); g < 8; g++ {
@@ -51,7 +51,7 @@ func TestAMarkedReplicaIsATombstoneWithItsValues(t *testing.T) {
 	}
 }
 
-func TestDamageIsErrDamagedAndItsCause(t *testing.T) {
+func TestDamageErrorWrapsSentinelAndCause(t *testing.T) {
 	cause := errors.New("checksum")
 	err := error(&DamageError{Group: 3, File: "000001.seg", Err: cause})
 	if !errors.Is(err, ErrDamaged) || !errors.Is(err, cause) {

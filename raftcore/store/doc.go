@@ -1,5 +1,5 @@
-// Package store is the only room that touches disk: the key layout of a node's store, the log and state of
-// each Raft group over it, and the stores that hold the keys.
+// Package store implements a node's persistent storage: the key layout, the log and state of each
+// Raft group, and the key-value stores that hold them.
 //
 //	Log (one per group, implements raft.Storage)      Node, Groups, EntryData
 //	        |  operations into a Batch                        |  reads
@@ -11,39 +11,55 @@
 //	        journal: large      Index: keys, small
 //	        values, synced      values, pointers
 //
-// Everything above KV is pure: it makes operations and reads images, and is told when they are durable.
-// A Log belongs to its replica's actor, the write side of a KV to the LogWriter. Views may be taken and used
-// on any goroutine.
+// The code above KV does no I/O of its own: it adds operations to batches, which the caller
+// commits, and reads from views. A Log belongs to its replica's actor, and the write side of a KV
+// belongs to the LogWriter. Any goroutine may take and use a View.
 //
-// Keys are one byte of space, then big-endian ids; each value starts with the version of its encoding:
+// The package does not acknowledge writes or decide which entries are committed. Only the Pebble
+// files read a clock. An open store on disk runs three goroutines besides Pebble's own; a MemKV
+// runs none.
 //
-//	0 F                            format of the store
-//	0 N                            the node: cluster, store, node id, start number
-//	0 S                            boot ids of the latest starts
-//	0 K                            since when the node has been running builds that know a version
-//	0 R                            the latest recovery from a minority of the cluster's disks
-//	1 group I                      identity: replica id, generation, tombstone
-//	1 group H                      hard state
-//	2 group generation A           applied state: index, hash, ConfState, truncated position
-//	2 group generation M ...       what the group's state machine keeps
-//	2 group generation L index     entries
+// # Key layout
 //
-// A snapshot of a group is a range of space 2 and never holds its hard state: a copied vote is a double vote. It
-// is read from one View (snapshot.go) and received into the next generation (staging.go), of which nothing is in
-// force before one batch makes it the current one and deletes the old.
+// A key starts with one byte for its key space, followed by big-endian IDs. Each value starts with
+// the version of its encoding.
 //
-// The package acknowledges nothing and does not decide what is committed; but for Pebble's side it reads no clock.
-// It starts three goroutines for an open store on a disk (Pebble starts more), none for a MemKV. It accepts an intact copy of a
-// corrupt value (repair.go), but does not look for one. A store that cannot be trusted as a whole is refused, and the node is replaced.
+//	0 F                         storage format
+//	0 N                         node record: cluster ID, store ID, node ID, start count
+//	0 S                         boot IDs of the most recent starts
+//	0 K                         supported cluster version, and since when
+//	0 R                         number of the last recovery from a minority of disks
+//	0 D group                   marker of a corrupt replica
+//	1 group I                   replica identity: replica ID, generation, tombstone
+//	1 group H                   Raft hard state
+//	2 group generation A        applied state: index, hash, ConfState, truncated position
+//	2 group generation M ...    state machine data
+//	2 group generation L index  log entries
 //
-// Failure. Pebble's Commit returns nil when an fsync has failed, and panics when a write has failed. Here both
-// become an error of KV.Commit and one call of OnFatal; from then on no commit succeeds, and Pebble is not
-// called again, not even to close it (pebble_fail.go). Damage to Pebble's log that Pebble takes for its end is
-// found before it is opened (pebble_wal.go).
+// A generation is one complete copy of a group's data. A snapshot is a key range in space 2. It
+// never includes the hard state, because a copied vote would be a double vote. The sender reads it
+// from one View (snapshot.go), and the receiver writes it to the next generation (staging.go). That
+// generation has no effect until a single batch makes it current and deletes the old one.
 //
-// A store of a cluster whose version does not allow the journal is Pebble alone, with Pebble's log, as earlier builds want it. Open moves
-// it over (pebble_move.go). What Pebble had before stays there until it is deleted.
+// # Failures
 //
-// PebbleOptions.OnFatal may return, since a node is a library and only cmd exits; Fatalf never returns to Pebble. A directory
-// that another program's Pebble has written is refused by our comparer's name, before anything in it is changed.
+// Pebble's Commit returns nil after a failed fsync and panics after a failed write. This package
+// turns both into an error from KV.Commit and one call of OnFatal. After that no commit succeeds,
+// and Pebble is not called again, not even to close it (pebble_fail.go). OnFatal may return,
+// because a node is a library and only the commands exit the process; Fatalf never returns to
+// Pebble.
+//
+// Corruption that Pebble would mistake for the end of its write-ahead log (WAL) is detected before
+// Pebble is opened (pebble_wal.go). The package accepts an intact copy of a corrupt value
+// (repair.go), but does not search for one. If a store cannot be trusted as a whole, opening it
+// fails and the node must be replaced.
+//
+// # Compatibility
+//
+// While the cluster version does not allow the journal, the store uses only Pebble and its WAL, so
+// that older builds can open it. Open migrates it later (pebble_migrate.go). Values that are
+// already in Pebble stay there until they are deleted.
+//
+// A Pebble directory written by another program is rejected, unmodified, because its comparer has a
+// different name.
 package store

@@ -11,15 +11,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// storedEntry is an entry with the fields that its pointers point to: one allocation in place of four.
+// storedEntry holds an Entry together with the targets of its pointer fields, so that decoding
+// takes one allocation instead of four.
 type storedEntry struct {
 	raftpb.Entry
 	term, index uint64
 	kind        raftpb.EntryType
 }
 
-// The value of an entry: version, type and term as uvarints, then the data as it is.
-// The header is at most:
+// entryHeaderBytesMax is the maximum size of a stored entry's header: the encoding version, then
+// the type and term as uvarints. The entry's data follows the header unchanged.
 const entryHeaderBytesMax = 1 + 2*binary.MaxVarintLen64
 
 func appendEntryHeader(dst []byte, e *raftpb.Entry) []byte {
@@ -28,17 +29,17 @@ func appendEntryHeader(dst []byte, e *raftpb.Entry) []byte {
 	return binary.AppendUvarint(dst, e.GetTerm())
 }
 
-// splitEntryValue returns type and term of a stored entry, and its data, which aliases value.
+// splitEntryValue returns the type, term and data of a stored entry. data aliases value.
 func splitEntryValue(value []byte) (kind raftpb.EntryType, term uint64, data []byte, err error) {
-	d := decode("entry", value)
+	d := newDecoder("entry", value)
 	kind, term, data = raftpb.EntryType(d.enum()), d.uvarint(), d.rest
-	if d.bad {
+	if d.invalid {
 		return 0, 0, nil, fmt.Errorf("%w: cannot decode the header of a stored Raft log entry", ErrDamaged)
 	}
 	return kind, term, data, nil
 }
 
-// decodeEntry copies what it keeps of value.
+// decodeEntry decodes the stored entry at index i. The result does not alias value.
 func decodeEntry(i raftcore.Index, value []byte) (*raftpb.Entry, error) {
 	kind, term, data, err := splitEntryValue(value)
 	if err != nil {
@@ -52,7 +53,8 @@ func decodeEntry(i raftcore.Index, value []byte) (*raftpb.Entry, error) {
 	return &s.Entry, nil
 }
 
-// entrySize is proto.Size(e) without reflection: Log.Entries needs it for every entry that it returns.
+// entrySize computes proto.Size(e) without reflection, because Log.Entries needs the size of every
+// entry that it returns.
 func entrySize(e *raftpb.Entry) uint64 {
 	n := 0
 	if e.Type != nil {
@@ -72,7 +74,8 @@ func entrySize(e *raftpb.Entry) uint64 {
 
 func uvarintSize(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
-// limitSize returns the longest prefix of ents of at most maxBytes, but at least one entry, and its size.
+// limitSize returns the longest prefix of ents that fits in maxBytes, and its size. The prefix
+// includes at least one entry.
 func limitSize(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry, uint64) {
 	size := uint64(0)
 	for i, e := range ents {
@@ -85,8 +88,8 @@ func limitSize(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry, uint64) 
 	return ents[:len(ents):len(ents)], size
 }
 
-// EntryData returns where entry i of a group stands and its data, which the caller may keep, for readers that
-// have no Log. ErrNotFound if it is not in the log.
+// EntryData returns the position and data of entry i of a group, for readers that have no Log. The
+// caller may keep the data. It returns ErrNotFound if the entry is not in the log.
 func EntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
 	value, err := v.Get(entryKey(make([]byte, 0, entryKeyBytes), dataKey(g, gen, kindEntry), i))
 	if errors.Is(err, ErrNotFound) {
@@ -109,7 +112,7 @@ func encodeHardState(term, vote, commit uint64) []byte {
 }
 
 func decodeHardState(value []byte) (*raftpb.HardState, error) {
-	d := decode("Raft hard state", value)
+	d := newDecoder("Raft hard state", value)
 	hs := &raftpb.HardState{Term: new(d.uvarint()), Vote: new(d.uvarint()), Commit: new(d.uvarint())}
 	return hs, d.err()
 }

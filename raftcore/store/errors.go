@@ -5,39 +5,43 @@ import (
 	"fmt"
 )
 
-// Errors of opening a store.
+// Errors returned when opening a store.
 var (
-	// ErrLocked: another process, or this one, has the directory open.
+	// ErrLocked means that this process or another one already has the directory open.
 	ErrLocked = errors.New("store: data directory is already in use")
-	// ErrForeign: the directory holds a store that is not ours. It was not changed.
+	// ErrForeign means that the directory holds another program's data. It was not modified.
 	ErrForeign = errors.New("store: the directory contains data that is not a multiraftd store")
-	// ErrNewerFormat: a newer version of multiraftd wrote the store. The wrapping error names both formats.
+	// ErrNewerFormat means that a newer multiraftd build wrote the store. The wrapping error names
+	// both formats.
 	ErrNewerFormat = errors.New("store: the data directory was written by a newer multiraftd build")
 )
 
-// Errors of a store in use.
+// Errors returned by an open store.
 var (
-	// ErrClosed: Close was called, or, of a MemKV, Crash.
+	// ErrClosed means that Close or MemKV.Crash was called.
 	ErrClosed = errors.New("store: the store is closed")
-	// ErrFailed: an earlier write, fsync or background job failed. Nothing is durable from then on.
+	// ErrFailed means that an earlier write, fsync or background job failed. No later write is
+	// durable.
 	ErrFailed = errors.New("store: unusable after a storage failure")
 )
 
-// Errors of reading groups.
+// Errors returned when reading a Raft group's data.
 var (
-	// ErrNoGroup: the store holds no replica of the group.
+	// ErrNoGroup means that the store holds no replica of the group.
 	ErrNoGroup = errors.New("store: no such Raft group")
-	// ErrTombstone: the replica was deleted, and only the record of that is left.
+	// ErrTombstone means that the replica was deleted and only its tombstone remains.
 	ErrTombstone = errors.New("store: the replica was deleted from this node")
-	// ErrDamaged: what is stored contradicts itself or cannot be decoded. The replica must not run.
+	// ErrDamaged means that stored data is corrupt: it is inconsistent or cannot be decoded. The
+	// replica must not run.
 	ErrDamaged = errors.New("store: corrupt data")
-	// ErrNoEntry: an entry that belongs to the log is not in the store. That is damage, unless it is on its way there.
+	// ErrNoEntry means that an entry of the log is missing from the store. This indicates
+	// corruption unless the entry's write is still in flight.
 	ErrNoEntry = fmt.Errorf("%w: a Raft log entry is missing", ErrDamaged)
 )
 
-// Errors of receiving a snapshot.
+// Errors returned when receiving a snapshot.
 var (
-	// ErrSnapshotContent: what was received cannot be a snapshot, or not the one that was announced. The
-	// wrapping error says why. Nothing of it is in force.
+	// ErrSnapshotContent means that the received data is not a valid snapshot, or not the announced
+	// one. The wrapping error gives the reason. None of the data has taken effect.
 	ErrSnapshotContent = errors.New("store: invalid snapshot content")
 )

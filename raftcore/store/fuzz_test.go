@@ -17,8 +17,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// storedValues are the values of this package: each decodes a value and encodes what it has got again.
-var storedValues = map[string]func(value []byte) (again []byte, err error){
+// roundTrippers has a function for each type of stored value, which decodes a value and encodes it
+// again.
+var roundTrippers = map[string]func(value []byte) (again []byte, err error){
 	"hard state": func(value []byte) ([]byte, error) {
 		hs, err := decodeHardState(value)
 		return encodeHardState(hs.GetTerm(), hs.GetVote(), hs.GetCommit()), err
@@ -41,25 +42,27 @@ var storedValues = map[string]func(value []byte) (again []byte, err error){
 		}
 		return append(appendEntryHeader(nil, e), e.GetData()...), nil
 	},
-	"node": func(value []byte) ([]byte, error) { return throughNode(kindNode, value) },
+	"node": func(value []byte) ([]byte, error) { return roundTripNode(kindNode, value) },
 	"starts": func(value []byte) ([]byte, error) {
-		again, err := throughNode(kindStarts, value)
-		if errors.Is(err, errNotStored) { // boot ids of another start than the latest
+		again, err := roundTripNode(kindBootIDs, value)
+		// The boot IDs were ignored: they are not of the latest start.
+		if errors.Is(err, errNotStored) {
 			return value, nil
 		}
 		return again, err
 	},
 	"format": func(value []byte) ([]byte, error) {
-		again, err := throughNode(kindFormat, value)
+		again, err := roundTripNode(kindFormat, value)
 		if errors.Is(err, ErrForeign) || errors.Is(err, ErrNewerFormat) {
-			err = ErrDamaged // by the names that its own error has
+			err = ErrDamaged // the format record reports invalid data with its own errors
 		}
 		return again, err
 	},
 }
 
-// throughNode loads the node of a store that has value for its kind, and returns what PutNode puts there.
-func throughNode(kind byte, value []byte) ([]byte, error) {
+// roundTripNode stores value under the node key of the given kind, loads the node, and returns the
+// value that PutNode writes for that key.
+func roundTripNode(kind byte, value []byte) ([]byte, error) {
 	good, kv := new(Batch), NewMem()
 	PutNode(good, Node{Cluster: "c", StoreID: "s", NodeID: 3, Start: 1})
 	good.Set(nodeKey(kind), value)
@@ -71,7 +74,7 @@ func throughNode(kind byte, value []byte) ([]byte, error) {
 		return nil, err
 	}
 	n, _, err := LoadNode(v)
-	if err != nil || n.Format == 0 { // 0 is what PutNode takes for "the present one"
+	if err != nil || n.Format == 0 { // PutNode would write format 0 as FormatVersion
 		return value, errors.Join(err, v.Close())
 	}
 	b := new(Batch)
@@ -86,10 +89,10 @@ func throughNode(kind byte, value []byte) ([]byte, error) {
 
 var errNotStored = errors.New("nothing was stored")
 
-// FuzzStoredValue: a stored value is damaged, or the one encoding of what it says.
+// FuzzStoredValue checks that a stored value is either rejected or encodes back to the same bytes.
 func FuzzStoredValue(f *testing.F) {
 	names := slices.Sorted(func(yield func(string) bool) {
-		for name := range storedValues {
+		for name := range roundTrippers {
 			if !yield(name) {
 				return
 			}
@@ -116,7 +119,7 @@ func FuzzStoredValue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind uint8, value []byte) {
 		name := names[int(kind)%len(names)]
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
-			again, err := storedValues[name](value)
+			again, err := roundTrippers[name](value)
 			if err != nil {
 				var newer *raftcore.NewerError
 				if !errors.Is(err, ErrDamaged) && !errors.As(err, &newer) {
@@ -129,11 +132,11 @@ func FuzzStoredValue(f *testing.F) {
 	})
 }
 
-// FuzzOpenLog: a log opens from whatever its records are, or is damaged; one that has opened keeps its
-// invariants, answers etcd/raft, and goes on from there.
+// FuzzOpenLog checks that a log with arbitrary records is either rejected or opens with its
+// invariants intact, serves etcd/raft and accepts appends.
 func FuzzOpenLog(f *testing.F) {
 	birth := func(change func(*State)) []byte {
-		s := State{Applied: 1, AppliedTerm: 1, Truncated: birthPosition, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}, Members: testMembers}
+		s := State{Applied: 1, AppliedTerm: 1, Truncated: bootstrapPosition, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}, Members: testMembers}
 		change(&s)
 		return s.encode()
 	}
@@ -152,8 +155,8 @@ func FuzzOpenLog(f *testing.F) {
 			id.Generation = 1
 		}
 		b.Set(groupKey(testGroup, kindIdentity), identity)
-		b.Set(groupKey(testGroup, kindHard), hard)
-		b.Set(dataKey(testGroup, id.Generation, kindApplied), state)
+		b.Set(groupKey(testGroup, kindHardState), hard)
+		b.Set(dataKey(testGroup, id.Generation, kindAppliedState), state)
 		prefix := dataKey(testGroup, id.Generation, kindEntry)
 		for i, value := range [][]byte{one, two} {
 			if len(value) > 0 {
@@ -174,7 +177,7 @@ func FuzzOpenLog(f *testing.F) {
 	})
 }
 
-// checkOpened holds a log that has opened against the invariants of Log.
+// checkOpened verifies the invariants of Log on a newly opened log.
 func checkOpened(t *testing.T, kv KV, l *Log) {
 	first, errFirst := l.FirstIndex()
 	last, errLast := l.LastIndex()
@@ -193,7 +196,7 @@ func checkOpened(t *testing.T, kv KV, l *Log) {
 		}
 	}
 	startCore(t, l, cs)
-	if last == indexMax {
+	if last == entryIndexMax {
 		return
 	}
 	commitAppend(t, kv, l, appendMsg(newEntry(last+1, hs.GetTerm()+1, []byte("next"))), true)
@@ -208,7 +211,7 @@ func isExpected(err error) bool {
 	return errors.Is(err, raft.ErrCompacted) || errors.Is(err, raft.ErrUnavailable) || errors.Is(err, ErrDamaged)
 }
 
-// startCore starts a replica on the log: it runs, or says what is inconsistent.
+// startCore checks that a Raft core either starts on the log or reports an inconsistency.
 func startCore(t *testing.T, l *Log, cs *raftpb.ConfState) {
 	_, err := raftcore.New(raftcore.Config{
 		Group: testGroup, Self: l.Replica(), Storage: l, Applied: l.State().Applied, Members: l.State().Members, ElectionTicks: 10,
@@ -218,10 +221,11 @@ func startCore(t *testing.T, l *Log, cs *raftpb.ConfState) {
 	}
 }
 
-// FuzzGroups: whatever keys and values stand among the groups, they are listed in order or damaged.
+// FuzzGroups checks that, for arbitrary keys and values, Groups returns a sorted list or
+// ErrDamaged.
 func FuzzGroups(f *testing.F) {
 	identity := StoredGroup{Group: testGroup, Replica: 2, Generation: 1}
-	f.Add(groupKey(testGroup, kindIdentity), identity.encode(), groupKey(testGroup, kindHard), encodeHardState(1, 0, 1))
+	f.Add(groupKey(testGroup, kindIdentity), identity.encode(), groupKey(testGroup, kindHardState), encodeHardState(1, 0, 1))
 	f.Add(groupKey(1, kindIdentity), identity.encode(), groupKey(math.MaxUint64, kindIdentity), identity.encode())
 	f.Add([]byte{spaceGroups, 1}, []byte{}, []byte{spaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
@@ -247,8 +251,8 @@ func FuzzGroups(f *testing.F) {
 	})
 }
 
-// FuzzKeys: keys sort as what they are made of, entry keys give back their index, and a group's range holds
-// its keys and no other group's.
+// FuzzKeys checks that entry keys sort by group, generation and index, that the index can be
+// decoded again, and that a group's key range holds only its own keys.
 func FuzzKeys(f *testing.F) {
 	f.Add(uint64(1), uint64(1), uint64(2), uint64(1), uint64(1), uint64(255))
 	f.Add(uint64(255), uint64(math.MaxUint64), uint64(0), uint64(256), uint64(0), uint64(math.MaxUint64))
@@ -262,10 +266,10 @@ func FuzzKeys(f *testing.F) {
 		if got := bytes.Compare(one, two); got != want {
 			t.Errorf("%x and %x compare as %d, want %d", one, two, got, want)
 		}
-		if i, err := new(Log).entryIndex(one); i1 <= indexMax && (err != nil || i != raftcore.Index(i1)) || i1 > indexMax && !errors.Is(err, ErrDamaged) {
+		if i, err := new(Log).entryIndex(one); i1 <= entryIndexMax && (err != nil || i != raftcore.Index(i1)) || i1 > entryIndexMax && !errors.Is(err, ErrDamaged) {
 			t.Errorf("index %d became %d, %v", i1, i, err)
 		}
-		lo, hi := groupData(raftcore.GroupID(g1))
+		lo, hi := groupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
 		if machine := MachinePrefix(raftcore.GroupID(g1), gen1); !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
 			t.Errorf("group %d is [%x, %x): key %x of group %d is in it: %t", g1, lo, hi, two, g2, inside(two))
@@ -276,8 +280,8 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-// FuzzScanLog: no content of a file of Pebble's log makes the check before Open panic or read it as valid
-// beyond its end.
+// FuzzScanLog checks that scanning an arbitrary Pebble WAL file never panics or reports valid data
+// past the end of the file.
 func FuzzScanLog(f *testing.F) {
 	chunk := func(log uint32, kind byte, payload []byte) []byte {
 		b := make([]byte, walSyncHeaderBytes, walSyncHeaderBytes+len(payload))
@@ -295,14 +299,15 @@ func FuzzScanLog(f *testing.F) {
 	f.Add(uint32(3), append([]byte{9}, whole...))
 	f.Add(uint32(3), append(slices.Clone(whole), 0, 0, 0, 0, 0, 0, walTypeFull, 4, 0, 0, 0))
 	f.Fuzz(func(t *testing.T, log uint32, data []byte) {
-		data = data[:min(len(data), 4*walBlockBytes)] // behind damage the scan tries every byte
+		// Limit the size, because the scan tries every offset after corruption.
+		data = data[:min(len(data), 4*walBlockBytes)]
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			s := &walScan{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 			must(t, s.scan(log, "000003.log", bytes.NewReader(data)))
 			if s.valid[log] > uint64(len(data)) {
 				t.Errorf("%d bytes are valid to byte %d", len(data), s.valid[log])
 			}
-			if err := s.verdict(); (err != nil) != (s.synced[log] > s.valid[log]) || err != nil && !errors.Is(err, ErrDamaged) {
+			if err := s.checkSyncedIsValid(); (err != nil) != (s.synced[log] > s.valid[log]) || err != nil && !errors.Is(err, ErrDamaged) {
 				t.Errorf("synced %v, valid %v: %v", s.synced, s.valid, err)
 			}
 		})

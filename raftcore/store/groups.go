@@ -17,7 +17,7 @@ type StoredGroup struct {
 	Group      raftcore.GroupID
 	Replica    raftcore.ReplicaID
 	Generation uint64
-	Tombstone  bool // deleted; Generation is 0
+	Tombstone  bool // the replica was deleted; Generation is 0
 }
 
 func (s *StoredGroup) encode() []byte {
@@ -30,12 +30,12 @@ func (s *StoredGroup) encode() []byte {
 }
 
 func decodeIdentity(g raftcore.GroupID, value []byte) (StoredGroup, error) {
-	d := decode("replica identity", value)
+	d := newDecoder("replica identity", value)
 	s := StoredGroup{Group: g, Replica: raftcore.ReplicaID(d.uvarint()), Generation: d.uvarint(), Tombstone: d.flag()}
 	return s, d.err()
 }
 
-// Groups returns the replicas in the store by ascending group, deleted ones included.
+// Groups returns the replicas in the store, including tombstones, in ascending group order.
 func Groups(v View) ([]StoredGroup, error) {
 	var groups []StoredGroup
 	var fault error
@@ -58,7 +58,8 @@ func Groups(v View) ([]StoredGroup, error) {
 	return groups, nil
 }
 
-// loadIdentity returns ErrNoGroup or ErrTombstone when there is no replica to run.
+// loadIdentity reads the identity record of g. It returns ErrNoGroup or ErrTombstone if there is no
+// replica to run.
 func loadIdentity(v View, g raftcore.GroupID) (StoredGroup, error) {
 	value, err := v.Get(groupKey(g, kindIdentity))
 	if errors.Is(err, ErrNotFound) {
@@ -74,30 +75,34 @@ func loadIdentity(v View, g raftcore.GroupID) (StoredGroup, error) {
 	return s, err
 }
 
-// CurrentGeneration returns the generation of the keys that g uses now: ErrNoGroup, ErrTombstone.
+// CurrentGeneration returns the generation that holds the current data of g. It returns ErrNoGroup
+// or ErrTombstone if there is no replica.
 func CurrentGeneration(v View, g raftcore.GroupID) (uint64, error) {
 	s, err := loadIdentity(v, g)
 	return s.Generation, err
 }
 
-// Birth describes a new group to one of its initial replicas.
+// Birth holds the initial state of one replica of a newly bootstrapped group.
 type Birth struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	Members map[raftcore.ReplicaID]raftcore.NodeID // the initial voters
-	// Machine adds what the state machine begins with; nil = nothing.
+	// Machine, if not nil, adds the state machine's initial keys under prefix.
 	Machine func(b *Batch, prefix []byte)
 }
 
-// birthPosition is where every group starts: as if an entry with the initial membership had been applied
-// and truncated. A replica that replayed membership changes on an empty ConfState would panic etcd/raft.
-var birthPosition = raftcore.Position{Index: 1, Term: 1}
+// bootstrapPosition is the log position at which every group starts, as if an entry with the
+// initial membership had been applied and truncated. Replaying membership changes on an empty
+// ConfState would make etcd/raft panic.
+var bootstrapPosition = raftcore.Position{Index: 1, Term: 1}
 
-// PutBirth adds the first records of a group, the same for each initial replica but for its id. Commit them
-// in one synced batch, and only if the store has no record of the group: a tombstone is one.
-func PutBirth(b *Batch, birth Birth) { PutBirthIn(b, birth, birthPosition.Term) }
+// PutBirth adds the records that bootstrap a group. They are the same on every initial replica
+// except for the replica ID. Commit them in one synced batch, and only if the store has no record
+// of the group, not even a tombstone.
+func PutBirth(b *Batch, birth Birth) { PutBirthIn(b, birth, bootstrapPosition.Term) }
 
-// PutBirthIn is PutBirth for a group that there was before, whose terms go on from one that is above all that were given out.
+// PutBirthIn is like PutBirth, but recreates a group that existed before. term must be higher than
+// any term that the group has used.
 func PutBirthIn(b *Batch, birth Birth, term uint64) {
 	voters := slices.Sorted(maps.Keys(birth.Members))
 	cs := &raftpb.ConfState{}
@@ -106,26 +111,27 @@ func PutBirthIn(b *Batch, birth Birth, term uint64) {
 	}
 	identity := StoredGroup{Group: birth.Group, Replica: birth.Replica, Generation: firstGeneration}
 	state := State{
-		Applied: birthPosition.Index, AppliedTerm: birthPosition.Term, Truncated: birthPosition,
+		Applied: bootstrapPosition.Index, AppliedTerm: bootstrapPosition.Term, Truncated: bootstrapPosition,
 		ConfState: cs, Members: birth.Members,
 	}
 	b.Set(groupKey(birth.Group, kindIdentity), identity.encode())
-	b.Set(groupKey(birth.Group, kindHard), encodeHardState(term, 0, uint64(birthPosition.Index)))
-	b.Set(dataKey(birth.Group, firstGeneration, kindApplied), state.encode())
+	b.Set(groupKey(birth.Group, kindHardState), encodeHardState(term, 0, uint64(bootstrapPosition.Index)))
+	b.Set(dataKey(birth.Group, firstGeneration, kindAppliedState), state.encode())
 	if birth.Machine != nil {
 		birth.Machine(b, MachinePrefix(birth.Group, firstGeneration))
 	}
 }
 
-// PutJoin adds the first records of a replica that comes to a group which exists: a log before the first entry
-// of any group, and no membership. Only a snapshot can fill it, since every group starts truncated, and until
-// then it neither votes for itself nor campaigns. Commit them synced, and only if the store has no record of
-// the group: a tombstone is one.
+// PutJoin adds the first records of a replica that joins an existing group: an empty log and no
+// membership. Every group starts with a truncated log, so only a snapshot can initialize the
+// replica, and it does not campaign until then. Commit b with sync, and only if the store has no
+// record of the group, not even a tombstone.
 func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) { putJoin(b, g, r, firstGeneration) }
 
-// PutReplacement is PutJoin for a replica that replaces a corrupt one in this store, which must have
-// stopped. The old data stays in its generations, as a source for repairs, until the new replica
-// is a voter. Replica ids only grow, so a generation derived from the id is above all earlier ones.
+// PutReplacement is like PutJoin for a replica that replaces a corrupt one in this store, which
+// must have stopped. The old data stays in its generations, as a source for repairs, until the new
+// replica is a voter. Replica IDs only grow, so a generation derived from the ID is higher than all
+// earlier ones.
 func PutReplacement(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	DropMark(b, g)
 	putJoin(b, g, r, uint64(r)<<32)
@@ -135,28 +141,29 @@ func putJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint
 	identity := StoredGroup{Group: g, Replica: r, Generation: generation}
 	state := State{ConfState: &raftpb.ConfState{}}
 	b.Set(groupKey(g, kindIdentity), identity.encode())
-	b.Set(groupKey(g, kindHard), encodeHardState(0, 0, 0))
-	b.Set(dataKey(g, generation, kindApplied), state.encode())
+	b.Set(groupKey(g, kindHardState), encodeHardState(0, 0, 0))
+	b.Set(dataKey(g, generation, kindAppliedState), state.encode())
 }
 
-// PutTombstone deletes everything of the replica but the record that it was here. Commit it synced, and only
-// on an explicit order: never because something else does not mention the group.
+// PutTombstone deletes a replica's data and leaves only a tombstone. Commit b with sync. Call it
+// only on an explicit order to delete the replica, never just because the group is missing from
+// some list.
 func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	gone := StoredGroup{Group: g, Replica: r, Tombstone: true}
 	b.Set(groupKey(g, kindIdentity), gone.encode())
-	b.Delete(groupKey(g, kindHard))
-	b.DeleteRange(groupData(g))
+	b.Delete(groupKey(g, kindHardState))
+	b.DeleteRange(groupDataRange(g))
 }
 
-// Stored is what a store holds of one replica.
+// Stored summarizes the persisted state of one replica.
 type Stored struct {
 	StoredGroup
 	Term, Vote                       uint64
 	Commit, Applied, Truncated, Last raftcore.Index
-	Strays                           bool // there are keys of other generations
+	Strays                           bool // keys of other generations exist
 }
 
-// Inspect reads what v holds of g: what a node that opened this image would start from.
+// Inspect returns the state from which the replica of g would start if a node opened the data in v.
 func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	l := &Log{group: g}
 	if err := l.load(v); err != nil {
@@ -164,7 +171,7 @@ func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	}
 	return Stored{
 		StoredGroup: StoredGroup{Group: g, Replica: l.replica, Generation: l.generation},
-		Term:        l.hard.GetTerm(), Vote: l.hard.GetVote(), Commit: raftcore.Index(l.hard.GetCommit()),
-		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.last, Strays: l.strays || l.replaced,
+		Term:        l.hardState.GetTerm(), Vote: l.hardState.GetVote(), Commit: raftcore.Index(l.hardState.GetCommit()),
+		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.last, Strays: l.hasStagedData || l.hasReplacedData,
 	}, nil
 }

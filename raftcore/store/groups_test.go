@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestGroupsAreListedInAscendingOrderWithTombstones(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestGroupsAreSortedWithTombstones(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		for _, g := range []raftcore.GroupID{300, 2, 1 << 60, 7} {
@@ -34,7 +34,7 @@ func TestGroupsAreListedInAscendingOrderWithTombstones(t *testing.T) {
 	})
 }
 
-func TestATombstoneLeavesNothingElseAndNeighboursAlone(t *testing.T) {
+func TestTombstoneDeletesOnlyItsGroup(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	for _, g := range []raftcore.GroupID{testGroup - 1, testGroup, testGroup + 1} {
@@ -58,7 +58,7 @@ func TestATombstoneLeavesNothingElseAndNeighboursAlone(t *testing.T) {
 	must(t, v.Close())
 }
 
-func TestAnUnknownGroupIsReportedAsSuch(t *testing.T) {
+func TestUnknownGroupReturnsErrNoGroup(t *testing.T) {
 	kv := NewMem()
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrNoGroup) {
 		t.Fatalf("OpenLog: %v", err)
@@ -72,10 +72,10 @@ func TestAnUnknownGroupIsReportedAsSuch(t *testing.T) {
 	}
 }
 
-func TestEntryDataReadsAnEntryFromAView(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestEntryDataReadsFromView(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		birth(t, kv)
+		bootstrapGroup(t, kv)
 		commitAppend(t, kv, openLog(t, kv, 0), appendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)), true)
 		v := viewOf(t, kv)
 		gen, err := CurrentGeneration(v, testGroup)
@@ -95,10 +95,10 @@ func TestEntryDataReadsAnEntryFromAView(t *testing.T) {
 	})
 }
 
-func TestAStateIsReadAsItWasStored(t *testing.T) {
+func TestStateRoundTrip(t *testing.T) {
 	ids := rapid.SliceOfN(rapid.Uint64Min(1), 0, 4)
 	rapid.Check(t, func(t *rapid.T) {
-		applied := rapid.Uint64Max(indexMax).Draw(t, "applied")
+		applied := rapid.Uint64Max(entryIndexMax).Draw(t, "applied")
 		want := State{
 			Applied: raftcore.Index(applied), AppliedTerm: rapid.Uint64().Draw(t, "term"), Hash: rapid.Uint64().Draw(t, "hash"),
 			Truncated: raftcore.Position{Index: raftcore.Index(rapid.Uint64Max(applied).Draw(t, "truncated")), Term: 3},

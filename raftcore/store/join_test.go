@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestAJoiningReplicaStartsEmptyAndDoesNotCampaign(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		PutJoin(b, testGroup, 9)
@@ -42,7 +42,7 @@ func TestAJoiningReplicaStartsEmptyAndDoesNotCampaign(t *testing.T) {
 	})
 }
 
-func TestAJoiningReplicaRejectsAppendsUntilASnapshotComes(t *testing.T) {
+func TestJoiningReplicaRejectsAppends(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	PutJoin(b, testGroup, 9)
@@ -60,7 +60,7 @@ func TestAJoiningReplicaRejectsAppendsUntilASnapshotComes(t *testing.T) {
 	}
 }
 
-func TestAJoiningReplicaIsDeletedLikeAnyOther(t *testing.T) {
+func TestJoiningReplicaCanBeDeleted(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	PutJoin(b, testGroup, 9)
@@ -71,7 +71,7 @@ func TestAJoiningReplicaIsDeletedLikeAnyOther(t *testing.T) {
 	}
 }
 
-// newCore makes the core of an opened log; nodes 11 to 13 may speak for replicas 1 to 3.
+// newCore creates a Raft core on l that accepts messages for replicas 1 to 3 from nodes 11 to 13.
 func newCore(t rapid.TB, l *Log) *raftcore.Core {
 	t.Helper()
 	core, err := raftcore.New(raftcore.Config{

@@ -10,72 +10,80 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// Index keeps the keys of a JournaledKV. What it commits may be lost in a crash, from the newest on, until Flush; what is not lost
-// must be synced in the journal: whoever opens both gives the index a way to ask for that.
+// Index stores the keys of a JournaledKV. A crash may lose its most recent commits, back to the
+// last Flush. A commit must be synced in the journal before it becomes durable in the index, so the
+// code that opens both must give the index a way to sync the journal.
 type Index interface {
 	KV
-	// Apply is a commit that is not synced, and not counted: the JournaledKV counts its own.
+	// Apply commits b without an fsync and without updating Counters, because the JournaledKV
+	// counts its own commits.
 	Apply(b *Batch) error
-	// Flush makes durable what was committed before.
+	// Flush makes all earlier commits durable.
 	Flush() error
 }
 
-// JournaledKV is a KV that writes each batch once, to a journal. Large values stay there. An Index has the keys, the small values,
-// and where the large ones lie; after a crash it is brought up to date from the journal.
+// JournaledKV is a KV that writes each batch once, to a journal. Large values stay in the journal.
+// An Index holds the keys, the small values and pointers to the large ones, and is brought up to
+// date from the journal after a crash.
 //
-// The index gets commits many at once, or when somebody takes a view (gatherer).
-// It may be ahead of what is synced, as long as it is in memory: so a view can show what is not durable yet, as with any KV.
+// Commits reach the index in groups, at the latest when a view is taken (see indexBuffer). The
+// in-memory part of the index may be ahead of the synced journal, so, as with any KV, a view can
+// show data that is not yet durable.
 //
-// It starts no goroutine. Somebody has to call Vouch when it is idle, and Flush, Collect, Clean and Scrub now and then.
+// JournaledKV starts no goroutine. Its owner must call Vouch when it is idle, and Flush, Collect,
+// Clean and Scrub periodically.
 type JournaledKV struct {
-	index    gatherer
+	index    indexBuffer
 	journal  *journal.Journal
 	counters *Counters
 	onFatal  func(error)
 	failure  atomic.Pointer[error]
 
-	mu     sync.RWMutex // held for writing by Close, for reading by everything else
+	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 
-	writing   sync.Mutex // guards what follows: commits, and Collect, which moves values
-	frame     frameEncoder
-	pointed   pointerBatch
-	unflushed uint64
+	// Serializes commits and relocation by Collect; guards the next three fields.
+	writeMu        sync.Mutex
+	encoder        frameEncoder
+	indexBatch     pointerBatch
+	unflushedBytes uint64
 
-	deletions atomic.Uint64
-	collected collected // of the goroutine that collects
-	scrubbed  []byte    // key up to which it has, of the goroutine that scrubs
-	onDamage  atomic.Pointer[func(*DamageError)]
+	deletions   atomic.Uint64
+	lastScan    segmentScan // owned by the goroutine that calls Collect
+	scrubCursor []byte      // key at which the next Scrub resumes; owned by its goroutine
+	onDamage    atomic.Pointer[func(*DamageError)]
 }
 
-// JournalOptions say what a JournaledKV works with.
+// JournalOptions configure OpenJournaled.
 type JournalOptions struct {
-	// Segments is the journal's directory, and SegmentBytes how long its files get; 0 = 64 MiB.
+	// Segments is the journal's directory. SegmentBytes is the size at which a new segment is
+	// started; 0 means 64 MiB.
 	Segments     journal.FS
 	SegmentBytes int64
-	// ValueBytesMin is from which size on values stay in the journal; 0 = 512. Less makes the index smaller, and reads slower.
+	// ValueBytesMin is the size from which a value is kept in the journal instead of the index; 0
+	// means 512. A lower value makes the index smaller and reads slower.
 	ValueBytesMin int
-	// OnFatal and Counters are those of PebbleOptions.
+	// OnFatal and Counters have the same meaning as in PebbleOptions.
 	OnFatal  func(error)
 	Counters *Counters
-	// OnCut is that of journal.Options.
+	// OnCut has the same meaning as in journal.Options.
 	OnCut func(end journal.Position)
 }
 
-// OpenJournaled brings index up to date from the journal. It closes neither when it fails.
+// OpenJournaled opens the journal and replays it into index. It does not close index on failure.
 func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
-	k := &JournaledKV{index: gatherer{index: index}, counters: o.Counters, onFatal: o.OnFatal}
+	k := &JournaledKV{index: indexBuffer{index: index}, counters: o.Counters, onFatal: o.OnFatal}
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}
-	k.frame.bytesMin = cmp.Or(o.ValueBytesMin, journaledValueBytes)
-	k.pointed.bytesMin = k.frame.bytesMin
+	k.encoder.largeValueBytes = cmp.Or(o.ValueBytesMin, journaledValueBytes)
+	k.indexBatch.largeValueBytes = k.encoder.largeValueBytes
 	from, err := IndexedPosition(index)
 	if err == nil {
 		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes, OnCut: o.OnCut}, from, k.replay)
 	}
 	if err == nil {
-		err = k.index.catchUp()
+		err = k.index.drain()
 	}
 	switch {
 	case errors.Is(err, journal.ErrDamaged):
@@ -86,27 +94,28 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	return k, err
 }
 
-// replay makes the index of a frame what it was before the crash. Doing it twice makes no difference: these are plain operations in
-// their order.
+// replay applies one journal frame to the index. Replaying frames twice is harmless, because they
+// hold only sets and deletes and are applied in order.
 func (k *JournaledKV) replay(f *journal.Frame) error {
-	if err := k.pointed.decode(f); err != nil {
+	if err := k.indexBatch.decode(f); err != nil {
 		return err
 	}
-	k.unflushed += uint64(len(f.Ops))
-	return k.index.add(&k.pointed.batch)
+	k.unflushedBytes += uint64(len(f.Ops))
+	return k.index.add(&k.indexBatch.batch)
 }
 
-// View is part of KV.
+// View implements KV.
 func (k *JournaledKV) View() (View, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if err := k.usable(); err != nil {
+	if err := k.checkUsable(); err != nil {
 		return nil, err
 	}
 	return k.view()
 }
 
-// view pins the journal before it looks at the index: what the index shows then is there.
+// view pins the journal before it reads the index, so that every pointer in the view stays
+// readable.
 func (k *JournaledKV) view() (*journaledView, error) {
 	pin := k.journal.Pin()
 	v, err := k.index.View()
@@ -117,21 +126,21 @@ func (k *JournaledKV) view() (*journaledView, error) {
 	return &journaledView{View: v, kv: k, pin: pin}, nil
 }
 
-// Commit is part of KV.
+// Commit implements KV.
 func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	err := k.usable()
+	err := k.checkUsable()
 	if err == nil {
-		k.writing.Lock()
+		k.writeMu.Lock()
 		err = k.write(b, sync)
-		k.writing.Unlock()
+		k.writeMu.Unlock()
 	}
-	k.counters.committed(b, sync, err)
+	k.counters.recordCommit(b, sync, err)
 	return err
 }
 
-// write is a commit.
+// write appends b to the journal and fsyncs it if sync is set. The caller must hold writeMu.
 func (k *JournaledKV) write(b *Batch, sync bool) error {
 	if err := k.append(b); err != nil || !sync {
 		return err
@@ -142,28 +151,29 @@ func (k *JournaledKV) write(b *Batch, sync bool) error {
 	return nil
 }
 
-// append writes the batch to the journal, and tells the index where its values lie.
+// append writes b to the journal, and passes it to the index with pointers in place of large
+// values.
 func (k *JournaledKV) append(b *Batch) error {
 	if len(b.Ops()) == 0 {
 		return nil
 	}
-	spans, err := k.journal.Append(k.frame.encode(b))
+	spans, err := k.journal.Append(k.encoder.encode(b))
 	if err != nil {
 		return k.fail("append to the journal: %w", err)
 	}
-	k.frame.free()
-	k.pointed.fill(b, spans, k.journal.End())
-	k.unflushed += uint64(min(b.Bytes(), k.pointed.batch.Bytes()+journal.WindowBytes))
-	if err := k.index.add(&k.pointed.batch); err != nil {
+	k.encoder.free()
+	k.indexBatch.fill(b, spans, k.journal.End())
+	k.unflushedBytes += uint64(min(b.Bytes(), k.indexBatch.batch.Bytes()+journal.WindowBytes))
+	if err := k.index.add(&k.indexBatch.batch); err != nil {
 		return k.fail("update the journal index: %w", err)
 	}
-	if deletes(b) {
+	if hasDeletes(b) {
 		k.deletions.Add(1)
 	}
 	return nil
 }
 
-func deletes(b *Batch) bool {
+func hasDeletes(b *Batch) bool {
 	for _, op := range b.Ops() {
 		if op.Kind != Set {
 			return true
@@ -172,7 +182,7 @@ func deletes(b *Batch) bool {
 	return false
 }
 
-// Close is part of KV.
+// Close implements KV.
 func (k *JournaledKV) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -186,7 +196,8 @@ func (k *JournaledKV) Close() error {
 	return errors.Join(k.journal.Sync(), k.index.Flush(), k.index.Close(), k.journal.Close())
 }
 
-// fail ends the store, with the first failure that somebody has found. It returns that.
+// fail puts the store in the failed state, calling OnFatal the first time. It returns the first
+// recorded failure.
 func (k *JournaledKV) fail(format string, args ...any) error {
 	err := fmt.Errorf("%w: %w", ErrFailed, fmt.Errorf(format, args...))
 	if k.failure.CompareAndSwap(nil, &err) && k.onFatal != nil {
@@ -202,12 +213,12 @@ func (k *JournaledKV) failed() error {
 	return nil
 }
 
-func (k *JournaledKV) usable() error {
+func (k *JournaledKV) checkUsable() error {
 	if k.closed {
 		return ErrClosed
 	}
 	return k.failed()
 }
 
-// End returns up to where the journal has what was committed.
+// End returns the journal position just after the last commit.
 func (k *JournaledKV) End() journal.Position { return k.journal.End() }

@@ -9,25 +9,28 @@ import (
 )
 
 const (
-	// journaledValueBytes is from which size on a value stays in the journal.
+	// journaledValueBytes is the default size from which a value is kept in the journal.
 	journaledValueBytes = 512
-	// pointerTag begins the index's value that says where a value lies. No other value there begins with it: those that do are
-	// put into the journal, however small they are.
+	// pointerTag is the first byte of an index value that points into the journal. To avoid
+	// ambiguity, any real value that starts with this byte is kept in the journal, however small it
+	// is.
 	pointerTag   = 0xff
 	pointerBytes = 1 + 8 + 4 + 4
 )
 
-// positionKey has, in the index, up to where it knows the journal. It is not among the keys of the KV.
-var positionKey = nodeKey('J')
+// positionKey is the index key that holds the journal position from which replay starts. Scans of
+// the KV skip it.
+var replayPositionKey = nodeKey('J')
 
-// The Kinds, in a frame, of a Set whose value is among the frame's values: the first that is left, or the last. So the cold ones lie
-// together, though the operations keep their order.
+// These operation kinds appear only in journal frames, for a Set whose value is in the frame body.
+// opSetLarge takes the first remaining value and opSetCold the last, so cold values are contiguous
+// at the end of the frame while the operations keep their order.
 const (
 	opSetLarge Kind = 3
 	opSetCold  Kind = 4
 )
 
-// takeSpan returns the span of the next large value, and those that are left.
+// takeSpan returns the span of the next large value and the remaining spans.
 func takeSpan(spans []journal.Span, cold bool) (journal.Span, []journal.Span) {
 	if last := len(spans) - 1; cold {
 		return spans[last], spans[:last]
@@ -40,19 +43,20 @@ func staysInJournal(op *Op, bytesMin int) bool {
 	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == pointerTag || len(op.Head) == 0 && size > 0 && op.Value[0] == pointerTag
 }
 
-// frameEncoder makes the two parts of a frame. An operation is its kind, its key, and a small value or the end of a range.
+// frameEncoder encodes a batch as the ops and values of a journal frame. Each operation is encoded
+// as its kind and key, followed by the range end or the value unless the value is large.
 type frameEncoder struct {
-	bytesMin int // of values that stay in the journal
-	ops      []byte
-	values   []journal.Value
-	cold     []journal.Value
+	largeValueBytes int // size from which a value is kept in the journal
+	ops             []byte
+	values          []journal.Value
+	cold            []journal.Value
 }
 
 func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 	e.ops, e.values, e.cold = e.ops[:0], e.values[:0], e.cold[:0]
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
-		if op.Kind == Set && staysInJournal(op, e.bytesMin) {
+		if op.Kind == Set && staysInJournal(op, e.largeValueBytes) {
 			e.setLarge(op)
 			continue
 		}
@@ -66,15 +70,15 @@ func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 }
 
 func (e *frameEncoder) setLarge(op *Op) {
-	kind, among := opSetLarge, &e.values
+	kind, list := opSetLarge, &e.values
 	if op.Cold {
-		kind, among = opSetCold, &e.cold
+		kind, list = opSetCold, &e.cold
 	}
 	e.ops = appendBytes(append(e.ops, byte(kind)), op.Key)
-	*among = append(*among, journal.Value{Head: op.Head, Data: op.Value, Cold: op.Cold})
+	*list = append(*list, journal.Value{Head: op.Head, Data: op.Value, Cold: op.Cold})
 }
 
-// free lets go of the values, and of a buffer that is larger than most commits need.
+// free drops the references to the values, and releases the ops buffer if it is unusually large.
 func (e *frameEncoder) free() {
 	clear(e.values)
 	clear(e.cold)
@@ -85,12 +89,12 @@ func (e *frameEncoder) free() {
 
 const retainedBytesMax = 1 << 20
 
-// pointerBatch is what the index is given: the operations of a batch with pointers in the place of large values, and the position
-// behind them.
+// pointerBatch builds the batch for the index: the operations of a commit with pointers in place of
+// large values, followed by the new replay position.
 type pointerBatch struct {
-	bytesMin int
-	batch    Batch
-	pointers []byte
+	largeValueBytes int
+	batch           Batch
+	pointers        []byte
 }
 
 func (p *pointerBatch) reset(values int) {
@@ -98,48 +102,48 @@ func (p *pointerBatch) reset(values int) {
 	if need := values*pointerBytes + 8; cap(p.pointers) < need {
 		p.pointers = make([]byte, 0, need+need/2)
 	}
-	p.pointers = p.pointers[:0] // never grown below: the batch has slices of it
+	p.pointers = p.pointers[:0] // must not be reallocated later: the batch holds slices of it
 }
 
 func (p *pointerBatch) fill(b *Batch, spans []journal.Span, end journal.Position) {
 	p.reset(len(spans))
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
-		if op.Kind == Set && staysInJournal(op, p.bytesMin) {
-			spans = p.point(op.Key, spans, op.Cold)
+		if op.Kind == Set && staysInJournal(op, p.largeValueBytes) {
+			spans = p.addPointer(op.Key, spans, op.Cold)
 			continue
 		}
 		p.batch.add(*op)
 	}
-	p.position(end)
+	p.setReplayPosition(end)
 }
 
-// decode fills p from a frame: the reverse of encode, and then fill.
+// decode fills p from a replayed frame, with the same result as fill had for the original batch.
 func (p *pointerBatch) decode(f *journal.Frame) error {
 	p.reset(len(f.Values))
-	d, values := decoder{rest: f.Ops, what: "journal"}, f.Values
-	for !d.bad && len(d.rest) > 0 {
+	d, values := decoder{rest: f.Ops, recordName: "journal"}, f.Values
+	for !d.invalid && len(d.rest) > 0 {
 		kind := Kind(d.rest[0])
 		d.rest = d.rest[1:]
 		key := d.bytes()
 		switch {
 		case (kind == opSetLarge || kind == opSetCold) && len(values) > 0:
-			values = p.point(key, values, kind == opSetCold)
+			values = p.addPointer(key, values, kind == opSetCold)
 		case kind <= DeleteRange:
 			p.batch.add(Op{Kind: kind, Key: key, Value: d.bytes()})
 		default:
-			d.bad = true
+			d.invalid = true
 		}
 	}
 	if err := d.err(); err != nil || len(values) > 0 {
 		return fmt.Errorf("%w: cannot decode the write batch that ends at %v in the Raft log files", ErrDamaged, f.End)
 	}
-	p.position(f.End)
+	p.setReplayPosition(f.End)
 	return nil
 }
 
-// point gives a key its span, and returns those that are left.
-func (p *pointerBatch) point(key []byte, spans []journal.Span, cold bool) []journal.Span {
+// addPointer sets key to a pointer to the next span, and returns the remaining spans.
+func (p *pointerBatch) addPointer(key []byte, spans []journal.Span, cold bool) []journal.Span {
 	s, left := takeSpan(spans, cold)
 	from := len(p.pointers)
 	p.pointers = append(p.pointers, pointerTag)
@@ -150,14 +154,15 @@ func (p *pointerBatch) point(key []byte, spans []journal.Span, cold bool) []jour
 	return left
 }
 
-func (p *pointerBatch) position(end journal.Position) {
+func (p *pointerBatch) setReplayPosition(end journal.Position) {
 	from := len(p.pointers)
 	p.pointers = binary.BigEndian.AppendUint64(p.pointers, uint64(end))
-	p.batch.Set(positionKey, p.pointers[from:])
+	p.batch.Set(replayPositionKey, p.pointers[from:])
 }
 
-// pointed returns where a value of the index says that the value lies, and false if it is the value itself.
-func pointed(value []byte) (journal.Span, bool) {
+// decodePointer returns the journal span that an index value points to, or false if the value is
+// stored inline.
+func decodePointer(value []byte) (journal.Span, bool) {
 	if len(value) != pointerBytes || value[0] != pointerTag {
 		return journal.Span{}, false
 	}
@@ -168,14 +173,14 @@ func pointed(value []byte) (journal.Span, bool) {
 	}, true
 }
 
-// IndexedPosition returns up to where an index knows the journal.
+// IndexedPosition returns the journal position up to which index is current.
 func IndexedPosition(index KV) (journal.Position, error) {
 	v, err := index.View()
 	if err != nil {
 		return 0, err
 	}
-	value, err := v.Get(positionKey)
-	if err := closed(v, err); err == ErrNotFound {
+	value, err := v.Get(replayPositionKey)
+	if err := closeView(v, err); err == ErrNotFound {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
@@ -186,8 +191,8 @@ func IndexedPosition(index KV) (journal.Position, error) {
 	return journal.Position(binary.BigEndian.Uint64(value)), nil
 }
 
-// closed closes a view that was read with an error, which it returns unless closing has one.
-func closed(v View, err error) error {
+// closeView closes v and returns the error from Close if there is one, or else err.
+func closeView(v View, err error) error {
 	if closing := v.Close(); closing != nil {
 		return closing
 	}

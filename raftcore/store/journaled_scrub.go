@@ -8,26 +8,27 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// What a value in the journal, and a key in the index, count at least: a read of its own, and a step of a scan, cost as much as reading
-// so many bytes.
+// Scrub charges at least this many bytes for each journal value and each index key, to account for
+// the fixed cost of a separate read and of an iterator step.
 const (
-	scrubbedValueBytesMin = 4 << 10
-	scrubbedKeyBytesMin   = 512
+	scrubValueCostMin = 4 << 10
+	scrubKeyCostMin   = 512
 )
 
-// lastKey is behind all keys.
-var lastKey = bytes.Repeat([]byte{0xff}, dataKeyBytes)
+// keySpaceEnd sorts after all keys.
+var keySpaceEnd = bytes.Repeat([]byte{0xff}, dataKeyBytes)
 
-// OnDamage is part of Scrubbing.
+// OnDamage implements Scrubbing.
 func (k *JournaledKV) OnDamage(f func(*DamageError)) { k.onDamage.Store(&f) }
 
-// damaged returns the error of a read. If the value is corrupt, or lies in a sector that the disk
-// cannot read, it reports that to OnDamage and returns a *DamageError.
-func (k *JournaledKV) damaged(key []byte, s journal.Span, err error) error {
+// reportIfCorrupt classifies the error from reading a value. If the value is corrupt or its sector
+// is unreadable, it calls the OnDamage callback and returns a *DamageError. Otherwise it returns
+// err.
+func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.Span, err error) error {
 	if !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, syscall.EIO) {
 		return err
 	}
-	g, _, _ := KeyGroup(key) // 0 for keys of the node: all groups share them
+	g, _, _ := KeyGroup(key) // 0 for node keys, which all groups share
 	d := &DamageError{Group: g, File: journal.Name(s.At.Segment()), Key: bytes.Clone(key), Err: err}
 	if f := k.onDamage.Load(); f != nil && *f != nil {
 		(*f)(d)
@@ -35,15 +36,15 @@ func (k *JournaledKV) damaged(key []byte, s journal.Span, err error) error {
 	return d
 }
 
-// Restore is part of Restorer. It writes the value to the end of the journal, as Collect does.
+// Restore implements Restorer. It writes the value to the end of the journal, as Collect does.
 func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if err := k.usable(); err != nil {
+	if err := k.checkUsable(); err != nil {
 		return false, err
 	}
-	k.writing.Lock()
-	defer k.writing.Unlock()
+	k.writeMu.Lock()
+	defer k.writeMu.Unlock()
 	v, err := k.index.View()
 	if err != nil {
 		return false, k.fail("read the journal index: %w", err)
@@ -52,8 +53,8 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	if errors.Is(err, ErrNotFound) {
 		return false, v.Close()
 	}
-	s, inJournal := pointed(pointer)
-	if err := closed(v, err); err != nil || !inJournal || !s.Matches(value) {
+	s, inJournal := decodePointer(pointer)
+	if err := closeView(v, err); err != nil || !inJournal || !s.Matches(value) {
 		return false, err
 	}
 	b := new(Batch)
@@ -62,8 +63,9 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	return err == nil, err
 }
 
-// Scrub reads so many bytes of values that perhaps nobody has read for long, beginning where the latest call has ended, and tells
-// OnDamage of those that have changed. Once it has been through all, it begins again. One goroutine at a time.
+// Scrub verifies the checksums of about bytesMax bytes of values, and reports corrupt ones to the
+// OnDamage callback. Each call resumes where the previous one stopped, and starts over after the
+// last key. Only one goroutine at a time may call it.
 func (k *JournaledKV) Scrub(bytesMax int) error {
 	v, err := k.view()
 	if err != nil {
@@ -72,23 +74,23 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	read, done := 0, true
 	var buf []byte
 	var fault error
-	err = v.View.Scan(k.scrubbed, lastKey, false, func(key, value []byte) bool {
-		if s, ok := pointed(value); ok {
+	err = v.View.Scan(k.scrubCursor, keySpaceEnd, false, func(key, value []byte) bool {
+		if s, ok := decodePointer(value); ok {
 			if buf, fault = v.inspect(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
-				fault = nil // its group has been told
+				fault = nil // already reported to the OnDamage callback
 			}
-			read += max(len(buf), scrubbedValueBytesMin)
+			read += max(len(buf), scrubValueCostMin)
 		}
-		read += max(len(key)+len(value), scrubbedKeyBytesMin)
+		read += max(len(key)+len(value), scrubKeyCostMin)
 		if done = read < bytesMax && fault == nil; !done {
-			k.scrubbed = append(append(k.scrubbed[:0], key...), 0)
+			k.scrubCursor = append(append(k.scrubCursor[:0], key...), 0)
 		}
 		return done
 	})
 	if done {
-		k.scrubbed = nil
+		k.scrubCursor = nil
 	}
-	if err := closed(v, errors.Join(err, fault)); err != nil {
+	if err := closeView(v, errors.Join(err, fault)); err != nil {
 		return k.fail("scan the journal for corruption: %w", err)
 	}
 	return nil

@@ -12,31 +12,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// journaledRig is a JournaledKV on a disk that forgets, and what it should hold after each commit.
-type journaledRig struct {
-	t     *testing.T
-	rnd   *rand.Rand
-	fs    *journal.Memory
-	index *MemKV
-	kv    *JournaledKV
-	past  [][]string // dumps from the last synced commit on
-	model *model
+// journaledFixture is a JournaledKV on a crashable in-memory disk, with a model of its expected
+// contents.
+type journaledFixture struct {
+	t       *testing.T
+	rnd     *rand.Rand
+	fs      *journal.Memory
+	index   *MemKV
+	kv      *JournaledKV
+	history [][]string // expected contents after each commit, starting with the last synced one
+	model   *kvModel
 }
 
-func newJournaledRig(t *testing.T, seed uint64) *journaledRig {
-	r := &journaledRig{t: t, rnd: rand.New(rand.NewPCG(seed, 3)), fs: journal.NewMemory(), index: NewMem(), model: &model{map[string]string{}, map[string]string{}}}
-	r.past = [][]string{nil}
+func newJournaledFixture(t *testing.T, seed uint64) *journaledFixture {
+	r := &journaledFixture{t: t, rnd: rand.New(rand.NewPCG(seed, 3)), fs: journal.NewMemory(), index: NewMem(), model: &kvModel{map[string]string{}, map[string]string{}}}
+	r.history = [][]string{nil}
 	r.open()
 	return r
 }
 
-func (r *journaledRig) open() {
+func (r *journaledFixture) open() {
 	kv, err := OpenJournaled(MemIndex{r.index}, JournalOptions{Segments: r.fs, SegmentBytes: 4 << 10})
 	must(r.t, err)
 	r.kv = kv
 }
 
-func (r *journaledRig) commit() {
+func (r *journaledFixture) commit() {
 	b := new(Batch)
 	for range 1 + r.rnd.IntN(4) {
 		b.Set(fmt.Appendf(nil, "k%03d", r.rnd.IntN(100)), fmt.Appendf(nil, "%d%s", r.rnd.Int(), strings.Repeat("x", r.rnd.IntN(1000))))
@@ -52,56 +53,57 @@ func (r *journaledRig) commit() {
 	must(r.t, r.kv.Commit(b, sync))
 	r.model.commit(b, sync)
 	if sync {
-		r.past = nil
+		r.history = nil
 	}
-	r.past = append(r.past, r.model.dump())
+	r.history = append(r.history, r.model.dump())
 }
 
-func (r *journaledRig) upkeep() {
+func (r *journaledFixture) runRandomMaintenance() {
 	switch r.rnd.IntN(12) {
 	case 0:
 		must(r.t, r.kv.Vouch())
 	case 1:
 		must(r.t, r.kv.Flush())
-		r.past = r.past[len(r.past)-1:]
+		r.history = r.history[len(r.history)-1:]
 	case 2, 3:
 		must(r.t, r.kv.Collect(func(int) bool { return r.rnd.IntN(5) > 0 }))
-		r.past = r.past[len(r.past)-1:] // it syncs
+		r.history = r.history[len(r.history)-1:] // Collect syncs the journal
 	}
 }
 
-// crash proves that the store comes back as it was after one of the commits since the last sync.
-func (r *journaledRig) crash() {
+// crash simulates a power loss, and checks that the store recovers to its state after the last
+// synced commit or a later one.
+func (r *journaledFixture) crash() {
 	r.index = r.index.Crash(nil)
 	r.fs = r.fs.Crash(func(_ uint64, bytes int) int { return min(bytes, r.rnd.IntN(2*bytes+1)) })
 	r.open()
 	got := dumpAll(r.t, r.kv)
-	for _, past := range r.past {
+	for _, past := range r.history {
 		if strings.Join(past, " ") == strings.Join(got, " ") {
-			r.past = [][]string{past}
-			r.model = &model{map[string]string{}, map[string]string{}}
+			r.history = [][]string{past}
+			r.model = &kvModel{map[string]string{}, map[string]string{}}
 			for _, pair := range past {
 				key, value, _ := strings.Cut(pair, "=")
-				r.model.now[key] = value
+				r.model.current[key] = value
 			}
 			return
 		}
 	}
-	r.t.Fatalf("the store came back as it never was: %d keys, %d commits since the sync", len(got), len(r.past)-1)
+	r.t.Fatalf("the store came back as it never was: %d keys, %d commits since the sync", len(got), len(r.history)-1)
 }
 
-func TestAJournaledStoreComesBackWhileItIsCollected(t *testing.T) {
+func TestJournaledRecoversAfterCollect(t *testing.T) {
 	for seed := range uint64(150) {
-		r := newJournaledRig(t, seed)
+		r := newJournaledFixture(t, seed)
 		dropped := false
 		for range 5 {
 			for range r.rnd.IntN(60) {
 				r.commit()
 				before := len(r.kv.journal.Segments())
-				r.upkeep()
+				r.runRandomMaintenance()
 				dropped = dropped || len(r.kv.journal.Segments()) < before
 				if r.rnd.IntN(10) == 0 {
-					wantDump(t, dumpAll(t, r.kv), r.past[len(r.past)-1]...)
+					wantDump(t, dumpAll(t, r.kv), r.history[len(r.history)-1]...)
 				}
 			}
 			r.crash()
@@ -113,8 +115,8 @@ func TestAJournaledStoreComesBackWhileItIsCollected(t *testing.T) {
 	}
 }
 
-func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
-	r := newJournaledRig(t, 1)
+func TestCollectKeepsOpenViewsReadable(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	for i := range 100 {
 		put(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
@@ -126,7 +128,9 @@ func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
 	b.DeleteRange([]byte("k"), []byte("k090"))
 	b.DeleteRange([]byte("k092"), []byte("k100"))
 	must(t, r.kv.Commit(b, true))
-	for range 4 { // dead segments go; of the others two go on living, which the next one sees; they are copied; and they go
+	// The rounds drop the dead segments, find that two values remain live, relocate them, and drop
+	// their segments.
+	for range 4 {
 		must(t, r.kv.Collect(func(int) bool { return true }))
 	}
 	if got := dump(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
@@ -141,9 +145,10 @@ func TestCollectionGivesSpaceBackAndAViewStillReads(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-// A topic is deleted, a small one lives on between its records, and nothing is committed any more.
-func TestAnIdleStoreIsCollectedUntilNearlyDeadSegmentsAreGone(t *testing.T) {
-	r := newJournaledRig(t, 1)
+// A large topic is deleted, the records of a small topic remain in the same segments, and nothing
+// more is committed. Garbage collection must still reclaim the space.
+func TestCollectReclaimsSparseSegments(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	for i := range 50 {
 		put(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
 	}
@@ -162,8 +167,8 @@ func TestAnIdleStoreIsCollectedUntilNearlyDeadSegmentsAreGone(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestValuesThatAReplaySkipsAreNoReasonToFlush(t *testing.T) {
-	r := newJournaledRig(t, 1)
+func TestUnflushedDiscountsLargeValues(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	put(t, r.kv, true, "a", strings.Repeat("x", 1000))
 	small := r.kv.Unflushed()
 	put(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
@@ -173,8 +178,8 @@ func TestValuesThatAReplaySkipsAreNoReasonToFlush(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestDamageToAValueIsItsGroupsAlone(t *testing.T) {
-	r := newJournaledRig(t, 1)
+func TestCorruptValueAffectsOnlyItsGroup(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	b := new(Batch)
 	value := strings.Repeat("value", 200)
 	for _, g := range []int{7, 8} {
@@ -198,8 +203,8 @@ func TestDamageToAValueIsItsGroupsAlone(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestAScrubFindsWhatNobodyReads(t *testing.T) {
-	r := newJournaledRig(t, 1)
+func TestScrubFindsCorruptValues(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	for g := range raftcore.GroupID(20) {
 		b := new(Batch)
 		b.Set(dataKey(g, 1, kindEntry), []byte(strings.Repeat("value", 200)))
@@ -207,7 +212,7 @@ func TestAScrubFindsWhatNobodyReads(t *testing.T) {
 	}
 	var found []raftcore.GroupID
 	r.kv.OnDamage(func(d *DamageError) { found = append(found, d.Group) })
-	for range 8 { // some at a time
+	for range 8 { // each call scrubs only part of the store
 		must(t, r.kv.Scrub(15<<10))
 	}
 	if len(found) > 0 {
@@ -217,7 +222,7 @@ func TestAScrubFindsWhatNobodyReads(t *testing.T) {
 	for _, g := range []raftcore.GroupID{3, 17} {
 		value, err := v.(*journaledView).View.Get(dataKey(g, 1, kindEntry))
 		must(t, err)
-		s, _ := pointed(value)
+		s, _ := decodePointer(value)
 		must(t, r.fs.Flip(journal.Name(s.At.Segment()), s.At.Offset()+500, 2))
 	}
 	must(t, v.Close())
@@ -231,20 +236,20 @@ func TestAScrubFindsWhatNobodyReads(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestAScrubOfSmallKeysCountsItsSteps(t *testing.T) {
-	r := newJournaledRig(t, 1)
+func TestScrubChargesMinimumCostPerKey(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	for i := range 100 {
 		put(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
 	}
-	must(t, r.kv.Scrub(10*scrubbedKeyBytesMin))
-	if at := string(r.kv.scrubbed); at < "k08" || at > "k10" {
+	must(t, r.kv.Scrub(10*scrubKeyCostMin))
+	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
 		t.Errorf("after ten steps it goes on at %q", at)
 	}
 	must(t, r.kv.Close())
 }
 
-func TestAJournalThatFailsEndsTheStoreOnce(t *testing.T) {
-	fs, f := journal.NewMemory(), newFailures()
+func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
+	fs, f := journal.NewMemory(), newFatalRecorder()
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{Segments: fs, OnFatal: f.onFatal})
 	must(t, err)
 	put(t, kv, true, "a", "1")
@@ -255,20 +260,20 @@ func TestAJournalThatFailsEndsTheStoreOnce(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	fs.Fail(nil)
-	f.wantDead(t, kv)
+	f.wantFailed(t, kv)
 }
 
-// TestAValueThatWasReplacedIsNotCopied commits between the moment when it is known what lives in a segment, and the copying.
-func TestAValueThatWasReplacedIsNotCopied(t *testing.T) {
-	r := newJournaledRig(t, 1)
+// Values that are overwritten or deleted between the index scan and relocation must not be copied.
+func TestRelocateSkipsChangedValues(t *testing.T) {
+	r := newJournaledFixture(t, 1)
 	put(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c", strings.Repeat("kept", 300))
-	var live []movable
-	must(t, r.kv.eachPointer(func(key []byte, s journal.Span) { live = append(live, movable{slices.Clone(key), s}) }))
+	var live []liveValue
+	must(t, r.kv.eachPointer(func(key []byte, s journal.Span) { live = append(live, liveValue{slices.Clone(key), s}) }))
 	put(t, r.kv, false, "a", strings.Repeat("new", 300))
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
-	if n, copied, err := r.kv.forwardSome(live); n != 3 || copied < 1200 || copied > 1210 || err != nil {
+	if n, copied, err := r.kv.relocateBatch(live); n != 3 || copied < 1200 || copied > 1210 || err != nil {
 		t.Fatalf("%d looked at, %d bytes copied, %v", n, copied, err)
 	}
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))
@@ -278,7 +283,7 @@ func TestAValueThatWasReplacedIsNotCopied(t *testing.T) {
 // The journal can move to a new segment without a commit, as it does at each start. Collect must not
 // drop the segment at which a replay would begin.
 func TestCollectKeepsReplayStart(t *testing.T) {
-	r := newJournaledRig(t, 1)
+	r := newJournaledFixture(t, 1)
 	b := new(Batch)
 	b.Set([]byte("small"), []byte("value"))
 	must(t, r.kv.Commit(b, true))

@@ -7,46 +7,46 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// journaledView reads the keys from the index, and large values where they lie.
+// journaledView reads keys and small values from the index, and large values from the journal.
 type journaledView struct {
 	View
 	kv  *JournaledKV
 	pin *journal.Pin
-	buf []byte // of Scan
+	buf []byte // reused by Scan for values read from the journal
 }
 
-// Get is part of View.
+// Get implements View.
 func (v *journaledView) Get(key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if err != nil {
 		return nil, err
 	}
-	if s, ok := pointed(value); ok {
+	if s, ok := decodePointer(value); ok {
 		return v.read(nil, key, s)
 	}
 	return value, nil
 }
 
-// AppendValue is part of Appender.
+// AppendValue implements Appender.
 func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if err != nil {
 		return dst, err
 	}
-	if s, ok := pointed(value); ok {
+	if s, ok := decodePointer(value); ok {
 		return v.read(dst, key, s)
 	}
 	return append(dst, value...), nil
 }
 
-// Scan is part of View.
+// Scan implements View.
 func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
 	var fault error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		if bytes.Equal(key, positionKey) {
+		if bytes.Equal(key, replayPositionKey) {
 			return true
 		}
-		if s, ok := pointed(value); ok {
+		if s, ok := decodePointer(value); ok {
 			if v.buf, fault = v.read(v.buf[:0], key, s); fault != nil {
 				return false
 			}
@@ -59,32 +59,32 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 
 func (v *journaledView) read(dst, key []byte, s journal.Span) ([]byte, error) {
 	dst, err := v.kv.journal.AppendValue(dst, s)
-	return dst, v.kv.damaged(key, s, err)
+	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
-// inspect is read for the store's own upkeep.
+// inspect is like read, but for scrubbing and relocation; see journal.Journal.Inspect.
 func (v *journaledView) inspect(dst, key []byte, s journal.Span) ([]byte, error) {
 	dst, err := v.kv.journal.Inspect(dst, s)
-	return dst, v.kv.damaged(key, s, err)
+	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
-// KeepsSpace is part of SpaceKeeper.
+// KeepsSpace implements SpaceKeeper.
 func (v *journaledView) KeepsSpace() bool { return v.kv.journal.Keeps(v.pin) }
 
-// edge implements edger.
-func (v *journaledView) edge(lo, hi []byte, reverse bool) ([]byte, error) {
-	return edgeKey(v.View, lo, hi, reverse)
+// boundaryKey implements boundaryKeyFinder.
+func (v *journaledView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {
+	return boundaryKey(v.View, lo, hi, reverse)
 }
 
-// Close is part of View.
+// Close implements View.
 func (v *journaledView) Close() error {
 	v.kv.journal.Unpin(v.pin)
 	v.buf = nil
 	return v.View.Close()
 }
 
-// copyTo puts a value into b, if it is still where it was, and whole.
-func (v *journaledView) copyTo(b *Batch, m movable) error {
+// copyTo adds the value m to b, unless it is corrupt or its key no longer points to it.
+func (v *journaledView) copyTo(b *Batch, m liveValue) error {
 	value, err := v.View.Get(m.key)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -92,10 +92,10 @@ func (v *journaledView) copyTo(b *Batch, m movable) error {
 	if err != nil {
 		return err
 	}
-	if s, ok := pointed(value); !ok || s != m.at {
+	if s, ok := decodePointer(value); !ok || s != m.span {
 		return nil
 	}
-	if value, err = v.inspect(nil, m.key, m.at); errors.Is(err, ErrDamaged) {
+	if value, err = v.inspect(nil, m.key, m.span); errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	b.Set(m.key, value)

@@ -6,38 +6,40 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// The spaces: first byte of every key.
+// Key spaces. The first byte of every key is its key space.
 const (
 	spaceNode   byte = 0
 	spaceGroups byte = 1
 	spaceData   byte = 2
 )
 
-// The kinds of keys in their space.
+// Key kinds, which identify the type of record within a key space.
 const (
-	kindFormat   byte = 'F' // node space
-	kindNode     byte = 'N'
-	kindStarts   byte = 'S'
-	kindKnown    byte = 'K'
-	kindRecovery byte = 'R'
-	kindHard     byte = 'H' // group space, after the group
-	kindIdentity byte = 'I'
-	kindApplied  byte = 'A' // data space, after group and generation
-	kindEntry    byte = 'L'
-	kindMachine  byte = 'M'
+	kindFormat       byte = 'F' // kinds in spaceNode
+	kindNode         byte = 'N'
+	kindBootIDs      byte = 'S'
+	kindKnownVersion byte = 'K'
+	kindRecovery     byte = 'R'
+	kindHardState    byte = 'H' // kinds in spaceGroups; they follow the group ID
+	kindIdentity     byte = 'I'
+	kindAppliedState byte = 'A' // kinds in spaceData; they follow the group ID and generation
+	kindEntry        byte = 'L'
+	kindStateMachine byte = 'M'
 )
 
 const (
-	groupKeyBytes  = 1 + 8 + 1         // space, group, kind
-	dataKeyBytes   = 1 + 8 + 8 + 1     // space, group, generation, kind
-	entryKeyBytes  = dataKeyBytes + 8  // and the index
-	generationByte = groupKeyBytes - 1 // where the generation starts in a data key
+	groupKeyBytes    = 1 + 8 + 1         // space, group, kind
+	dataKeyBytes     = 1 + 8 + 8 + 1     // space, group, generation, kind
+	entryKeyBytes    = dataKeyBytes + 8  // data key followed by the entry index
+	generationOffset = groupKeyBytes - 1 // offset of the generation in a data key
 )
 
-// indexMax is the last index that an entry can have, as raftcore takes them from peers: far from overflow.
-const indexMax = 1 << 62
+// entryIndexMax is the highest valid entry index. It matches the limit that raftcore accepts from
+// peers, and is far from overflow.
+const entryIndexMax = 1 << 62
 
-// firstGeneration is the generation of a group's keys at birth. A snapshot stages the next one.
+// firstGeneration is the generation of a new replica's keys. Each received snapshot is written to
+// the next generation.
 const firstGeneration = 1
 
 func nodeKey(kind byte) []byte { return []byte{spaceNode, kind} }
@@ -62,24 +64,25 @@ func entryKey(dst, prefix []byte, i raftcore.Index) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefix...), uint64(i))
 }
 
-// KeyGroup returns the group that a key belongs to, and whether it is the group's hard state; false for the keys of the node.
+// KeyGroup returns the group that key belongs to and whether key is that group's hard state. ok is
+// false for keys that belong to the node.
 func KeyGroup(key []byte) (g raftcore.GroupID, hard, ok bool) {
 	if len(key) < groupKeyBytes || key[0] != spaceGroups && key[0] != spaceData {
 		return 0, false, false
 	}
-	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), key[0] == spaceGroups && key[groupKeyBytes-1] == kindHard, true
+	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), key[0] == spaceGroups && key[groupKeyBytes-1] == kindHardState, true
 }
 
-// entriesEnd is the first key after all entries under prefix.
+// entriesEnd returns the first key after all entries under prefix.
 func entriesEnd(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	end[len(end)-1]++
 	return end
 }
 
-// groupData returns the range of all keys of g in the data space, of every generation.
-func groupData(g raftcore.GroupID) (lo, hi []byte) {
-	lo = dataKey(g, 0, 0)[:generationByte]
+// groupDataRange returns the key range that holds all generations of g in the data key space.
+func groupDataRange(g raftcore.GroupID) (lo, hi []byte) {
+	lo = dataKey(g, 0, 0)[:generationOffset]
 	return lo, prefixEnd(lo)
 }
 
@@ -95,4 +98,4 @@ func prefixEnd(prefix []byte) []byte {
 }
 
 // MachinePrefix returns the prefix under which the state machine of g keeps its keys.
-func MachinePrefix(g raftcore.GroupID, gen uint64) []byte { return dataKey(g, gen, kindMachine) }
+func MachinePrefix(g raftcore.GroupID, gen uint64) []byte { return dataKey(g, gen, kindStateMachine) }

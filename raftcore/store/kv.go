@@ -7,51 +7,53 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// ErrNotFound is returned by View.Get for a key that is not there.
+// ErrNotFound is returned by View.Get for a key that does not exist.
 var ErrNotFound = errors.New("store: key not found")
 
-// KV is an ordered key-value store with atomic batches: all that this package asks of a disk.
+// KV is an ordered key-value store with atomic batches. It is the only interface to the disk that
+// the rest of this package uses.
 //
-// Contract: Commit is called from one goroutine at a time. Batches become visible in the order of the
-// commits, whole. With sync = true everything committed so far survives a crash when Commit has returned
-// nil; after a crash a prefix of the commits is there that includes the last synced one. An error from
-// Commit is final: nothing may be acknowledged afterwards, and no later Commit succeeds.
+// Commit must be called by one goroutine at a time. Batches become visible atomically, in commit
+// order. Once Commit with sync has returned nil, everything committed so far survives a crash. A
+// crash preserves a prefix of the commits that includes the last synced one. An error from Commit
+// is permanent: nothing may be acknowledged afterwards, and no later Commit succeeds.
 type KV interface {
 	View() (View, error)
 	Commit(b *Batch, sync bool) error
 	Close() error
 }
 
-// Progressive is a KV whose disk works besides commits, which may have to wait for that. Progress changes while it gets on. It
-// never blocks.
+// Progressive is a KV whose commits may have to wait for background disk work. The value of
+// Progress changes as long as that work advances. Progress never blocks.
 type Progressive interface {
 	Progress() uint64
 }
 
-// View is a consistent image of a KV, taken when View was called. Safe for one goroutine. Close it.
+// View is a consistent point-in-time read view of a KV. It is not safe for concurrent use, and the
+// caller must close it.
 type View interface {
 	// Get returns a copy of the value that the caller may keep, or ErrNotFound.
 	Get(key []byte) ([]byte, error)
-	// Scan calls f for the keys in [lo, hi), ascending, or descending with reverse, until f returns false.
-	// key and value are valid only during the call.
+	// Scan calls f for each key in [lo, hi) until f returns false, in ascending order unless
+	// reverse is set. key and value are valid only during the call.
 	Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error
 	Close() error
 }
 
-// SpaceKeeper is a View that knows whether space on the disk waits for its end: that of what was deleted since it was taken, by
-// any group.
+// SpaceKeeper is a View that can report whether it prevents disk space from being reclaimed. An
+// open view retains the data that any group has deleted since the view was taken.
 type SpaceKeeper interface {
 	KeepsSpace() bool
 }
 
-// Kind is what one operation of a Batch does.
+// Kind is the type of an operation in a Batch.
 type Kind uint8
 
-// The operations.
+// The kinds of operations.
 const (
-	Set         Kind = iota // Key, Value
-	Delete                  // Key
-	DeleteRange             // [Key, Value)
+	Set         Kind = iota // stores Value under Key
+	Delete                  // deletes Key
+	DeleteRange             // deletes the keys in [Key, Value)
 )
 
 // Op is one operation of a Batch. The value of a Set is Head followed by Value.
@@ -62,33 +64,35 @@ type Op struct {
 	Head       []byte
 }
 
-// Batch is a list of operations, applied in order and atomically by KV.Commit. It keeps the slices that it
-// is given, without copying: callers leave them alone until the commit has returned.
-// The zero value is an empty batch.
+// Batch is a list of operations that KV.Commit applies atomically and in order. It does not copy
+// the slices passed to it, so callers must not modify them until the commit has returned. The zero
+// value is an empty batch.
 type Batch struct {
 	ops     []Op
 	bytes   int
 	version raftcore.Version
 }
 
-// Require says that only builds that know v can read what b stores.
+// Require records that only builds that support cluster version v can read the data in b.
 func (b *Batch) Require(v raftcore.Version) { b.version = max(b.version, v) }
 
-// Requires returns the latest version that somebody has required; 0 = any build can read it.
+// Requires returns the highest version passed to Require, or 0 if any build can read b.
 func (b *Batch) Requires() raftcore.Version { return b.version }
 
-// Grow makes room for so many more operations.
+// Grow reserves capacity for the given number of additional operations.
 func (b *Batch) Grow(ops int) { b.ops = slices.Grow(b.ops, ops) }
 
 // Set stores value under key.
 func (b *Batch) Set(key, value []byte) { b.add(Op{Kind: Set, Key: key, Value: value}) }
 
-// SetParts stores head followed by value under key: a large value needs no copy to get a header.
+// SetParts stores head followed by value under key. It avoids copying a large value just to prepend
+// a header.
 func (b *Batch) SetParts(key, head, value []byte) {
 	b.add(Op{Kind: Set, Key: key, Head: head, Value: value})
 }
 
-// MarkCold says that nobody is expected to read the values in b soon. A KV may keep them out of its caches. That requires Version7.
+// MarkCold hints that the values now in b will not be read soon, so a KV may keep them out of its
+// caches. It makes b require raftcore.FeatureColdValues.
 func (b *Batch) MarkCold() {
 	b.Require(raftcore.FeatureColdValues.Version())
 	for i := range b.ops {
@@ -102,7 +106,7 @@ func (b *Batch) Delete(key []byte) { b.add(Op{Kind: Delete, Key: key}) }
 // DeleteRange removes the keys in [lo, hi).
 func (b *Batch) DeleteRange(lo, hi []byte) { b.add(Op{Kind: DeleteRange, Key: lo, Value: hi}) }
 
-// Merge appends the operations of other, which shares its slices with b from then on.
+// Merge appends the operations of other to b. The two batches then share key and value slices.
 func (b *Batch) Merge(other *Batch) {
 	b.ops = append(b.ops, other.ops...)
 	b.bytes += other.bytes
@@ -126,14 +130,15 @@ func (b *Batch) add(op Op) {
 	b.bytes += len(op.Key) + len(op.Head) + len(op.Value)
 }
 
-// Appender is a View that copies a value to where its reader wants it, and nowhere else before.
+// Appender is a View that can read a value directly into the caller's buffer, without an
+// intermediate copy.
 type Appender interface {
 	// AppendValue appends the value of key to dst, or returns ErrNotFound.
 	AppendValue(dst, key []byte) ([]byte, error)
 }
 
-// AppendValue appends the value that key has in v to dst, with one copy if v is an Appender. With an error, ErrNotFound or
-// another one, what is behind dst in its array may have changed.
+// AppendValue appends the value of key in v to dst, copying it only once if v is an Appender. On
+// any error, including ErrNotFound, the spare capacity of dst may have been overwritten.
 func AppendValue(v View, dst, key []byte) ([]byte, error) {
 	if a, ok := v.(Appender); ok {
 		return a.AppendValue(dst, key)

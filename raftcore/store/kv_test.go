@@ -16,51 +16,53 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// crasher is a KV under test and what a power loss makes of it. crash keeps nothing that was not synced.
-type crasher struct {
+// crashableKV is a KV under test. crash simulates a power loss that loses all unsynced commits, and
+// returns the reopened store.
+type crashableKV struct {
 	KV
-	crash func(t rapid.TB) *crasher
+	crash func(t rapid.TB) *crashableKV
 }
 
-func memCrasher(k *MemKV) *crasher {
-	return &crasher{k, func(rapid.TB) *crasher { return memCrasher(k.Crash(nil)) }}
+func crashableMem(k *MemKV) *crashableKV {
+	return &crashableKV{k, func(rapid.TB) *crashableKV { return crashableMem(k.Crash(nil)) }}
 }
 
-func pebbleCrasher(t rapid.TB, fs *vfs.MemFS) *crasher {
+func crashablePebble(t rapid.TB, fs *vfs.MemFS) *crashableKV {
 	kv, err := OpenPebble(PebbleOptions{Dir: "dir/store", FS: fs})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &crasher{kv, func(t rapid.TB) *crasher {
+	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
 		after := fs.CrashClone(vfs.CrashCloneCfg{})
 		must(t, kv.Close())
-		return pebbleCrasher(t, after)
+		return crashablePebble(t, after)
 	}}
 }
 
-func journalCrasher(t rapid.TB, index *MemKV, fs *journal.Memory) *crasher {
-	kv, err := OpenJournaled(MemIndex{index}, JournalOptions{Segments: fs, SegmentBytes: 1 << 20}) // no rotation, which syncs
+func crashableJournal(t rapid.TB, index *MemKV, fs *journal.Memory) *crashableKV {
+	// The segments are large enough to avoid rotation, which would sync the journal.
+	kv, err := OpenJournaled(MemIndex{index}, JournalOptions{Segments: fs, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &crasher{kv, func(t rapid.TB) *crasher {
-		return journalCrasher(t, index.Crash(nil), fs.Crash(func(uint64, int) int { return 0 }))
+	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
+		return crashableJournal(t, index.Crash(nil), fs.Crash(func(uint64, int) int { return 0 }))
 	}}
 }
 
-// eachKV runs f over all kinds of stores.
-func eachKV(t *testing.T, f func(t *testing.T, open func(rapid.TB) *crasher)) {
+// eachKV runs f as a subtest for each KV implementation.
+func eachKV(t *testing.T, f func(t *testing.T, open func(rapid.TB) *crashableKV)) {
 	t.Run("mem", func(t *testing.T) {
-		f(t, func(rapid.TB) *crasher { return memCrasher(NewMem()) })
+		f(t, func(rapid.TB) *crashableKV { return crashableMem(NewMem()) })
 	})
 	t.Run("pebble", func(t *testing.T) {
-		f(t, func(t rapid.TB) *crasher { return pebbleCrasher(t, vfs.NewCrashableMem()) })
+		f(t, func(t rapid.TB) *crashableKV { return crashablePebble(t, vfs.NewCrashableMem()) })
 	})
 	t.Run("disk", func(t *testing.T) {
-		f(t, func(t rapid.TB) *crasher { return diskCrasher(t, vfs.NewCrashableMem()) })
+		f(t, func(t rapid.TB) *crashableKV { return crashableDisk(t, vfs.NewCrashableMem()) })
 	})
 	t.Run("journal", func(t *testing.T) {
-		f(t, func(t rapid.TB) *crasher { return journalCrasher(t, NewMem(), journal.NewMemory()) })
+		f(t, func(t rapid.TB) *crashableKV { return crashableJournal(t, NewMem(), journal.NewMemory()) })
 	})
 }
 
@@ -78,7 +80,8 @@ func viewOf(t rapid.TB, kv KV) View {
 	return v
 }
 
-// dump returns the keys and values from lo on as "key=value"; lo starts above the format record of Pebble.
+// dump returns the pairs in [lo, hi) as "key=value". Choose lo above the format record, which only
+// Pebble stores have.
 func dump(t rapid.TB, v View, lo, hi string, reverse bool) (kvs []string) {
 	t.Helper()
 	must(t, v.Scan([]byte(lo), []byte(hi), reverse, func(key, value []byte) bool {
@@ -111,8 +114,8 @@ func wantDump(t rapid.TB, got []string, want ...string) {
 	}
 }
 
-func TestOperationsOfABatchApplyInOrder(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestBatchAppliesOpsInOrder(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		put(t, kv, false, "a", "1", "b", "1", "c", "1", "d", "1")
 		b := new(Batch)
@@ -120,15 +123,15 @@ func TestOperationsOfABatchApplyInOrder(t *testing.T) {
 		b.DeleteRange([]byte("b"), []byte("d"))
 		b.Set([]byte("c"), []byte("3"))
 		b.Delete([]byte("a"))
-		b.DeleteRange([]byte("x"), []byte("d")) // empty: deletes nothing
+		b.DeleteRange([]byte("x"), []byte("d")) // an empty range deletes nothing
 		must(t, kv.Commit(b, true))
 		wantDump(t, dumpAll(t, kv), "c=3", "d=1")
 		must(t, kv.Close())
 	})
 }
 
-func TestAScanIsBoundedStopsAndRunsBothWays(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		put(t, kv, false, "a", "", "b", "1", "c", "2", "d", "3")
 		v := viewOf(t, kv)
@@ -145,8 +148,8 @@ func TestAScanIsBoundedStopsAndRunsBothWays(t *testing.T) {
 	})
 }
 
-func TestAViewDoesNotSeeLaterCommits(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestViewIgnoresLaterCommits(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		put(t, kv, false, "a", "1", "b", "1")
 		v, same := viewOf(t, kv), viewOf(t, kv)
@@ -162,8 +165,8 @@ func TestAViewDoesNotSeeLaterCommits(t *testing.T) {
 	})
 }
 
-func TestGetReturnsACopyOrNotFound(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestGetReturnsCopyOrNotFound(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		put(t, kv, false, "a", "1", "e", "")
 		v := viewOf(t, kv)
@@ -182,8 +185,8 @@ func TestGetReturnsACopyOrNotFound(t *testing.T) {
 	})
 }
 
-func TestTheCallerMayChangeItsSlicesAfterTheCommit(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestCommitDoesNotRetainSlices(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		key, value := []byte("a"), []byte("1")
 		b := new(Batch)
@@ -195,8 +198,8 @@ func TestTheCallerMayChangeItsSlicesAfterTheCommit(t *testing.T) {
 	})
 }
 
-func TestAClosedStoreRefusesEverything(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestClosedStoreReturnsErrClosed(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		must(t, kv.Close())
 		must(t, kv.Close())
@@ -209,8 +212,8 @@ func TestAClosedStoreRefusesEverything(t *testing.T) {
 	})
 }
 
-func TestASyncMakesAllEarlierCommitsSurviveACrash(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestSyncMakesEarlierCommitsDurable(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		put(t, kv, false, "a", "1")
 		put(t, kv, false, "b", "1")
@@ -225,8 +228,8 @@ func TestASyncMakesAllEarlierCommitsSurviveACrash(t *testing.T) {
 	})
 }
 
-func TestViewsMayBeTakenWhileCommitsRun(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestViewIsAtomicDuringCommits(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		const commits, readers = 200, 4
 		kv := open(t)
 		put(t, kv, false, "a", "000", "b", "000")
@@ -257,39 +260,39 @@ func TestViewsMayBeTakenWhileCommitsRun(t *testing.T) {
 	})
 }
 
-// model is the simplest KV: what it holds, and what of that is synced.
-type model struct{ now, synced map[string]string }
+// kvModel is a map-based reference KV that holds the current and the synced contents.
+type kvModel struct{ current, synced map[string]string }
 
-func (m *model) commit(b *Batch, sync bool) {
+func (m *kvModel) commit(b *Batch, sync bool) {
 	for _, op := range b.Ops() {
 		switch op.Kind {
 		case Set:
-			m.now[string(op.Key)] = string(op.Head) + string(op.Value)
+			m.current[string(op.Key)] = string(op.Head) + string(op.Value)
 		case Delete:
-			delete(m.now, string(op.Key))
+			delete(m.current, string(op.Key))
 		case DeleteRange:
-			maps.DeleteFunc(m.now, func(k, _ string) bool {
+			maps.DeleteFunc(m.current, func(k, _ string) bool {
 				return bytes.Compare([]byte(k), op.Key) >= 0 && bytes.Compare([]byte(k), op.Value) < 0
 			})
 		}
 	}
 	if sync {
-		m.synced = maps.Clone(m.now)
+		m.synced = maps.Clone(m.current)
 	}
 }
 
-func (m *model) dump() []string {
+func (m *kvModel) dump() []string {
 	var kvs []string
-	for _, k := range slices.Sorted(maps.Keys(m.now)) {
-		kvs = append(kvs, k+"="+m.now[k])
+	for _, k := range slices.Sorted(maps.Keys(m.current)) {
+		kvs = append(kvs, k+"="+m.current[k])
 	}
 	return kvs
 }
 
-func TestEachStoreBehavesAsAMapDoes(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestKVMatchesMapModel(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
-			kv, m := open(t), &model{map[string]string{}, map[string]string{}}
+			kv, m := open(t), &kvModel{map[string]string{}, map[string]string{}}
 			t.Repeat(map[string]func(*rapid.T){
 				"commit": func(t *rapid.T) {
 					b, sync := drawBatch(t), rapid.Bool().Draw(t, "sync")
@@ -297,11 +300,12 @@ func TestEachStoreBehavesAsAMapDoes(t *testing.T) {
 					m.commit(b, sync)
 				},
 				"crash": func(t *rapid.T) {
-					if rapid.IntRange(0, 4).Draw(t, "luck") > 0 { // opening Pebble takes most of the time
+					// Crash rarely: opening Pebble is slow.
+					if rapid.IntRange(0, 4).Draw(t, "luck") > 0 {
 						t.Skip("another step instead")
 					}
 					kv = kv.crash(t)
-					m.now = maps.Clone(m.synced)
+					m.current = maps.Clone(m.synced)
 				},
 				"": func(t *rapid.T) { wantDump(t, dumpAll(t, kv), m.dump()...) },
 			})
@@ -310,7 +314,8 @@ func TestEachStoreBehavesAsAMapDoes(t *testing.T) {
 	})
 }
 
-// drawValue draws small values, some that a journal keeps, and some that look like its pointers.
+// drawValue generates small values, values large enough to stay in the journal, and values that
+// start with pointerTag.
 func drawValue(t *rapid.T) string {
 	value := rapid.StringMatching(`[0-9]{0,3}`).Draw(t, "value")
 	switch rapid.IntRange(0, 3).Draw(t, "size") {
@@ -339,8 +344,8 @@ func drawBatch(t *rapid.T) *Batch {
 	return b
 }
 
-func TestAValueIsAppendedToWhatIsThere(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestAppendValueExtendsBuffer(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		b.SetParts([]byte("k"), []byte("va"), []byte("lue"))

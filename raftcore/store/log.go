@@ -11,39 +11,45 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Log is the Raft log and state of one group: raft.Storage for reading, and operations for a Batch for
-// writing. It belongs to the replica's actor and is not safe for other goroutines; only the batches travel.
+// Log is the Raft log and state of one group. It implements raft.Storage for reads, and writes by
+// adding operations to a Batch. It belongs to the replica's actor and is not safe for concurrent
+// use; only the batches pass to other goroutines.
 //
-// Append and PutState change what the Log answers at once, and become durable when the batch is committed. It is safe because
-// etcd/raft asks its storage only for entries whose append it knows to be stable, and because all batches of a group are
-// committed in the order in which they were made, so that what survives a crash is a prefix. Two things follow for the caller:
-// a batch made must be committed, and when a commit fails, the Log and its Core are dead with it.
+// Append and PutState take effect in the Log immediately, but become durable only when the batch is
+// committed. This is safe because etcd/raft reads from storage only entries that it knows to be
+// stable, and because a group's batches are committed in the order they were built, so a crash
+// preserves a prefix. The caller must therefore commit every batch, and must discard the Log and
+// its Core if a commit fails.
 //
-// A broken invariant panics: the replica stops, and the other groups go on.
+// A violated invariant causes a panic, which stops this replica but not the other groups.
 //
 // Invariant: state.Truncated.Index <= state.Applied <= last.
-// Invariant: entries (state.Truncated.Index, last] are contiguous, in the store or on their way to it.
+//
+// Invariant: the entries (state.Truncated.Index, last] are contiguous, and each is either stored or
+// being written.
 type Log struct {
 	kv         KV
 	group      raftcore.GroupID
 	replica    raftcore.ReplicaID
 	generation uint64
-	hard       *raftpb.HardState
+	hardState  *raftpb.HardState
 	state      State
 	last       raftcore.Index
 	cache      entryCache
-	memo       raftcore.Position // the last entry read from the store: its term is asked for next, and again and again
-	staging    *Staging          // the snapshot that is being received, or nil
-	strays     bool              // there were keys of later generations when it was opened
-	replaced   bool              // earlier generations hold the data of a replica that this one replaces
+	// Index and term of one uncached entry, whose term is requested repeatedly.
+	termMemo raftcore.Position
+	staging  *Staging // the snapshot being received, or nil
+	// A partly received snapshot (a later generation) was found at open.
+	hasStagedData   bool
+	hasReplacedData bool // earlier generations hold the data of a replica that this one replaces
 
-	hardKey, stateKey, entryPrefix []byte
+	hardStateKey, stateKey, entryPrefix []byte
 }
 
 var _ raft.Storage = (*Log)(nil)
 
-// OpenLog opens the log of g. cacheBytes bounds its entry cache; 0 means no cache.
-// It returns ErrNoGroup, ErrTombstone, or ErrDamaged for a log that must not run.
+// OpenLog opens the log of g. cacheBytes limits its entry cache; 0 means no cache. It returns
+// ErrNoGroup, ErrTombstone or ErrDamaged if the replica must not run.
 func OpenLog(kv KV, g raftcore.GroupID, cacheBytes int) (*Log, error) {
 	v, err := kv.View()
 	if err != nil {
@@ -61,7 +67,7 @@ func (l *Log) load(v View) error {
 	if err != nil {
 		return err
 	}
-	l.replica, l.hardKey = id.Replica, groupKey(l.group, kindHard)
+	l.replica, l.hardStateKey = id.Replica, groupKey(l.group, kindHardState)
 	l.setGeneration(id.Generation)
 	if l.state, err = LoadState(v, l.group, l.generation); err != nil {
 		return err
@@ -72,41 +78,43 @@ func (l *Log) load(v View) error {
 	if err := l.loadBounds(v); err != nil {
 		return err
 	}
-	if l.replaced, l.strays, err = otherGenerations(v, l.group, l.generation); err != nil {
+	if l.hasReplacedData, l.hasStagedData, err = otherGenerations(v, l.group, l.generation); err != nil {
 		return err
 	}
-	if commit := raftcore.Index(l.hard.GetCommit()); commit > l.last {
+	if commit := raftcore.Index(l.hardState.GetCommit()); commit > l.last {
 		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d", ErrDamaged, commit, l.last)
 	}
 	return nil
 }
 
 func (l *Log) setGeneration(gen uint64) {
-	l.generation, l.stateKey, l.entryPrefix = gen, dataKey(l.group, gen, kindApplied), dataKey(l.group, gen, kindEntry)
+	l.generation, l.stateKey, l.entryPrefix = gen, dataKey(l.group, gen, kindAppliedState), dataKey(l.group, gen, kindEntry)
 }
 
-// loadHardState applies rule 4: the apply batch is not synced, yet it may have survived a crash that the hard state's commit
-// index did not. Applied entries were committed.
+// loadHardState loads the hard state and raises its commit index to the applied index. After a
+// crash the stored commit index may be the lower one, but applied entries are known to be
+// committed.
 func (l *Log) loadHardState(v View) error {
-	value, err := v.Get(l.hardKey)
+	value, err := v.Get(l.hardStateKey)
 	if errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("%w: the replica's Raft hard state (term, vote and commit index) is missing", ErrDamaged)
 	}
 	if err != nil {
 		return err
 	}
-	if l.hard, err = decodeHardState(value); err != nil {
+	if l.hardState, err = decodeHardState(value); err != nil {
 		return err
 	}
-	l.hard.Commit = new(max(l.hard.GetCommit(), uint64(l.state.Applied)))
+	l.hardState.Commit = new(max(l.hardState.GetCommit(), uint64(l.state.Applied)))
 	return nil
 }
 
-// loadBounds finds the ends of the log and checks them. It does not read what is between.
+// loadBounds finds and validates the first and last index of the log, without reading the entries
+// between them.
 func (l *Log) loadBounds(v View) error {
 	lo, hi := l.key(0), entriesEnd(l.entryPrefix)
-	firstKey, errFirst := edgeKey(v, lo, hi, false)
-	lastKey, errLast := edgeKey(v, lo, hi, true)
+	firstKey, errFirst := boundaryKey(v, lo, hi, false)
+	lastKey, errLast := boundaryKey(v, lo, hi, true)
 	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
@@ -126,16 +134,17 @@ func (l *Log) loadBounds(v View) error {
 	return nil
 }
 
-// edger is a View that finds the first or last key of a range without reading its value: at the end of a log
-// that may be megabytes, for each group of the node.
-type edger interface {
-	edge(lo, hi []byte, reverse bool) ([]byte, error)
+// boundaryKeyFinder is a View that can find the first or last key of a range without reading its
+// value. The last entry of a log may be megabytes long, and a node looks it up for every group.
+type boundaryKeyFinder interface {
+	boundaryKey(lo, hi []byte, reverse bool) ([]byte, error)
 }
 
-// edgeKey returns the first key in [lo, hi), or the last with reverse, or nil if there is none.
-func edgeKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
-	if e, ok := v.(edger); ok {
-		return e.edge(lo, hi, reverse)
+// boundaryKey returns the first key in [lo, hi), or the last one if reverse is set. It returns nil
+// if the range is empty.
+func boundaryKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
+	if e, ok := v.(boundaryKeyFinder); ok {
+		return e.boundaryKey(lo, hi, reverse)
 	}
 	var found []byte
 	err := v.Scan(lo, hi, reverse, func(key, _ []byte) bool {
@@ -152,36 +161,37 @@ func (l *Log) key(i raftcore.Index) []byte {
 	return entryKey(make([]byte, 0, entryKeyBytes), l.entryPrefix, i)
 }
 
-// Replica returns the id of this replica.
+// Replica returns the ID of this replica.
 func (l *Log) Replica() raftcore.ReplicaID { return l.replica }
 
 // Generation returns the generation of the group's keys.
 func (l *Log) Generation() uint64 { return l.generation }
 
-// State returns the last state that was loaded or put. It belongs to the Log: Clone it to change it.
+// State returns the most recently loaded or stored state. It belongs to the Log, so Clone it before
+// changing it.
 func (l *Log) State() *State { return &l.state }
 
-// DropCache frees the cached entries: a group that has gone quiet keeps none. The term of the last one stays known:
-// it is what every election asks for.
+// DropCache frees all cached entries, for example when the group is quiesced. The term of the last
+// entry is remembered, because every election needs it.
 func (l *Log) DropCache() {
 	if n := len(l.cache.ents); n > 0 {
-		l.memo = raftcore.Position{Index: l.last, Term: l.cache.ents[n-1].GetTerm()}
+		l.termMemo = raftcore.Position{Index: l.last, Term: l.cache.ents[n-1].GetTerm()}
 	}
 	l.cache.drop()
 }
 
-// InitialState is part of raft.Storage. Commit is at least Applied.
+// InitialState implements raft.Storage. The commit index is at least the applied index.
 func (l *Log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	return proto.Clone(l.hard).(*raftpb.HardState), proto.Clone(raftpb.EnsureConfState(l.state.ConfState)).(*raftpb.ConfState), nil
+	return proto.Clone(l.hardState).(*raftpb.HardState), proto.Clone(raftpb.EnsureConfState(l.state.ConfState)).(*raftpb.ConfState), nil
 }
 
-// FirstIndex is part of raft.Storage.
+// FirstIndex implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return uint64(l.state.Truncated.Index) + 1, nil }
 
-// LastIndex is part of raft.Storage.
+// LastIndex implements raft.Storage.
 func (l *Log) LastIndex() (uint64, error) { return uint64(l.last), nil }
 
-// Term is part of raft.Storage.
+// Term implements raft.Storage.
 func (l *Log) Term(i uint64) (uint64, error) {
 	at := raftcore.Index(i)
 	switch {
@@ -193,8 +203,8 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return l.state.Truncated.Term, nil
 	case at >= l.cache.first(l.last+1):
 		return l.cache.slice(at, at+1, l.last+1)[0].GetTerm(), nil
-	case at == l.memo.Index:
-		return l.memo.Term, nil
+	case at == l.termMemo.Index:
+		return l.termMemo.Term, nil
 	}
 	term := uint64(0)
 	err := l.scan(at, at+1, func(value []byte) (bool, error) {
@@ -203,16 +213,18 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return false, err
 	})
 	if at == l.state.Applied && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoEntry) {
-		term, err = l.state.AppliedTerm, nil // so that an idle replica opens even if its last entry is corrupt
+		// This lets an idle replica open even if its last entry is corrupt.
+		term, err = l.state.AppliedTerm, nil
 	}
 	if err == nil {
-		l.memo = raftcore.Position{Index: at, Term: term}
+		l.termMemo = raftcore.Position{Index: at, Term: term}
 	}
 	return term, err
 }
 
-// Entries is part of raft.Storage. Recent entries come from the cache as they are; older ones are read from
-// one view and are not cached: a follower that catches up would push out what all others need.
+// Entries implements raft.Storage. Recent entries come from the cache without copying. Older ones
+// are read from a single view and are not cached, so that a lagging follower does not evict the
+// entries that the others need.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	from, to, next := raftcore.Index(lo), raftcore.Index(hi), l.last+1
 	switch {
@@ -228,7 +240,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		ents, _ := limitSize(l.cache.slice(from, to, next), maxSize)
 		return ents, nil
 	}
-	ents, size, err := l.stored(from, min(to, cached), maxSize)
+	ents, size, err := l.readStored(from, min(to, cached), maxSize)
 	if err != nil || to <= cached || from+raftcore.Index(len(ents)) < cached {
 		return ents, err
 	}
@@ -241,8 +253,9 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return ents, nil
 }
 
-// stored reads entries [lo, hi), at most maxBytes of them, but at least one, and returns their size.
-func (l *Log) stored(lo, hi raftcore.Index, maxBytes uint64) (ents []*raftpb.Entry, size uint64, err error) {
+// readStored reads the entries [lo, hi) from the store, up to maxBytes but at least one entry, and
+// returns them with their total size.
+func (l *Log) readStored(lo, hi raftcore.Index, maxBytes uint64) (ents []*raftpb.Entry, size uint64, err error) {
 	err = l.scan(lo, hi, func(value []byte) (bool, error) {
 		e, err := decodeEntry(lo+raftcore.Index(len(ents)), value)
 		if err != nil {
@@ -257,12 +270,13 @@ func (l *Log) stored(lo, hi raftcore.Index, maxBytes uint64) (ents []*raftpb.Ent
 	})
 	if len(ents) > 0 {
 		tail := ents[len(ents)-1]
-		l.memo = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
+		l.termMemo = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
 	}
 	return ents, size, err
 }
 
-// scan calls f with the values of the entries [lo, hi) until it returns false. A missing entry is an error.
+// scan calls f with the stored value of each entry in [lo, hi) until f returns false. A missing
+// entry is an error.
 func (l *Log) scan(lo, hi raftcore.Index, f func(value []byte) (bool, error)) error {
 	v, err := l.kv.View()
 	if err != nil {

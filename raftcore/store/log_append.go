@@ -14,31 +14,31 @@ func (l *Log) entryIndex(key []byte) (raftcore.Index, error) {
 		return 0, fmt.Errorf("%w: the key of a Raft log entry has an invalid length of %d bytes", ErrDamaged, len(key))
 	}
 	i := binary.BigEndian.Uint64(key[dataKeyBytes:])
-	if i > indexMax {
+	if i > entryIndexMax {
 		return 0, fmt.Errorf("%w: a stored Raft log entry has the out-of-range index %d", ErrDamaged, i)
 	}
 	return raftcore.Index(i), nil
 }
 
-// Append adds the operations of one MsgStorageAppend to b: snapshot, hard state and entries. The entries are
-// shared with the cache from then on; nobody may change them. Sync the commit if m has Responses. With a snapshot,
-// which must be the one that is staged, the group's keys are of another generation from then on.
+// Append adds the snapshot, hard state and entries of one MsgStorageAppend to b. The cache keeps
+// the entries, so they must not be modified afterwards. Commit b with sync if m has Responses. A
+// snapshot in m must be the staged one, and switches the group to the next generation.
 func (l *Log) Append(b *Batch, m *raftpb.Message) {
 	if m.GetSnapshot() != nil {
 		meta := m.GetSnapshot().GetMetadata()
 		l.activate(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
 	}
-	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 { // else there is no hard state in it
-		l.hard = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
-		b.Set(l.hardKey, encodeHardState(m.GetTerm(), m.GetVote(), m.GetCommit()))
+	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 { // all zero means no hard state
+		l.hardState = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
+		b.Set(l.hardStateKey, encodeHardState(m.GetTerm(), m.GetVote(), m.GetCommit()))
 	}
 	if len(m.GetEntries()) > 0 {
 		l.appendEntries(b, m.GetEntries())
 	}
 }
 
-// appendEntries applies rule 5: what the entries replace is deleted in the same batch, all of it, also where
-// the new tail is shorter.
+// appendEntries appends ents. If they overwrite existing entries, the whole old tail is deleted in
+// the same batch, even if the new tail is shorter.
 func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	first := raftcore.Index(ents[0].GetIndex())
 	if first > l.last+1 || first <= l.state.Applied {
@@ -46,8 +46,8 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	}
 	if first <= l.last {
 		b.DeleteRange(l.key(first), entriesEnd(l.entryPrefix))
-		if l.memo.Index >= first {
-			l.memo = raftcore.Position{}
+		if l.termMemo.Index >= first {
+			l.termMemo = raftcore.Position{}
 		}
 	}
 	l.setEntries(b, ents)
@@ -55,7 +55,8 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	l.last = first + raftcore.Index(len(ents)) - 1
 }
 
-// setEntries puts keys and headers into one allocation and leaves the data where it is.
+// setEntries adds a Set operation for each entry. All keys and headers share one allocation, and
+// the entry data is not copied.
 func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 	buf := make([]byte, 0, len(ents)*(entryKeyBytes+entryHeaderBytesMax))
 	for i, e := range ents {
@@ -73,9 +74,9 @@ func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 	}
 }
 
-// PutState adds the state of an apply batch to b, beside what the machine has put into it. When Truncated has
-// moved, the entries up to it are deleted in the same batch. s.ConfState and s.Members are shared with the
-// Log: replace them, never change them.
+// PutState adds the applied state s to b, which should also hold the state machine's writes. If
+// s.Truncated has advanced, the entries up to it are deleted in the same batch. The Log keeps
+// s.ConfState and s.Members, so replace them instead of modifying them.
 func (l *Log) PutState(b *Batch, s State) {
 	old := l.state
 	if s.Applied < old.Applied || s.Applied > l.last || s.Truncated.Index < old.Truncated.Index || s.Truncated.Index > s.Applied {

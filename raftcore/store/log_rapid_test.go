@@ -16,45 +16,46 @@ import (
 
 var discard = log.New(io.Discard, "", 0)
 
-// logPair is a Log and etcd/raft's own storage, which have been told the same.
+// logPair applies the same operations to a Log and, as a reference, to raft.MemoryStorage.
 type logPair struct {
-	kv      *crasher
-	log     *Log
-	peer    *raft.MemoryStorage
-	term    uint64
-	applied uint64
+	kv        *crashableKV
+	log       *Log
+	reference *raft.MemoryStorage
+	term      uint64
+	applied   uint64
 }
 
-func newLogPair(t *rapid.T, kv *crasher, cacheBytes int) *logPair {
-	birth(t, kv)
-	p := &logPair{kv: kv, log: openLog(t, kv, cacheBytes), peer: raft.NewMemoryStorage(), term: 1, applied: 1}
-	must(t, p.peer.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+func newLogPair(t *rapid.T, kv *crashableKV, cacheBytes int) *logPair {
+	bootstrapGroup(t, kv)
+	p := &logPair{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, applied: 1}
+	must(t, p.reference.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}}))
 	return p
 }
 
 func (p *logPair) bounds() (first, last uint64) {
-	first, _ = p.peer.FirstIndex()
-	last, _ = p.peer.LastIndex()
+	first, _ = p.reference.FirstIndex()
+	last, _ = p.reference.LastIndex()
 	return first, last
 }
 
-// append adds entries from anywhere above what is applied on: at the end, or over a tail.
+// append adds entries at a random unapplied index, either extending the log or overwriting its
+// tail.
 func (p *logPair) append(t *rapid.T) {
 	_, last := p.bounds()
 	at := rapid.Uint64Range(p.applied+1, last+1).Draw(t, "at")
 	p.term += rapid.Uint64Range(0, 2).Draw(t, "newer")
 	var ents []*raftpb.Entry
 	for i := range rapid.Uint64Range(1, 6).Draw(t, "entries") {
-		var data []byte // raft's own empty entries have nil
+		var data []byte // etcd/raft's own empty entries have nil data
 		if n := rapid.IntRange(0, 600).Draw(t, "bytes"); n > 0 {
 			data = bytes.Repeat([]byte{byte(at + i)}, n)
 		}
 		ents = append(ents, newEntry(at+i, p.term, data))
 	}
 	commitAppend(t, p.kv, p.log, appendMsg(ents...), true)
-	must(t, p.peer.Append(ents))
+	must(t, p.reference.Append(ents))
 }
 
 func (p *logPair) apply(t *rapid.T) {
@@ -69,13 +70,14 @@ func (p *logPair) truncate(t *rapid.T) {
 		t.Skip("nothing is applied that could be truncated: another step instead")
 	}
 	at := rapid.Uint64Range(first, p.applied).Draw(t, "truncated")
-	term, err := p.peer.Term(at)
+	term, err := p.reference.Term(at)
 	must(t, err)
 	commitState(t, p.kv, p.log, func(s *State) { s.Truncated = raftcore.Position{Index: raftcore.Index(at), Term: term} })
-	must(t, p.peer.Compact(at))
+	must(t, p.reference.Compact(at))
 }
 
-// reopen restarts after a crash that kept all: a state without its truncation would not match the peer's.
+// reopen reopens the log, sometimes after a crash. It syncs first, because losing a truncation
+// would make the log differ from the reference.
 func (p *logPair) reopen(t *rapid.T, cacheBytes int) {
 	must(t, p.kv.Commit(new(Batch), true))
 	if rapid.IntRange(0, 4).Draw(t, "luck") == 0 {
@@ -85,7 +87,7 @@ func (p *logPair) reopen(t *rapid.T, cacheBytes int) {
 	p.log.ShareCache(NewRecent(rapid.SampledFrom([]int{300, 2000, 1 << 20}).Draw(t, "recentBytes")))
 }
 
-func (p *logPair) letGo(t *rapid.T) {
+func (p *logPair) evictCache(t *rapid.T) {
 	p.log.LetGo(raftcore.Index(rapid.Uint64Range(0, p.applied).Draw(t, "held")))
 }
 
@@ -99,7 +101,7 @@ func (p *logPair) compare(t *rapid.T) {
 	}
 	for i := first - min(first, 2); i <= last+1; i++ {
 		got, err := p.log.Term(i)
-		want, wantErr := p.peer.Term(i)
+		want, wantErr := p.reference.Term(i)
 		if got != want || err != wantErr {
 			t.Fatalf("term of %d: %d, %v; want %d, %v", i, got, err, want, wantErr)
 		}
@@ -115,7 +117,7 @@ func (p *logPair) compareEntries(t *rapid.T, first, last uint64) {
 	hi := rapid.Uint64Range(lo+1, last+1).Draw(t, "hi")
 	maxSize := rapid.Uint64Range(0, 4000).Draw(t, "maxSize")
 	got, err := p.log.Entries(lo, hi, maxSize)
-	want, wantErr := p.peer.Entries(lo, hi, maxSize)
+	want, wantErr := p.reference.Entries(lo, hi, maxSize)
 	if err != wantErr || len(got) != len(want) {
 		t.Fatalf("entries [%d, %d) of %d bytes: %d, %v; want %d, %v", lo, hi, maxSize, len(got), err, len(want), wantErr)
 	}
@@ -126,8 +128,8 @@ func (p *logPair) compareEntries(t *rapid.T, first, last uint64) {
 	}
 }
 
-func TestALogAnswersAsMemoryStorageDoes(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestLogMatchesMemoryStorage(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
 			cacheBytes := rapid.SampledFrom([]int{0, 700, 5000, 1 << 20}).Draw(t, "cacheBytes")
 			p := newLogPair(t, open(t), cacheBytes)
@@ -136,7 +138,7 @@ func TestALogAnswersAsMemoryStorageDoes(t *testing.T) {
 				"again":    p.append,
 				"apply":    p.apply,
 				"truncate": p.truncate,
-				"letGo":    p.letGo,
+				"letGo":    p.evictCache,
 				"reopen":   func(t *rapid.T) { p.reopen(t, cacheBytes) },
 				"":         p.compare,
 			})

@@ -19,7 +19,7 @@ const testGroup raftcore.GroupID = 7
 
 var testMembers = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13}
 
-func birth(t rapid.TB, kv KV) {
+func bootstrapGroup(t rapid.TB, kv KV) {
 	t.Helper()
 	b := new(Batch)
 	PutBirth(b, Birth{Group: testGroup, Replica: 2, Members: testMembers})
@@ -37,7 +37,7 @@ func newEntry(i, term uint64, data []byte) *raftpb.Entry {
 	return &raftpb.Entry{Index: new(i), Term: new(term), Type: raftpb.EntryNormal.Enum(), Data: data}
 }
 
-// entriesFrom makes n entries from index first on.
+// entriesFrom returns n consecutive entries, starting at index first.
 func entriesFrom(first, term uint64, n, dataBytes int) []*raftpb.Entry {
 	ents := make([]*raftpb.Entry, n)
 	for i := range ents {
@@ -76,10 +76,10 @@ func wantPanic(t *testing.T, f func()) {
 	f()
 }
 
-func TestABornGroupStartsAfterIndexOneWithAllMembersAsVoters(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestBootstrapWritesInitialState(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		birth(t, kv)
+		bootstrapGroup(t, kv)
 		kv = kv.crash(t)
 		l := openLog(t, kv, 0)
 		hs, cs, err := l.InitialState()
@@ -107,9 +107,9 @@ func TestABornGroupStartsAfterIndexOneWithAllMembersAsVoters(t *testing.T) {
 	})
 }
 
-func TestAReplicaOfEtcdRaftStartsOnABornLog(t *testing.T) {
+func TestRawNodeStartsOnBootstrappedLog(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	_, err := raft.NewRawNode(&raft.Config{
 		ID: 2, ElectionTick: 10, HeartbeatTick: 1, Storage: openLog(t, kv, 0), Applied: 1,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16, AsyncStorageWrites: true,
@@ -118,9 +118,9 @@ func TestAReplicaOfEtcdRaftStartsOnABornLog(t *testing.T) {
 	must(t, err)
 }
 
-func TestCommitIsAtLeastAppliedAfterARestart(t *testing.T) {
+func TestOpenLogRaisesCommitToApplied(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 1, 3, 8)...), true)
 	commitState(t, kv, l, func(s *State) { s.Applied, s.AppliedTerm = 4, 1 })
@@ -131,9 +131,9 @@ func TestCommitIsAtLeastAppliedAfterARestart(t *testing.T) {
 	}
 }
 
-func TestTheHardStateIsStoredOnlyWhenTheMessageHasOne(t *testing.T) {
+func TestAppendKeepsHardStateIfAbsent(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	m := appendMsg(entriesFrom(2, 5, 1, 8)...)
 	m.Term, m.Vote, m.Commit = new(uint64(5)), new(uint64(3)), new(uint64(2))
@@ -146,10 +146,10 @@ func TestTheHardStateIsStoredOnlyWhenTheMessageHasOne(t *testing.T) {
 	}
 }
 
-func TestANewTailDeletesTheOldOneWithIt(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestAppendDeletesOverwrittenTail(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		birth(t, kv)
+		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 0)
 		commitAppend(t, kv, l, appendMsg(entriesFrom(2, 1, 9, 8)...), true)
 		commitAppend(t, kv, l, appendMsg(entriesFrom(4, 2, 1, 8)...), true)
@@ -165,10 +165,10 @@ func TestANewTailDeletesTheOldOneWithIt(t *testing.T) {
 	})
 }
 
-func TestTruncationDeletesEntriesWithTheStateThatSaysSo(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestPutStateDeletesTruncatedEntries(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		birth(t, kv)
+		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 1<<20)
 		commitAppend(t, kv, l, appendMsg(entriesFrom(2, 1, 9, 8)...), true)
 		commitState(t, kv, l, func(s *State) {
@@ -189,22 +189,22 @@ func TestTruncationDeletesEntriesWithTheStateThatSaysSo(t *testing.T) {
 	})
 }
 
-func TestRecentEntriesAreServedAsTheyWereHandedOver(t *testing.T) {
+func TestCacheServesEntriesWithoutCopying(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 1<<20)
 	ents := entriesFrom(2, 1, 10, 100)
 	commitAppend(t, kv, l, appendMsg(ents...), true)
 	views := kv.Counters().Views.Load()
 	got, err := l.Entries(4, 12, 1<<20)
 	must(t, err)
-	if !slices.Equal(got, ents[2:]) { // the same pointers
+	if !slices.Equal(got, ents[2:]) { // compares pointers, not contents
 		t.Fatal("entries were decoded")
 	}
 	if kv.Counters().Views.Load() != views {
 		t.Fatal("the store was read")
 	}
-	// What the caller appends to its slice is not seen by others.
+	// Appending to the returned slice must not modify the cache.
 	mine := append(got[:2:2], newEntry(99, 9, nil))
 	_ = append(got, mine...)
 	if again, err := l.Entries(4, 12, 1<<20); err != nil || !slices.Equal(again, ents[2:]) {
@@ -216,9 +216,9 @@ func TestRecentEntriesAreServedAsTheyWereHandedOver(t *testing.T) {
 	}
 }
 
-func TestTheTermOfTheLastEntryIsReadOnceAndKnownWithoutTheCache(t *testing.T) {
+func TestTermOfLastEntryIsMemoized(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 1<<20)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 3, 4, 10)...), true)
 	term := func(l *Log, want, reads uint64) {
@@ -238,22 +238,22 @@ func TestTheTermOfTheLastEntryIsReadOnceAndKnownWithoutTheCache(t *testing.T) {
 	again := openLog(t, kv, 1<<20)
 	term(again, 3, 1)
 	term(again, 3, 0)
-	// Another tail at the same index has another term.
+	// Overwriting the last entry must invalidate the remembered term.
 	commitAppend(t, kv, again, appendMsg(entriesFrom(5, 4, 1, 10)...), true)
 	again.cache.drop()
 	term(again, 4, 1)
 }
 
-func TestTheCacheIsBoundedInBytes(t *testing.T) {
+func TestCacheSizeIsBounded(t *testing.T) {
 	const limit, data = 64 << 10, 1000
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, limit)
 	for i := uint64(2); i < 1000; i++ {
 		commitAppend(t, kv, l, appendMsg(entriesFrom(i, 1, 1, data)...), false)
 		c := &l.cache
-		if c.bytes > limit || c.stale > limit || c.bytes != len(c.ents)*(data+cachedEntryBytes) {
-			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.bytes, len(c.ents), c.stale)
+		if c.bytes > limit || c.evictedBytes > limit || c.bytes != len(c.ents)*(data+cachedEntryBytes) {
+			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.bytes, len(c.ents), c.evictedBytes)
 		}
 	}
 	if n := len(l.cache.ents); n < limit/(data+cachedEntryBytes) {
@@ -265,9 +265,9 @@ func TestTheCacheIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-func TestAnAppendCopiesDataOnceAndAllocatesOnce(t *testing.T) {
+func TestAppendAllocatesOnce(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	ents := entriesFrom(2, 1, 64, 4<<10)
 	b := new(Batch)
@@ -281,9 +281,9 @@ func TestAnAppendCopiesDataOnceAndAllocatesOnce(t *testing.T) {
 	}
 }
 
-func TestBrokenInvariantsPanic(t *testing.T) {
+func TestLogPanicsOnBrokenInvariants(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 1, 4, 8)...), true)
 	commitState(t, kv, l, func(s *State) { s.Applied, s.AppliedTerm = 3, 1 })
@@ -304,21 +304,21 @@ func TestBrokenInvariantsPanic(t *testing.T) {
 	}
 }
 
-func TestALogThatContradictsItselfDoesNotOpen(t *testing.T) {
+func TestOpenLogRejectsInconsistentData(t *testing.T) {
 	entries := dataKey(testGroup, firstGeneration, kindEntry)
 	for name, damage := range map[string]func(b *Batch){
-		"no hard state":           func(b *Batch) { b.Delete(groupKey(testGroup, kindHard)) },
-		"no applied state":        func(b *Batch) { b.Delete(dataKey(testGroup, firstGeneration, kindApplied)) },
-		"a torn applied state":    func(b *Batch) { b.Set(dataKey(testGroup, firstGeneration, kindApplied), []byte{valueVersion, 1}) },
-		"an unknown version":      func(b *Batch) { b.Set(groupKey(testGroup, kindHard), []byte{valueVersion + 1, 1, 0, 1}) },
-		"committed past the end":  func(b *Batch) { b.Set(groupKey(testGroup, kindHard), encodeHardState(1, 0, 9)) },
+		"no hard state":           func(b *Batch) { b.Delete(groupKey(testGroup, kindHardState)) },
+		"no applied state":        func(b *Batch) { b.Delete(dataKey(testGroup, firstGeneration, kindAppliedState)) },
+		"a torn applied state":    func(b *Batch) { b.Set(dataKey(testGroup, firstGeneration, kindAppliedState), []byte{valueVersion, 1}) },
+		"an unknown version":      func(b *Batch) { b.Set(groupKey(testGroup, kindHardState), []byte{valueVersion + 1, 1, 0, 1}) },
+		"committed past the end":  func(b *Batch) { b.Set(groupKey(testGroup, kindHardState), encodeHardState(1, 0, 9)) },
 		"a gap after truncation":  func(b *Batch) { b.Delete(entryKey(nil, entries, 2)) },
 		"entries before it":       func(b *Batch) { b.Set(entryKey(nil, entries, 1), []byte{valueVersion, 0, 1}) },
 		"a foreign key among all": func(b *Batch) { b.Set(append(entryKey(nil, entries, 9), 0), nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			kv := NewMem()
-			birth(t, kv)
+			bootstrapGroup(t, kv)
 			commitAppend(t, kv, openLog(t, kv, 0), appendMsg(entriesFrom(2, 1, 4, 8)...), true)
 			b := new(Batch)
 			damage(b)
@@ -330,9 +330,9 @@ func TestALogThatContradictsItselfDoesNotOpen(t *testing.T) {
 	}
 }
 
-func TestAMissingEntryIsAnErrorAndNotTheEndOfTheLog(t *testing.T) {
+func TestLogReportsMissingEntry(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 1, 8, 8)...), true)
 	b := new(Batch)
@@ -349,7 +349,7 @@ func TestAMissingEntryIsAnErrorAndNotTheEndOfTheLog(t *testing.T) {
 	}
 }
 
-func TestSizesAgreeWithProtobuf(t *testing.T) {
+func TestEntrySizeMatchesProtobuf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := &raftpb.Entry{}
 		if rapid.Bool().Draw(t, "fields") {

@@ -7,16 +7,18 @@ import (
 	"github.com/RaduBerinde/btreemap"
 )
 
-// memDegree is the branching of the tree: a view makes later commits copy nodes of that size once.
+// memDegree is the degree of the B-tree. After a view is taken, a commit copies each node that it
+// modifies once, so larger nodes make views more expensive.
 const memDegree = 16
 
 type memTree = btreemap.BTreeMap[[]byte, []byte]
 
-// MemKV is a KV in memory that forgets as a disk does: Crash keeps any prefix of the commits that includes
-// the last synced one. It starts no goroutine and depends on nothing but the calls made, so that a simulated
-// run can be repeated. Any goroutine may take a View.
+// MemKV is an in-memory KV that can lose unsynced commits as a disk does; see Crash. It is
+// deterministic and starts no goroutine, so that a simulation can be repeated. Any goroutine may
+// take a View.
 //
-// Views are copy-on-write clones of the tree; views taken with no commit between them share one.
+// Views are copy-on-write clones of the tree. Views taken between the same two commits share a
+// clone.
 type MemKV struct {
 	counters *Counters
 
@@ -25,7 +27,7 @@ type MemKV struct {
 	tree     *memTree
 	view     *memTree // clone of tree for views, nil after a commit
 	synced   *memTree // tree as of the last synced commit
-	unsynced [][]Op   // commits since then
+	unsynced [][]Op   // commits since the last synced one
 }
 
 var _ KV = (*MemKV)(nil)
@@ -36,10 +38,10 @@ func NewMem() *MemKV {
 	return &MemKV{tree: tree, synced: tree.Clone(), counters: new(Counters)}
 }
 
-// Counters returns what the store counts.
+// Counters returns the store's metrics.
 func (k *MemKV) Counters() *Counters { return k.counters }
 
-// View is part of KV.
+// View implements KV.
 func (k *MemKV) View() (View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -53,19 +55,20 @@ func (k *MemKV) View() (View, error) {
 	return &memView{k.view}, nil
 }
 
-// Synced returns an image of what every crash from now on leaves: the commits up to the last synced one.
+// Synced returns a view of the data that would survive any crash: the commits up to the last synced
+// one.
 func (k *MemKV) Synced() View {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return &memView{k.synced}
 }
 
-// Commit is part of KV.
+// Commit implements KV.
 func (k *MemKV) Commit(b *Batch, sync bool) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
-		k.counters.committed(b, sync, ErrClosed)
+		k.counters.recordCommit(b, sync, ErrClosed)
 		return ErrClosed
 	}
 	ops := copyOps(b.Ops())
@@ -75,11 +78,11 @@ func (k *MemKV) Commit(b *Batch, sync bool) error {
 	if sync {
 		k.synced, k.unsynced = k.tree.Clone(), nil
 	}
-	k.counters.committed(b, sync, nil)
+	k.counters.recordCommit(b, sync, nil)
 	return nil
 }
 
-// Close is part of KV. Views taken before stay readable.
+// Close implements KV. Existing views stay readable.
 func (k *MemKV) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -87,8 +90,9 @@ func (k *MemKV) Close() error {
 	return nil
 }
 
-// Crash closes k as a power loss would and returns what is then on the disk. keep is told how many commits
-// have not been synced and says how many of them, from the first, have survived; nil means none.
+// Crash simulates a power loss: it closes k and returns a new store with the surviving data. keep
+// receives the number of unsynced commits and returns how many of them survive, oldest first. A nil
+// keep loses them all.
 func (k *MemKV) Crash(keep func(n int) int) *MemKV {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -104,7 +108,7 @@ func (k *MemKV) Crash(keep func(n int) int) *MemKV {
 	return &MemKV{tree: tree, synced: tree.Clone(), counters: new(Counters)}
 }
 
-// copyOps copies keys and values: a Batch's slices belong to the caller again after the commit.
+// copyOps makes a deep copy of ops, because the caller may reuse a Batch's slices after the commit.
 func copyOps(ops []Op) []Op {
 	copied := make([]Op, len(ops))
 	for i, op := range ops {
@@ -169,13 +173,13 @@ func (v *memView) Close() error {
 	return nil
 }
 
-// MemIndex is a MemKV as the Index of a JournaledKV.
+// MemIndex adapts a MemKV for use as the Index of a JournaledKV.
 type MemIndex struct{ *MemKV }
 
 var _ Index = MemIndex{}
 
-// Apply is part of Index.
+// Apply implements Index.
 func (i MemIndex) Apply(b *Batch) error { return i.Commit(b, false) }
 
-// Flush is part of Index.
+// Flush implements Index.
 func (i MemIndex) Flush() error { return i.Commit(new(Batch), true) }

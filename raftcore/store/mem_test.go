@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestACrashKeepsAnyPrefixOfTheUnsyncedCommits(t *testing.T) {
+func TestMemCrashKeepsChosenPrefix(t *testing.T) {
 	for keep := range 5 {
 		kv := NewMem()
 		put(t, kv, true, "a", "1")
@@ -22,14 +22,14 @@ func TestACrashKeepsAnyPrefixOfTheUnsyncedCommits(t *testing.T) {
 		want := [][]string{{"a=1"}, {"a=2", "b=2"}, {"a=2", "b=2", "c=3"}, {"c=3"}, {"c=3"}}[keep]
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
 			wantDump(t, dumpAll(t, after), want...)
-			// What has survived one crash is on the disk, and survives the next.
+			// Data that survived one crash is durable and survives the next.
 			put(t, after, false, "d", "4")
 			wantDump(t, dumpAll(t, after.Crash(nil)), want...)
 		})
 	}
 }
 
-func TestACrashedMemStoreServesNothing(t *testing.T) {
+func TestMemCrashClosesStore(t *testing.T) {
 	kv := NewMem()
 	v := viewOf(t, kv)
 	kv.Crash(nil)

@@ -13,45 +13,49 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// FormatVersion is the format of a new store, and of all up to Version2. From Version3 on a store's format is the version of
-// the build that can read it; one of a later version than this build knows is refused.
+// FormatVersion is the storage format of a new store, and of every store up to cluster version 2.
+// From version 3 on, the format equals the cluster version that a build must support to read the
+// store. A store with a newer format than this build supports is rejected.
 const FormatVersion uint32 = 1
 
-// formatMagic starts the format record: it tells our stores from others.
+// formatMagic is the prefix of the format record. It identifies a multiraftd store.
 const formatMagic = "multiraftd"
 
-// Node is what a store knows about the node that it belongs to.
+// Node is the persistent identity and start history of the node that owns a store.
 type Node struct {
-	Format    uint32 // 0 means FormatVersion when written
+	Format    uint32 // storage format; PutNode writes 0 as FormatVersion
 	Cluster   string // UUID; empty before the node belongs to a cluster
-	StoreID   string // UUID of this store: a wiped disk has another one
+	StoreID   string // UUID of this store; a wiped disk gets a new one
 	NodeID    raftcore.NodeID
-	Start     uint64 // how often the node has started
+	Start     uint64 // number of times the node has started
 	State     raftv1.StoreState
-	Bootstrap string // the set with which it was founded, as typed; empty without one
-	// Contacts are the nodes that were members when this one joined, with their peer addresses, as a bootstrap
-	// set is typed: whom it speaks to until it has the metadata. Empty on a founder.
+	Bootstrap string // bootstrap node list as the operator typed it; may be empty
+	// Contacts lists the nodes that were members when this node joined, with their peer addresses,
+	// in the syntax of Bootstrap. The node connects to them until it has the cluster metadata. It
+	// is empty on a node that bootstrapped the cluster.
 	Contacts string
-	// BootID was drawn at the latest start, and EarlierBootIDs at those before it; see lineage.
+	// BootID is the random ID of the latest start, and EarlierBootIDs are the IDs of the starts
+	// before it. See package lineage.
 	BootID         []byte
 	EarlierBootIDs [][]byte
 	Known          Known
-	// Recovery is the number of the latest recovery of the cluster from a minority of its disks that the store has been through; 0 = none.
+	// Recovery is the number of the last disaster recovery (from a minority of the cluster's disks)
+	// that this store took part in; 0 means none.
 	Recovery uint64
 }
 
-// Known says since when a node has been running builds that know a version of the cluster, and no others.
+// Known records since when a node has run only builds that support a given cluster version.
 type Known struct {
 	Version raftcore.Version
-	Since   int64 // seconds since 1970; 0 = it does not say
+	Since   int64 // Unix time in seconds; 0 means unknown
 }
 
-// LatestStart is the latest start of the node.
+// LatestStart returns the number and boot IDs of the node's latest start.
 func (n *Node) LatestStart() lineage.Start {
 	return lineage.Start{Number: n.Start, ID: n.BootID, Earlier: n.EarlierBootIDs}
 }
 
-// SetStart makes s the latest start of the node.
+// SetStart records s as the node's latest start.
 func (n *Node) SetStart(s lineage.Start) {
 	n.Start, n.BootID, n.EarlierBootIDs = s.Number, s.ID, s.Earlier
 }
@@ -68,26 +72,28 @@ func PutNode(b *Batch, n Node) {
 	v = binary.AppendUvarint(v, n.Start)
 	v = binary.AppendUvarint(v, uint64(n.State))
 	v = appendBytes(v, n.Bootstrap)
-	if n.Contacts != "" { // a founder's record stays as it always was
+	if n.Contacts != "" { // omitted when empty, so that older builds can read the record
 		v = appendBytes(v, n.Contacts)
 	}
 	b.Set(nodeKey(kindNode), v)
-	if len(n.BootID) > 0 { // in a record of its own: to versions that do not know it, it is not there
+	if len(n.BootID) > 0 { // a separate record, which builds without boot IDs ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
-		b.Set(nodeKey(kindStarts), appendBytes(binary.AppendUvarint(newValue(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
+		b.Set(nodeKey(kindBootIDs), appendBytes(binary.AppendUvarint(newValue(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
-	if n.Known.Since > 0 { // likewise, and with the start: one by a build that does not know it ends it
+	// This is a separate record too. It includes the start count, so that a start by an older
+	// build, which does not update it, invalidates it.
+	if n.Known.Since > 0 {
 		v := binary.AppendUvarint(newValue(4*binary.MaxVarintLen64), n.Start)
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
-		b.Set(nodeKey(kindKnown), binary.AppendUvarint(v, uint64(n.Known.Since)))
+		b.Set(nodeKey(kindKnownVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
 	}
 	if n.Recovery > 0 {
 		b.Set(nodeKey(kindRecovery), binary.AppendUvarint(newValue(1+binary.MaxVarintLen64), n.Recovery))
 	}
 }
 
-// LoadNode returns false when nothing was stored yet, and ErrNewerFormat or ErrDamaged for a store that this
-// code must not use.
+// LoadNode reads the node record, and returns false if there is none yet. It returns ErrNewerFormat
+// or ErrDamaged if this build must not use the store.
 func LoadNode(v View) (Node, bool, error) {
 	format, err := loadFormat(v)
 	if err != nil {
@@ -100,19 +106,19 @@ func LoadNode(v View) (Node, bool, error) {
 	if err != nil {
 		return Node{}, false, err
 	}
-	d := decode("node", value)
+	d := newDecoder("node", value)
 	n := Node{
 		Format: format, Cluster: string(d.bytes()), StoreID: string(d.bytes()), NodeID: raftcore.NodeID(d.uvarint()),
 		Start: d.uvarint(), State: raftv1.StoreState(d.enum()), Bootstrap: string(d.bytes()),
 	}
 	if len(d.rest) > 0 {
 		n.Contacts = string(d.bytes())
-		d.bad = d.bad || n.Contacts == "" // no contacts are not written
+		d.invalid = d.invalid || n.Contacts == "" // PutNode never writes an empty list
 	}
 	if err := d.err(); err != nil {
 		return Node{}, false, err
 	}
-	return n, true, errors.Join(n.loadStarts(v), n.loadKnown(v), n.loadRecovery(v))
+	return n, true, errors.Join(n.loadBootIDs(v), n.loadKnownVersion(v), n.loadRecovery(v))
 }
 
 func (n *Node) loadRecovery(v View) error {
@@ -123,41 +129,41 @@ func (n *Node) loadRecovery(v View) error {
 	if err != nil {
 		return err
 	}
-	d := decode("recovery", value)
+	d := newDecoder("recovery", value)
 	n.Recovery = d.uvarint()
-	d.bad = d.bad || n.Recovery == 0 // absent then
+	d.invalid = d.invalid || n.Recovery == 0 // PutNode never writes 0
 	return d.err()
 }
 
-func (n *Node) loadKnown(v View) error {
-	value, err := v.Get(nodeKey(kindKnown))
+func (n *Node) loadKnownVersion(v View) error {
+	value, err := v.Get(nodeKey(kindKnownVersion))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	d := decode("supported version", value)
+	d := newDecoder("supported version", value)
 	start := d.uvarint()
-	known := Known{raftcore.Version(d.upTo(math.MaxUint32)), int64(d.upTo(math.MaxInt64))}
-	d.bad = d.bad || known.Since == 0
+	known := Known{raftcore.Version(d.uvarintUpTo(math.MaxUint32)), int64(d.uvarintUpTo(math.MaxInt64))}
+	d.invalid = d.invalid || known.Since == 0
 	if start == n.Start {
 		n.Known = known
 	}
 	return d.err()
 }
 
-// loadStarts reads the boot ids, if they are those up to the latest start: a version that knows of none may have started
-// the node in between.
-func (n *Node) loadStarts(v View) error {
-	value, err := v.Get(nodeKey(kindStarts))
+// loadBootIDs reads the boot IDs. It ignores them unless they belong to the latest start, because a
+// build without boot IDs may have started the node since they were written.
+func (n *Node) loadBootIDs(v View) error {
+	value, err := v.Get(nodeKey(kindBootIDs))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	d := decode("boot history", value)
+	d := newDecoder("boot history", value)
 	number := d.uvarint()
 	ids := slices.Collect(slices.Chunk(bytes.Clone(d.bytes()), lineage.IDBytes))
 	if err := d.err(); err != nil {
@@ -172,14 +178,14 @@ func (n *Node) loadStarts(v View) error {
 	return nil
 }
 
-// PutFormat raises the store to a version, from Version3 on.
+// PutFormat sets the storage format to cluster version v, which must be Version3 or later.
 func PutFormat(b *Batch, v raftcore.Version) { putFormat(b, uint32(v)) }
 
 func putFormat(b *Batch, format uint32) {
 	b.Set(nodeKey(kindFormat), binary.BigEndian.AppendUint32([]byte(formatMagic), format))
 }
 
-// Version returns the latest version of which the store may hold something.
+// Version returns the highest cluster version whose data the store may contain.
 func (n *Node) Version() raftcore.Version { return max(raftcore.Version2, raftcore.Version(n.Format)) }
 
 // loadFormat returns 0 for a store without a format record.

@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestANodeRecordIsReadAsItWasStored(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestNodeRecordRoundTrip(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		if _, ok, err := loadNode(t, kv); ok || err != nil {
 			t.Fatalf("an empty store has a node: %v, %v", ok, err)
@@ -39,13 +39,13 @@ func TestANodeRecordIsReadAsItWasStored(t *testing.T) {
 	})
 }
 
-func TestBootIDsOfOtherStartsThanTheLatestAreForgotten(t *testing.T) {
+func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 	n, kv := Node{Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3}, NewMem()
 	n.SetStart(n.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)))
 	b := new(Batch)
 	PutNode(b, n)
 	older := n
-	older.SetStart(lineage.Start{Number: n.Start + 1}) // by a version that keeps no boot ids
+	older.SetStart(lineage.Start{Number: n.Start + 1}) // a start by a build without boot IDs
 	PutNode(b, older)
 	must(t, kv.Commit(b, true))
 	if got, ok, err := loadNode(t, kv); !ok || err != nil || !reflect.DeepEqual(got, older) {
@@ -55,7 +55,7 @@ func TestBootIDsOfOtherStartsThanTheLatestAreForgotten(t *testing.T) {
 		"no id": appendBytes(binary.AppendUvarint(newValue(9), 2), ""), "a short id": appendBytes(binary.AppendUvarint(newValue(9), 2), "short"),
 	} {
 		b := new(Batch)
-		b.Set(nodeKey(kindStarts), value)
+		b.Set(nodeKey(kindBootIDs), value)
 		must(t, kv.Commit(b, true))
 		if _, _, err := loadNode(t, kv); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %v", what, err)
@@ -69,7 +69,7 @@ func loadNode(t *testing.T, kv KV) (Node, bool, error) {
 	return LoadNode(v)
 }
 
-func TestANewerFormatIsRefusedAndBothAreNamed(t *testing.T) {
+func TestOpenRejectsNewerFormat(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
@@ -81,7 +81,7 @@ func TestANewerFormatIsRefusedAndBothAreNamed(t *testing.T) {
 	}
 	must(t, kv.Close())
 	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.VersionKnown+1, raftcore.VersionKnown)
-	for range 2 { // refused, released, and refused again
+	for range 2 { // the second attempt shows that the first released the lock
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {
 			t.Fatalf("OpenPebble: %v", err)
@@ -89,7 +89,7 @@ func TestANewerFormatIsRefusedAndBothAreNamed(t *testing.T) {
 	}
 }
 
-func TestKeysWithoutAFormatRecordAreForeign(t *testing.T) {
+func TestOpenRejectsMissingFormatRecord(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
@@ -103,7 +103,7 @@ func TestKeysWithoutAFormatRecordAreForeign(t *testing.T) {
 	}
 }
 
-func TestADamagedNodeRecordIsNotTakenForAnEmptyStore(t *testing.T) {
+func TestLoadNodeRejectsTruncatedRecord(t *testing.T) {
 	good := new(Batch)
 	PutNode(good, Node{Cluster: "c", StoreID: "s", NodeID: 3})
 	record := good.Ops()[1].Value

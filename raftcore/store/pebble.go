@@ -12,43 +12,45 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// pebbleKV is the KV on disk. One goroutine of its own makes the calls of Pebble that write, since a failure
-// stops whatever goroutine finds it, and callers have to hear of it. Another one compacts what was deleted.
+// pebbleKV is a KV backed by Pebble. A dedicated goroutine makes all Pebble calls that write,
+// because an I/O failure permanently blocks the goroutine that hits it, and callers must still get
+// an error. A second goroutine compacts deleted ranges.
 //
-// Invariant: when failure is set, no Commit returns nil, and Pebble is not called any more: a mutex in it may
-// be held for ever. The directory stays locked until the process ends, since goroutines of Pebble may still
-// write to it.
+// Invariant: once failure is set, no Commit returns nil and Pebble is not called again, since one
+// of its mutexes may be held forever. The directory stays locked until the process exits, because
+// Pebble's goroutines may still write to it.
 type pebbleKV struct {
-	counters *Counters
-	onFatal  func(error)
-	logf     func(format string, args ...any)
-	work     chan func()
-	opened   atomic.Bool // false: failures are returned by OpenPebble, not told to onFatal
-	failure  atomic.Pointer[error]
-	dead     chan struct{} // closed with failure
-	note     atomic.Pointer[syncNote]
-	progress atomic.Uint64 // pieces of tables synced
+	counters     *Counters
+	onFatal      func(error)
+	logf         func(format string, args ...any)
+	work         chan func()
+	opened       atomic.Bool // until it is set, OpenPebble returns failures instead of calling onFatal
+	failure      atomic.Pointer[error]
+	failedCh     chan struct{} // closed when failure is set
+	lastSyncNote atomic.Pointer[syncNote]
+	progress     atomic.Uint64 // number of syncs by flushes and compactions
 
-	reclaimer  *reclaimer
-	unreclaim  context.CancelFunc // ends it
-	reclaimEnd chan struct{}      // closed when it has ended
+	reclaimer     *reclaimer
+	stopReclaimer context.CancelFunc
+	reclaimerDone chan struct{} // closed when the reclaimer goroutine has exited
 
-	mu     sync.RWMutex // held for writing by Close, for reading by everything else
+	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 	db     *pebble.DB
 	lock   *pebble.Lock  // nil if Pebble has locked the directory itself
-	batch  *pebble.Batch // used again by each Commit
+	batch  *pebble.Batch // reused by every commit
 
-	barrier func() error // of an Index: see PebbleOptions
+	syncJournal func() error // set only when used as an Index; see PebbleOptions.syncJournal
 }
 
 var _ Index = (*pebbleKV)(nil)
 
-// Progress is part of Progressive: where memtables are written out more slowly than they fill, commits wait.
+// Progress implements Progressive. Commits stall when memtables fill faster than they are flushed.
 func (k *pebbleKV) Progress() uint64 { return k.progress.Load() }
 
-// OpenPebble opens the store in o.Dir, or creates it. ErrLocked, ErrForeign and ErrNewerFormat say that it
-// was refused; any other error, that it cannot be trusted or read. It is never repaired or emptied.
+// OpenPebble opens or creates a store in o.Dir that uses only Pebble, without a journal. ErrLocked,
+// ErrForeign and ErrNewerFormat mean that the directory was rejected; any other error means that it
+// is corrupt or unreadable. OpenPebble never repairs or erases a store.
 func OpenPebble(o PebbleOptions) (KV, error) {
 	k, err := openPebble(o)
 	if err != nil {
@@ -61,27 +63,27 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 	o.setDefaults()
 	k := &pebbleKV{
 		counters: o.Counters, onFatal: o.OnFatal, logf: o.Logf,
-		work: make(chan func()), dead: make(chan struct{}), reclaimer: newReclaimer(o.reclaimDelay), reclaimEnd: make(chan struct{}),
-		barrier: o.barrier,
+		work: make(chan func()), failedCh: make(chan struct{}), reclaimer: newReclaimer(o.reclaimDelay), reclaimerDone: make(chan struct{}),
+		syncJournal: o.syncJournal,
 	}
 	var ctx context.Context
-	ctx, k.unreclaim = context.WithCancel(context.Background())
+	ctx, k.stopReclaimer = context.WithCancel(context.Background())
 	go k.run()
 	err := k.open(o)
 	k.opened.Store(true)
 	if err := errors.Join(err, k.failed()); err != nil {
-		k.unreclaim()
+		k.stopReclaimer()
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
 	go func() {
-		defer close(k.reclaimEnd)
+		defer close(k.reclaimerDone)
 		k.reclaimer.run(ctx, k.compact)
 	}()
 	return k, nil
 }
 
-// compact makes Pebble delete what was deleted. Pebble gives the wait up when ctx ends, which is also when the
-// store has failed: the compaction that it waits for may have been stopped.
+// compact compacts a deleted range to reclaim its disk space. It stops waiting when ctx is
+// canceled. A store failure cancels ctx too, because the compaction may then never finish.
 func (k *pebbleKV) compact(ctx context.Context, r keyRange) error {
 	err := k.db.Compact(ctx, r.lo, r.hi, false)
 	if err != nil && ctx.Err() == nil {
@@ -97,8 +99,8 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		if opts.Lock, err = lockExisting(o); err != nil {
 			return err
 		}
-		if k.barrier == nil {
-			err = checkLog(o.Dir, o.FS)
+		if k.syncJournal == nil {
+			err = checkWAL(o.Dir, o.FS)
 		}
 		if err == nil {
 			k.db, err = pebble.Open(o.Dir, opts)
@@ -113,15 +115,15 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		close(k.work)
 		return openError(err)
 	}
-	k.batch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchRetainedShare))
+	k.batch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchRetainedDivisor))
 	if err := k.checkFormat(); err != nil {
 		return errors.Join(err, k.Close())
 	}
 	return nil
 }
 
-// lockExisting locks a directory that is there, so that its log can be read. Pebble creates and locks one that
-// is not.
+// lockExisting locks the directory if it exists, so that its WAL can be checked before Pebble opens
+// it. Otherwise it returns nil, and Pebble creates and locks the directory.
 func lockExisting(o PebbleOptions) (*pebble.Lock, error) {
 	if _, err := o.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -129,7 +131,7 @@ func lockExisting(o PebbleOptions) (*pebble.Lock, error) {
 	return pebble.LockDirectory(o.Dir, o.FS)
 }
 
-// checkFormat writes the format record into an empty store and checks it in any other.
+// checkFormat writes the format record to an empty store, or validates that of an existing store.
 func (k *pebbleKV) checkFormat() error {
 	v, err := k.View()
 	if err != nil {
@@ -154,12 +156,13 @@ func (k *pebbleKV) checkFormat() error {
 	if err := k.Commit(b, true); err != nil {
 		return err
 	}
-	// Pebble writes the first log of a new store before it raises the format, so without the sync chunks that
-	// tell damage from its end. A flush starts the next log.
+	// Pebble creates a new store's first WAL file before it raises its format version, so that file
+	// lacks the sync offsets that distinguish corruption from a torn tail. A flush starts a new
+	// file.
 	return k.Flush()
 }
 
-// Flush is part of Index. Commits go on meanwhile.
+// Flush implements Index. It does not block commits.
 func (k *pebbleKV) Flush() error {
 	var flushed <-chan struct{}
 	err := k.call(func() (err error) {
@@ -172,32 +175,33 @@ func (k *pebbleKV) Flush() error {
 	select {
 	case <-flushed:
 		return k.failed()
-	case <-k.dead:
+	case <-k.failedCh:
 		return k.failed()
 	}
 }
 
-// View is part of KV. The view is a Pebble snapshot: it keeps space from being reclaimed until it is closed.
+// View implements KV. The view is a Pebble snapshot, which prevents deleted data from being
+// reclaimed until it is closed.
 func (k *pebbleKV) View() (View, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if err := k.usable(); err != nil {
+	if err := k.checkUsable(); err != nil {
 		return nil, err
 	}
 	k.counters.Views.Add(1)
 	return &pebbleView{k.db.NewSnapshot()}, nil
 }
 
-// Commit is part of KV: one Pebble batch, committed inline. With sync, everything committed before is synced
-// too, since it is in the same WAL or in one that was synced when it was closed.
+// Commit implements KV by applying b as one Pebble batch. With sync, all earlier commits become
+// durable too, because they are in the same WAL file or in one that was synced when it was closed.
 func (k *pebbleKV) Commit(b *Batch, sync bool) error {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	err := k.usable()
+	err := k.checkUsable()
 	if err == nil {
 		err = k.commit(b, sync)
 	}
-	k.counters.committed(b, sync, err)
+	k.counters.recordCommit(b, sync, err)
 	return err
 }
 
@@ -205,22 +209,22 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 	if !sync && len(b.Ops()) == 0 {
 		return nil
 	}
-	if err := k.fill(b); err != nil {
+	if err := k.buildBatch(b); err != nil {
 		return k.fail("build a Pebble write batch: %w", err)
 	}
-	k.reclaimer.note(b)
+	k.reclaimer.trackDeletes(b)
 	if err := k.call(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
 		return k.fail("commit a Pebble write batch: %w", err)
 	}
 	return nil
 }
 
-// Apply is part of Index.
+// Apply implements Index.
 func (k *pebbleKV) Apply(b *Batch) error { return k.commit(b, false) }
 
-func (k *pebbleKV) fill(b *Batch) error {
+func (k *pebbleKV) buildBatch(b *Batch) error {
 	k.batch.Reset()
-	if err := k.addNote(); err != nil {
+	if err := k.addSyncNote(); err != nil {
 		return err
 	}
 	for _, op := range b.Ops() {
@@ -231,12 +235,12 @@ func (k *pebbleKV) fill(b *Batch) error {
 	return nil
 }
 
-// addNote puts the note that checkLog looks for at the start of the batch. It also makes sure that the batch
-// is not empty: Pebble would take that for nothing to do, and not sync what was committed before.
-func (k *pebbleKV) addNote() error {
+// addSyncNote starts the batch with the syncNote that checkWAL looks for. This also keeps the batch
+// from being empty, in which case Pebble would not sync the earlier commits.
+func (k *pebbleKV) addSyncNote() error {
 	var buf [syncNoteBytes]byte
 	var note syncNote
-	if last := k.note.Load(); last != nil {
+	if last := k.lastSyncNote.Load(); last != nil {
 		note = *last
 	}
 	return k.batch.LogData(note.encode(buf[:0]), nil)
@@ -260,24 +264,24 @@ func (k *pebbleKV) add(op Op) error {
 	return fmt.Errorf("unknown operation type %d in a write batch", op.Kind)
 }
 
-// DiskBytes returns how many bytes the store takes up on its disk; 0 when it is closed or has failed.
+// DiskBytes returns the store's disk usage, or 0 if it is closed or has failed.
 func (k *pebbleKV) DiskBytes() uint64 {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if k.usable() != nil {
+	if k.checkUsable() != nil {
 		return 0
 	}
 	return k.db.Metrics().DiskSpaceUsage()
 }
 
-// Close is part of KV. It waits for calls that are under way; all views must have been closed. A failed store
-// is left as it is.
+// Close implements KV. It waits for calls in progress, and all views must already be closed. A
+// failed store is left open.
 func (k *pebbleKV) Close() error {
-	k.unreclaim()
+	k.stopReclaimer()
 	if k.opened.Load() {
 		select {
-		case <-k.reclaimEnd:
-		case <-k.dead: // it may be stopped for good
+		case <-k.reclaimerDone:
+		case <-k.failedCh: // after a failure the reclaimer may be blocked forever
 		}
 	}
 	k.mu.Lock()
@@ -300,7 +304,7 @@ func (k *pebbleKV) Close() error {
 	return err
 }
 
-func (k *pebbleKV) usable() error {
+func (k *pebbleKV) checkUsable() error {
 	if k.closed {
 		return ErrClosed
 	}
@@ -342,8 +346,8 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 	return it.Close()
 }
 
-// edge implements edger without a read of the value.
-func (v *pebbleView) edge(lo, hi []byte, reverse bool) ([]byte, error) {
+// boundaryKey implements boundaryKeyFinder.
+func (v *pebbleView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return nil, err
@@ -355,8 +359,8 @@ func (v *pebbleView) edge(lo, hi []byte, reverse bool) ([]byte, error) {
 	return key, it.Close()
 }
 
-// scanShort implements shortScanner.
-func (v *pebbleView) scanShort(bytesMax int, f func(key, value []byte) bool) error {
+// scanSmallValues implements smallValueScanner.
+func (v *pebbleView) scanSmallValues(bytesMax int, f func(key, value []byte) bool) error {
 	it, err := v.snapshot.NewIter(nil)
 	if err != nil {
 		return err
@@ -379,7 +383,7 @@ func (v *pebbleView) scanShort(bytesMax int, f func(key, value []byte) bool) err
 
 func (v *pebbleView) Close() error { return v.snapshot.Close() }
 
-// AppendValue is part of Appender.
+// AppendValue implements Appender.
 func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
 	value, closer, err := v.snapshot.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {

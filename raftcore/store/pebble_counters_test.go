@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// counted returns what a counter shows.
-func counted(c *Counters, name string) (v uint64) {
+// counterValue returns the value of the named counter.
+func counterValue(c *Counters, name string) (v uint64) {
 	c.Each(func(n, _, _, _ string, now uint64) {
 		if n == name {
 			v = now
@@ -23,50 +23,50 @@ func counted(c *Counters, name string) (v uint64) {
 	return v
 }
 
-func TestAFailedCommitIsCounted(t *testing.T) {
+func TestFailedCommitIsCounted(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool {
 		return isWAL(op) && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
 	})
-	c, f := new(Counters), newFailures()
+	c, f := new(Counters), newFatalRecorder()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal, Counters: c})
 	must(t, err)
 	arm()
-	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) || counted(c, "store_commit_failures_total") != 1 {
-		t.Errorf("%v, %d counted", err, counted(c, "store_commit_failures_total"))
+	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) || counterValue(c, "store_commit_failures_total") != 1 {
+		t.Errorf("%v, %d counted", err, counterValue(c, "store_commit_failures_total"))
 	}
-	f.wantDead(t, kv)
+	f.wantFailed(t, kv)
 }
 
-// Pebble stalls writes when memtables or sublevels pile up, which takes hundreds of megabytes. It says so through the
-// listener that the store gives it.
-func TestAWriteStallIsCounted(t *testing.T) {
+// A real write stall takes hundreds of megabytes of writes, so the test calls the store's Pebble
+// event listener directly.
+func TestWriteStallIsCounted(t *testing.T) {
 	k := &pebbleKV{counters: new(Counters)}
 	o := PebbleOptions{Dir: "store", FS: vfs.NewMem()}
 	o.setDefaults()
 	k.pebbleOptions(o).EventListener.WriteStallBegin(pebble.WriteStallBeginInfo{Reason: "memtable count limit reached"})
-	if n := counted(k.counters, "store_write_stalls_total"); n != 1 {
+	if n := counterValue(k.counters, "store_write_stalls_total"); n != 1 {
 		t.Errorf("%d counted", n)
 	}
 }
 
-func TestADeletedRangeThatIsCompactedIsCounted(t *testing.T) {
+func TestReclaimedRangeIsCounted(t *testing.T) {
 	c := new(Counters)
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: vfs.NewMem(), Counters: c, reclaimDelay: 10 * time.Millisecond})
 	must(t, err)
 	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
 	must(t, kv.Commit(b, true))
-	testkit.Eventually(t, "a reclaim is counted", func() bool { return counted(c, "store_reclaims_total") > 0 })
+	testkit.Eventually(t, "a reclaim is counted", func() bool { return counterValue(c, "store_reclaims_total") > 0 })
 	must(t, kv.Close())
 }
 
-func TestAStoreSaysHowMuchDiskItTakesUp(t *testing.T) {
+func TestDiskBytesReportsUsage(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: vfs.NewMem()})
 	must(t, err)
 	k := kv.(*pebbleKV)
 	before := k.DiskBytes()
 	value := make([]byte, 1<<20)
-	rand.NewChaCha8([32]byte{1}).Read(value) // which does not compress
+	rand.NewChaCha8([32]byte{1}).Read(value) // random data does not compress
 	b := new(Batch)
 	b.Set([]byte("key"), value)
 	must(t, kv.Commit(b, true))
@@ -80,7 +80,7 @@ func TestAStoreSaysHowMuchDiskItTakesUp(t *testing.T) {
 	}
 }
 
-func TestTheStoreTellsThatItsDiskGetsOnWhileMemtablesAreWrittenOut(t *testing.T) {
+func TestProgressAdvancesDuringFlush(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: t.TempDir()})
 	must(t, err)
 	b := new(Batch)

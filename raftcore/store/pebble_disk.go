@@ -11,21 +11,24 @@ import (
 )
 
 const (
-	upkeepInterval   = time.Second
-	collectInterval  = 20 * time.Second
-	collectShare     = 20               // Collect, which reads the index, has at most one part of so many of the time
-	forwardBytesMax  = 16 << 20         // copied forward in a second
-	forwardTimeMax   = 15 * time.Second // in one Collect: all other upkeep waits meanwhile
-	replayedBytesMax = 256 << 20        // then the index is flushed
-	scrubbedBytes    = 4 << 20          // read in each interval: a terabyte in three days
+	maintenanceInterval = time.Second
+	collectInterval     = 20 * time.Second
+	// Index scans for Collect may take at most 1/scanTimeDivisor of the time.
+	scanTimeDivisor        = 20
+	relocateBytesPerSecond = 16 << 20         // rate limit for relocating live values
+	relocateTimeMax        = 15 * time.Second // per Collect; relocation delays all other maintenance
+	// The index is flushed once a replay would read more than this.
+	unflushedBytesMax     = 256 << 20
+	scrubBytesPerInterval = 4 << 20 // about one terabyte in three days
 )
 
-// journaledPebble is a JournaledKV whose index is Pebble, on a real disk. A goroutine of its own looks after it.
+// journaledPebble is an on-disk JournaledKV with Pebble as its index, and a goroutine that runs its
+// periodic maintenance.
 type journaledPebble struct {
 	*JournaledKV
-	index *pebbleKV
-	end   context.CancelFunc
-	ended chan struct{}
+	index  *pebbleKV
+	cancel context.CancelFunc
+	done   chan struct{}
 }
 
 func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
@@ -33,23 +36,25 @@ func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
 	if err != nil {
 		return nil, err
 	}
-	return lookAfter(k, index), nil
+	return startMaintenance(k, index), nil
 }
 
-// openJournaled opens both, and leaves it to the caller to look after them.
+// openJournaled opens the Pebble index and the journal without starting maintenance.
 func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	var opened atomic.Pointer[JournaledKV]
 	onFatal := o.OnFatal
 	o.OnFatal = func(err error) {
-		if k := opened.Load(); k != nil { // else it is on its way: the index returns its failure from each call
-			_ = k.fail("the Pebble database that indexes the Raft log files failed: %w", err) // recorded there, and told to onFatal
+		// While opening, the index returns its failure from each call.
+		if k := opened.Load(); k != nil {
+			// Fail records the error and passes it to onFatal.
+			_ = k.fail("the Pebble database that indexes the Raft log files failed: %w", err)
 		}
 	}
-	o.barrier = func() error {
+	o.syncJournal = func() error {
 		if k := opened.Load(); k != nil {
 			return k.journal.Sync()
 		}
-		return nil // what is replayed is durable
+		return nil // still replaying, and replayed frames are already durable
 	}
 	index, err := openPebble(o)
 	if err != nil {
@@ -72,19 +77,19 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, index.Close()))
 }
 
-func lookAfter(k *JournaledKV, index *pebbleKV) *journaledPebble {
+func startMaintenance(k *JournaledKV, index *pebbleKV) *journaledPebble {
 	ctx, end := context.WithCancel(context.Background())
-	p := &journaledPebble{JournaledKV: k, index: index, end: end, ended: make(chan struct{})}
+	p := &journaledPebble{JournaledKV: k, index: index, cancel: end, done: make(chan struct{})}
 	go func() {
-		defer close(p.ended)
+		defer close(p.done)
 		p.run(ctx)
 	}()
 	return p
 }
 
-// run looks after the store until ctx ends, or the store does.
+// run performs periodic maintenance until ctx is canceled or the store fails.
 func (p *journaledPebble) run(ctx context.Context) {
-	ticks := time.NewTicker(upkeepInterval)
+	ticks := time.NewTicker(maintenanceInterval)
 	defer ticks.Stop()
 	last, collect := p.journal.End(), time.Now().Add(collectInterval)
 	for {
@@ -99,40 +104,44 @@ func (p *journaledPebble) run(ctx context.Context) {
 			err = p.Vouch()
 		}
 		if err == nil {
-			err = p.Scrub(scrubbedBytes)
+			err = p.Scrub(scrubBytesPerInterval)
 		}
-		if err == nil && p.Unflushed() > replayedBytesMax {
+		if err == nil && p.Unflushed() > unflushedBytesMax {
 			err = p.Flush()
 		}
 		if err == nil && time.Now().After(collect) && p.Collectable() {
 			collect, err = p.collect(ctx)
 		}
 		if err != nil {
-			return // the store has failed, and has told so
+			return // the store has failed and has already called OnFatal
 		}
 		last = p.journal.End()
 	}
 }
 
-// collect is Collect with a clock, and returns when the next one may begin. Only the time for reading the index puts that off:
-// deleting and copying take long just when there is much space to give back.
+// collect is like Collect, but limits the rate and duration of relocation and returns the earliest
+// time for the next run. Only the time spent scanning the index delays that run, because deleting
+// and relocating are slow precisely when there is much space to reclaim.
 func (p *journaledPebble) collect(ctx context.Context) (next time.Time, err error) {
-	if err := p.Flush(); err != nil { // before the clock runs: the survey would wait for it, and a slow disk count twentyfold
+	// Flush before timing the scan. Otherwise the scan would include the flush, and a slow disk
+	// would delay the next run by scanTimeDivisor times as long.
+	if err := p.Flush(); err != nil {
 		return next, err
 	}
 	began := time.Now()
-	dying, err := p.survey()
+	sparse, err := p.scanSegments()
 	if err != nil {
 		return next, err
 	}
-	surveyed := time.Now()
-	next = began.Add(max(collectInterval, collectShare*surveyed.Sub(began)))
-	return next, p.makeRoom(dying, func(bytes int) bool { return time.Since(surveyed) < forwardTimeMax && pause(ctx, bytes) })
+	scanned := time.Now()
+	next = began.Add(max(collectInterval, scanTimeDivisor*scanned.Sub(began)))
+	return next, p.cleanAndRelocate(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
 }
 
-// pause waits as long as bytes may take to be copied, and says whether to go on.
-func pause(ctx context.Context, bytes int) bool {
-	enough := time.NewTimer(time.Duration(bytes) * time.Second / forwardBytesMax)
+// throttleRelocation sleeps for as long as the rate limit requires after copying the given number
+// of bytes. It returns false if ctx is canceled.
+func throttleRelocation(ctx context.Context, bytes int) bool {
+	enough := time.NewTimer(time.Duration(bytes) * time.Second / relocateBytesPerSecond)
 	defer enough.Stop()
 	select {
 	case <-ctx.Done():
@@ -142,18 +151,18 @@ func pause(ctx context.Context, bytes int) bool {
 	}
 }
 
-// Close is part of KV.
+// Close implements KV.
 func (p *journaledPebble) Close() error {
-	p.end()
+	p.cancel()
 	select {
-	case <-p.ended:
-	case <-p.index.dead: // it may be stopped for good
+	case <-p.done:
+	case <-p.index.failedCh: // after a failure the maintenance goroutine may be blocked forever
 	}
 	return p.JournaledKV.Close()
 }
 
-// DiskBytes returns how many bytes the store takes up on its disk.
+// DiskBytes returns the disk usage of the index and the journal.
 func (p *journaledPebble) DiskBytes() uint64 { return p.index.DiskBytes() + uint64(p.journal.Bytes()) }
 
-// Progress is part of Progressive.
+// Progress implements Progressive.
 func (p *journaledPebble) Progress() uint64 { return p.index.Progress() }

@@ -22,8 +22,8 @@ func openDisk(t rapid.TB, fs vfs.FS) KV {
 	return kv
 }
 
-// raise lets a store have a journal.
-func raise(t rapid.TB, kv KV) {
+// enableJournal raises the store's format to the version that allows a journal.
+func enableJournal(t rapid.TB, kv KV) {
 	t.Helper()
 	b := new(Batch)
 	b.Require(journalVersion)
@@ -32,23 +32,23 @@ func raise(t rapid.TB, kv KV) {
 }
 
 func hasJournal(kv KV) bool {
-	m, moving := kv.(*movingKV)
-	return !moving || m.moved.Load()
+	m, moving := kv.(*migratingKV)
+	return !moving || m.migrated.Load()
 }
 
-func diskCrasher(t rapid.TB, fs *vfs.MemFS) *crasher {
+func crashableDisk(t rapid.TB, fs *vfs.MemFS) *crashableKV {
 	kv := openDisk(t, fs)
 	if !hasJournal(kv) {
-		raise(t, kv)
+		enableJournal(t, kv)
 	}
-	return &crasher{kv, func(t rapid.TB) *crasher {
+	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
 		after := fs.CrashClone(vfs.CrashCloneCfg{})
 		must(t, kv.Close())
-		return diskCrasher(t, after)
+		return crashableDisk(t, after)
 	}}
 }
 
-func TestAStoreMovesOverWhenItsVersionAllowsTheJournal(t *testing.T) {
+func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 	for _, read := range []bool{false, true} {
 		fs := vfs.NewCrashableMem()
 		kv := openDisk(t, fs)
@@ -61,7 +61,7 @@ func TestAStoreMovesOverWhenItsVersionAllowsTheJournal(t *testing.T) {
 		if !read {
 			must(t, v.Close())
 		}
-		raise(t, kv)
+		enableJournal(t, kv)
 		if hasJournal(kv) == read {
 			t.Fatalf("while somebody reads: %v; it has moved over: %v", read, hasJournal(kv))
 		}
@@ -88,11 +88,11 @@ func TestAStoreMovesOverWhenItsVersionAllowsTheJournal(t *testing.T) {
 	}
 }
 
-func TestALargeStoreMovesOverWhenItIsOpened(t *testing.T) {
+func TestMigrateLargeStoreOnOpen(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	kv := openDisk(t, fs)
-	put(t, kv, true, "a", strings.Repeat("x", movedBytesMax))
-	raise(t, kv)
+	put(t, kv, true, "a", strings.Repeat("x", onlineMigrationBytesMax))
+	enableJournal(t, kv)
 	if hasJournal(kv) {
 		t.Fatal("it has moved over while it is in use")
 	}
@@ -103,15 +103,15 @@ func TestALargeStoreMovesOverWhenItIsOpened(t *testing.T) {
 		t.Fatal("it has not moved over")
 	}
 	v := viewOf(t, kv)
-	if value, err := v.Get([]byte("a")); err != nil || len(value) != movedBytesMax {
+	if value, err := v.Get([]byte("a")); err != nil || len(value) != onlineMigrationBytesMax {
 		t.Fatalf("%d bytes, %v", len(value), err)
 	}
 	must(t, v.Close())
 	must(t, kv.Close())
 }
 
-// TestACrashWhileAStoreMovesOverLosesNothing crashes after each operation on the file system.
-func TestACrashWhileAStoreMovesOverLosesNothing(t *testing.T) {
+// A crash before a randomly chosen file system operation of the migration must lose no data.
+func TestMigrateSurvivesCrash(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		fs := vfs.NewCrashableMem()
@@ -123,7 +123,8 @@ func TestACrashWhileAStoreMovesOverLosesNothing(t *testing.T) {
 			want = append(want, key+"="+value)
 		}
 		crashes := make(chan *vfs.MemFS, 1000)
-		unsynced := 100 * rng.IntN(2) // names of files reach a real disk in their order: all or none of them
+		// Keep all unsynced data or none, because a real disk persists directory entries in order.
+		unsynced := 100 * rng.IntN(2)
 		var left atomic.Int64
 		left.Store(rng.Int64N(60))
 		slow := vfsHook{fs, func() {
@@ -131,8 +132,8 @@ func TestACrashWhileAStoreMovesOverLosesNothing(t *testing.T) {
 				crashes <- fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rng})
 			}
 		}}
-		kv.(*movingKV).o.FS = slow
-		raise(t, kv)
+		kv.(*migratingKV).opts.FS = slow
+		enableJournal(t, kv)
 		must(t, kv.Close())
 		close(crashes)
 		for after := range crashes {
@@ -143,7 +144,7 @@ func TestACrashWhileAStoreMovesOverLosesNothing(t *testing.T) {
 	}
 }
 
-// vfsHook calls before each change of a directory.
+// vfsHook calls a hook before each operation that may change or sync a directory.
 type vfsHook struct {
 	vfs.FS
 	before func()
@@ -174,21 +175,22 @@ func (h vfsHook) MkdirAll(dir string, perm os.FileMode) error {
 	return h.FS.MkdirAll(dir, perm)
 }
 
-// TestNoTableIsAheadOfTheJournal flushes what was not synced, and crashes.
-func TestNoTableIsAheadOfTheJournal(t *testing.T) {
+// Flushing an unsynced commit to the index must sync the journal first, so that its value survives
+// a crash.
+func TestIndexFlushSyncsJournalFirst(t *testing.T) {
 	fs := vfs.NewCrashableMem()
-	c := diskCrasher(t, fs)
+	c := crashableDisk(t, fs)
 	put(t, c, true, "a", "1")
 	put(t, c, false, "b", strings.Repeat("x", 5000))
-	must(t, c.KV.(*movingKV).now.(*journaledPebble).index.Flush())
+	must(t, c.KV.(*migratingKV).current.(*journaledPebble).index.Flush())
 	c = c.crash(t)
 	wantDump(t, dumpAll(t, c), "a=1", "b="+strings.Repeat("x", 5000))
 	must(t, c.Close())
 }
 
-func TestADamagedHeadKeepsTheStoreShut(t *testing.T) {
+func TestOpenRejectsCorruptFrameHeader(t *testing.T) {
 	fs := vfs.NewCrashableMem()
-	c := diskCrasher(t, fs)
+	c := crashableDisk(t, fs)
 	for i := range 10 {
 		put(t, c, true, fmt.Sprintf("damage-me-%d", i), "1")
 	}
@@ -198,7 +200,7 @@ func TestADamagedHeadKeepsTheStoreShut(t *testing.T) {
 	f, err := after.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
 	must(t, err)
 	data := make([]byte, 10000)
-	n, _ := f.ReadAt(data, 0) // it ends before
+	n, _ := f.ReadAt(data, 0) // a short read is expected
 	at := strings.Index(string(data[:n]), "damage-me-5")
 	_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
 	must(t, err)

@@ -13,18 +13,21 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Pebble v2.1.7 has no way to return a failed write or fsync of its log. It calls Logger.Fatalf and then
-// returns nil (db.go:882), or panics with a mutex held, or, when it was rotating the log, panics in a way that
-// unlocks an unlocked mutex, which ends the process without a word. So it never hears of such a failure: the
-// goroutine that finds one records it, wakes whoever waits, and stops for good, below or in Fatalf. What
-// Pebble has locked stays locked, nothing more reaches the disk, and nothing is acknowledged.
+// Pebble v2.1.7 cannot return a failed write or fsync of its WAL. It calls Logger.Fatalf and then
+// returns nil (db.go:882), or panics with a mutex held. During WAL rotation the panic unlocks an
+// unlocked mutex, which kills the process without reporting the cause.
+//
+// Such errors are therefore never returned to Pebble. The goroutine that hits one records it, wakes
+// all waiting callers and blocks forever, in the file system wrapper or in Fatalf. Pebble's locks
+// stay held, nothing more reaches the disk, and nothing is acknowledged.
 
-// fail records the first failure, wakes the waiting calls and tells OnFatal. It returns the recorded one.
+// fail records the first failure, wakes waiting callers and calls OnFatal. It returns the first
+// recorded failure.
 func (k *pebbleKV) fail(format string, args ...any) error {
 	err := fmt.Errorf("%w: %w", ErrFailed, fmt.Errorf(format, args...))
 	if k.failure.CompareAndSwap(nil, &err) {
-		close(k.dead)
-		k.unreclaim()
+		close(k.failedCh)
+		k.stopReclaimer()
 		if k.opened.Load() && k.onFatal != nil {
 			k.onFatal(err)
 		}
@@ -39,20 +42,23 @@ func (k *pebbleKV) failed() error {
 	return nil
 }
 
-// stop records a failure and never returns.
-func (k *pebbleKV) stop(format string, args ...any) {
-	_ = k.fail(format, args...) // recorded there; there is nobody here to return it to
+// failAndBlock records a failure and never returns.
+func (k *pebbleKV) failAndBlock(format string, args ...any) {
+	_ = k.fail(format, args...) // fail records the error
 	select {}
 }
 
-// backgroundError ends the flush or compaction that has failed, and with it its goroutine: Pebble would try
-// again at once, for ever. The locks are given back, so that readers can close their views.
+// backgroundError records a failed flush or compaction and exits its goroutine, which Pebble would
+// otherwise retry immediately and forever. Exiting releases its locks, so readers can still close
+// their views.
 func (k *pebbleKV) backgroundError(err error) {
-	_ = k.fail("a background flush or compaction of the key-value database failed: %w", err) // recorded there
+	// Fail records the error.
+	_ = k.fail("a background flush or compaction of the key-value database failed: %w", err)
 	runtime.Goexit()
 }
 
-// call runs f on the store's own goroutine, so that the caller gets away when that one is stopped.
+// call runs f on the store's writer goroutine, so that the caller can return an error if a failure
+// blocks that goroutine forever.
 func (k *pebbleKV) call(f func() error) error {
 	done := make(chan error, 1)
 	run := func() {
@@ -65,13 +71,13 @@ func (k *pebbleKV) call(f func() error) error {
 	}
 	select {
 	case k.work <- run:
-	case <-k.dead:
+	case <-k.failedCh:
 		return k.failed()
 	}
 	select {
 	case err := <-done:
 		return cmp.Or(k.failed(), err)
-	case <-k.dead:
+	case <-k.failedCh:
 		return k.failed()
 	}
 }
@@ -82,26 +88,26 @@ func (k *pebbleKV) run() {
 	}
 }
 
-// Infof is part of pebble.Logger. Its words are not for operators.
+// Infof implements pebble.Logger. It discards the messages, which are not useful to operators.
 func (k *pebbleKV) Infof(string, ...any) {}
 
-// Errorf is part of pebble.Logger.
+// Errorf implements pebble.Logger.
 func (k *pebbleKV) Errorf(format string, args ...any) {
 	if k.logf != nil {
 		k.logf(format, args...)
 	}
 }
 
-// Fatalf is part of pebble.Logger. Pebble counts on it not to return.
-func (k *pebbleKV) Fatalf(format string, args ...any) { k.stop(format, args...) }
+// Fatalf implements pebble.Logger. Pebble relies on it never returning.
+func (k *pebbleKV) Fatalf(format string, args ...any) { k.failAndBlock(format, args...) }
 
-// openError gives the refusals that a caller wants to tell apart their names. Pebble has no errors for them;
-// tests prove that these texts are still the right ones.
+// openError maps an error from opening Pebble to ErrLocked, ErrForeign or ErrDamaged. Pebble has no
+// sentinel errors for the first two, so it matches message text, which the tests verify.
 func openError(err error) error {
 	var path *fs.PathError
 	held := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) || strings.Contains(err.Error(), "lock held by current process")
 	switch {
-	case held && !errors.As(err, &path): // a PathError is a LOCK file that cannot be created
+	case held && !errors.As(err, &path): // a PathError means that LOCK cannot be created
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case strings.Contains(err.Error(), "comparer name from"):
 		return fmt.Errorf("%w: %w", ErrForeign, err)
@@ -111,8 +117,9 @@ func openError(err error) error {
 	return err
 }
 
-// damagedTable returns which file of Pebble's an error says is damaged; "" = none.
-func damagedTable(err error) string {
+// corruptPebbleFile returns the Pebble file that err reports as corrupt, or "" if err is not a
+// corruption error.
+func corruptPebbleFile(err error) string {
 	if !pebble.IsCorruptionError(err) {
 		return ""
 	}

@@ -8,26 +8,27 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// logFS is the filesystem as Pebble sees it. The files of the log, and directories, do not return failures of writing: they
-// stop the goroutine. They note how much of the log is synced, for the commits that follow.
-type logFS struct {
+// guardedFS wraps the file system that Pebble uses. A write error on a WAL file or a directory
+// blocks the goroutine forever instead of being returned (see pebble_fail.go). WAL files also
+// record how far they are synced, for the syncNote of later commits.
+type guardedFS struct {
 	vfs.FS
 	kv *pebbleKV
 }
 
-func (f *logFS) Unwrap() vfs.FS { return f.FS }
+func (f *guardedFS) Unwrap() vfs.FS { return f.FS }
 
-func (f *logFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (f *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := f.FS.Create(name, category)
 	return f.wrap(name, file, err)
 }
 
-func (f *logFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (f *guardedFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := f.FS.ReuseForWrite(oldname, newname, category)
 	return f.wrap(newname, file, err)
 }
 
-func (f *logFS) OpenDir(name string) (vfs.File, error) {
+func (f *guardedFS) OpenDir(name string) (vfs.File, error) {
 	file, err := f.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
@@ -35,37 +36,39 @@ func (f *logFS) OpenDir(name string) (vfs.File, error) {
 	return &guardedFile{File: file, kv: f.kv, name: name}, nil
 }
 
-func (f *logFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
-	log, ok := logNumber(path.Base(name))
+func (f *guardedFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
+	log, ok := parseWALNumber(path.Base(name))
 	switch {
 	case !ok && err != nil:
 		return file, err
-	case !ok && f.kv.barrier != nil && strings.HasPrefix(path.Base(name), "MANIFEST-"):
+	case !ok && f.kv.syncJournal != nil && strings.HasPrefix(path.Base(name), "MANIFEST-"):
 		return &manifestFile{File: file, kv: f.kv}, nil
 	case !ok:
 		return &tableFile{File: file, kv: f.kv}, nil
 	}
 	if err != nil {
-		f.kv.stop("create write-ahead log file %s: %w", name, err)
+		f.kv.failAndBlock("create write-ahead log file %s: %w", name, err)
 	}
-	return &guardedFile{File: file, kv: f.kv, name: name, log: log, isLog: true}, nil
+	return &guardedFile{File: file, kv: f.kv, name: name, walNumber: log, isWAL: true}, nil
 }
 
-// manifestFile is what makes the tables of an Index take effect.
+// manifestFile wraps the MANIFEST of an Index. A write to it makes new tables take effect, so it
+// syncs the journal first.
 type manifestFile struct {
 	vfs.File
 	kv *pebbleKV
 }
 
 func (f *manifestFile) Write(p []byte) (int, error) {
-	if err := f.kv.barrier(); err != nil {
-		f.kv.stop("cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
+	if err := f.kv.syncJournal(); err != nil {
+		f.kv.failAndBlock("cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
 	}
 	f.kv.counters.Written.Add(uint64(len(p)))
 	return f.File.Write(p)
 }
 
-// tableFile is any other file: of flushes and compactions, which write in pieces and sync each.
+// tableFile wraps all other files, mainly the output of flushes and compactions. These are synced
+// incrementally, and each sync counts as progress.
 type tableFile struct {
 	vfs.File
 	kv *pebbleKV
@@ -94,19 +97,20 @@ func (f *tableFile) SyncData() error {
 	return err
 }
 
-// guardedFile is a directory, or a log file, which Pebble writes in order, from one goroutine at a time.
+// guardedFile wraps a directory or a WAL file. Pebble writes a WAL file sequentially, from one
+// goroutine at a time.
 type guardedFile struct {
 	vfs.File
-	kv      *pebbleKV
-	name    string
-	log     uint32
-	isLog   bool
-	written uint64
+	kv        *pebbleKV
+	name      string
+	walNumber uint32
+	isWAL     bool
+	written   uint64
 }
 
-func (f *guardedFile) check(what string, err error) error {
+func (f *guardedFile) blockOnError(what string, err error) error {
 	if err != nil {
-		f.kv.stop("%s %s: %w", what, f.name, err)
+		f.kv.failAndBlock("%s %s: %w", what, f.name, err)
 	}
 	return nil
 }
@@ -115,25 +119,25 @@ func (f *guardedFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.written += uint64(n)
 	f.kv.counters.Written.Add(uint64(n))
-	return n, f.check("write", err)
+	return n, f.blockOnError("write", err)
 }
 
 func (f *guardedFile) SyncTo(length int64) (bool, error) {
 	full, err := f.File.SyncTo(length)
-	return full, f.check("sync", err)
+	return full, f.blockOnError("sync", err)
 }
 
-func (f *guardedFile) Sync() error     { return f.synced(time.Now(), f.File.Sync) }
-func (f *guardedFile) SyncData() error { return f.synced(time.Now(), f.File.SyncData) }
-func (f *guardedFile) Close() error    { return f.check("close", f.File.Close()) }
+func (f *guardedFile) Sync() error     { return f.syncAndRecord(time.Now(), f.File.Sync) }
+func (f *guardedFile) SyncData() error { return f.syncAndRecord(time.Now(), f.File.SyncData) }
+func (f *guardedFile) Close() error    { return f.blockOnError("close", f.File.Close()) }
 
-func (f *guardedFile) synced(began time.Time, sync func() error) error {
+func (f *guardedFile) syncAndRecord(began time.Time, sync func() error) error {
 	err := sync()
-	if f.isLog {
+	if f.isWAL {
 		f.kv.counters.Fsync.Observe(time.Since(began).Nanoseconds())
 	}
-	if err == nil && f.isLog {
-		f.kv.note.Store(&syncNote{Log: f.log, Synced: f.written})
+	if err == nil && f.isWAL {
+		f.kv.lastSyncNote.Store(&syncNote{Log: f.walNumber, Synced: f.written})
 	}
-	return f.check("fsync", err)
+	return f.blockOnError("fsync", err)
 }

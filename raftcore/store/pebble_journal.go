@@ -10,15 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// segmentFS is the directory of a journal on a real disk, or on one that Pebble's tests have.
+// segmentFS implements journal.FS on a directory of a vfs.FS, either real or in memory.
 type segmentFS struct {
 	vfs.FS
-	dir      string
-	counters *Counters
-	stage    []byte // for cold values, of the goroutine that appends
+	dir       string
+	counters  *Counters
+	directBuf []byte // buffer for direct I/O of cold values; owned by the appending goroutine
 }
 
-// makeDurable creates the directory, so that it is there after a power loss.
+// makeDurable creates the directory and fsyncs its parent, so that it survives a power loss.
 func (f *segmentFS) makeDurable() error {
 	if err := f.MkdirAll(f.dir, 0o700); err != nil {
 		return err
@@ -34,8 +34,8 @@ func syncDir(in vfs.FS, name string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// begun says whether there is a segment.
-func (f *segmentFS) begun() (bool, error) {
+// hasSegments reports whether the journal directory exists and is not empty.
+func (f *segmentFS) hasSegments() (bool, error) {
 	names, err := f.FS.List(f.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -43,7 +43,7 @@ func (f *segmentFS) begun() (bool, error) {
 	return len(names) > 0, err
 }
 
-// Open is part of journal.FS.
+// Open implements journal.FS.
 func (f *segmentFS) Open(name string) (journal.File, error) {
 	path := f.PathJoin(f.dir, name)
 	file, err := f.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
@@ -53,7 +53,7 @@ func (f *segmentFS) Open(name string) (journal.File, error) {
 	return &segmentFile{file, f, path}, nil
 }
 
-// List is part of journal.FS.
+// List implements journal.FS.
 func (f *segmentFS) List() (map[string]int64, error) {
 	names, err := f.FS.List(f.dir)
 	if err != nil {
@@ -70,22 +70,22 @@ func (f *segmentFS) List() (map[string]int64, error) {
 	return list, nil
 }
 
-// Remove is part of journal.FS.
+// Remove implements journal.FS.
 func (f *segmentFS) Remove(name string) error { return f.FS.Remove(f.PathJoin(f.dir, name)) }
 
-// SyncDir is part of journal.FS.
+// SyncDir implements journal.FS.
 func (f *segmentFS) SyncDir() error { return syncDir(f.FS, f.dir) }
 
-// segmentFile counts, and measures syncs.
+// segmentFile implements journal.File, and records the bytes written and the fsync latency.
 type segmentFile struct {
 	vfs.File
-	in   *segmentFS
+	fs   *segmentFS
 	path string
 }
 
-// WriteParts is part of journal.File.
+// WriteParts implements journal.File.
 func (f *segmentFile) WriteParts(parts [][]byte, at int64) error {
-	f.in.counters.Written.Add(uint64(partsBytes(parts)))
+	f.fs.counters.Written.Add(uint64(partsBytes(parts)))
 	return writeParts(f.File, parts, at)
 }
 
@@ -96,11 +96,11 @@ func partsBytes(parts [][]byte) (sum int64) {
 	return sum
 }
 
-// Sync is part of journal.File.
+// Sync implements journal.File.
 func (f *segmentFile) Sync() error {
 	began := time.Now()
 	err := f.SyncData()
-	f.in.counters.Fsync.Observe(time.Since(began).Nanoseconds())
+	f.fs.counters.Fsync.Observe(time.Since(began).Nanoseconds())
 	return err
 }
 

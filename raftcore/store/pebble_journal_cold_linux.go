@@ -8,8 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WriteCold is part of journal.ColdWriter. The whole pages of cold go to the disk directly; what shares a page with its neighbours goes
-// through the cache, as those do. Sync is needed as ever, for the disk's own cache and the file's length.
+// WriteCold implements journal.ColdWriter. Whole pages of cold are written with direct I/O. Partial
+// pages, which are shared with adjacent data, go through the page cache. Sync is still required, to
+// flush the disk's cache and persist the file size.
 func (f *segmentFile) WriteCold(warm, cold [][]byte, at int64) error {
 	from := at + partsBytes(warm)
 	if err := f.WriteParts(warm, at); err != nil {
@@ -19,12 +20,13 @@ func (f *segmentFile) WriteCold(warm, cold [][]byte, at int64) error {
 	if !ok {
 		return f.WriteParts(cold, from)
 	}
-	f.in.counters.Written.Add(uint64(partsBytes(cold)))
+	f.fs.counters.Written.Add(uint64(partsBytes(cold)))
 	return errors.Join(f.writePages(direct, cold, from), direct.Close())
 }
 
-// openDirect opens the file once more, past the cache. ext4 and XFS keep both ways to a file coherent. Elsewhere, and when
-// descriptors are short, the cache does as well.
+// openDirect opens the file again with O_DIRECT. It does so only on ext4 and XFS, which keep direct
+// and buffered I/O coherent. On other file systems, or if the open fails, it returns false and the
+// caller uses buffered writes.
 func (f *segmentFile) openDirect() (*os.File, bool) {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(int(f.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC || int64(fs.Bsize) > pageBytes {
@@ -37,7 +39,7 @@ func (f *segmentFile) openDirect() (*os.File, bool) {
 var pageBytes = int64(os.Getpagesize())
 
 func (f *segmentFile) writePages(direct *os.File, parts [][]byte, at int64) error {
-	stage, err := f.in.mappedStage()
+	stage, err := f.fs.directBuffer()
 	for end := at + partsBytes(parts); at < end && err == nil; {
 		n, whole := nextPiece(at, end)
 		parts = gatherParts(stage[:n], parts)
@@ -51,15 +53,16 @@ func (f *segmentFile) writePages(direct *os.File, parts [][]byte, at int64) erro
 	return err
 }
 
-// nextPiece returns how much of a range is written next: whole pages, or a part of one.
+// nextPiece returns the length of the next write in [at, end), and whether it consists of whole
+// pages rather than part of one page.
 func nextPiece(at, end int64) (bytes int64, whole bool) {
 	if at%pageBytes != 0 || end-at < pageBytes {
 		return min(pageBytes-at%pageBytes, end-at), false
 	}
-	return min(end-end%pageBytes-at, stageBytes), true
+	return min(end-end%pageBytes-at, directBufferBytes), true
 }
 
-// gatherParts fills b from the front of parts, and returns the rest.
+// gatherParts fills b from the front of parts, and returns the remaining parts.
 func gatherParts(b []byte, parts [][]byte) [][]byte {
 	for len(b) > 0 {
 		n := copy(b, parts[0])
@@ -70,19 +73,22 @@ func gatherParts(b []byte, parts [][]byte) [][]byte {
 	return parts
 }
 
-const stageBytes = 8 << 20
+const directBufferBytes = 8 << 20
 
-// mappedStage returns memory that a disk can read from: it begins with a page. It lives as long as f.
-func (f *segmentFS) mappedStage() ([]byte, error) {
-	if f.stage != nil {
-		return f.stage, nil
+// directBuffer returns a page-aligned buffer for direct I/O. It is unmapped when f is garbage
+// collected.
+func (f *segmentFS) directBuffer() ([]byte, error) {
+	if f.directBuf != nil {
+		return f.directBuf, nil
 	}
-	b, err := unix.Mmap(-1, 0, stageBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	b, err := unix.Mmap(-1, 0, directBufferBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // a wish: the disk gets a few large pieces instead of one for each page
-	f.stage = b
-	runtime.AddCleanup(f, func(b []byte) { _ = unix.Munmap(b) }, b) // which fails only for what is not mapped
+	// Best effort: with huge pages the disk gets a few large transfers instead of one per page.
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
+	f.directBuf = b
+	// Munmap fails only for memory that is not mapped.
+	runtime.AddCleanup(f, func(b []byte) { _ = unix.Munmap(b) }, b)
 	return b, nil
 }

@@ -9,18 +9,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func TestColdWritesReadBackBesideThoseThroughTheCache(t *testing.T) {
+func TestWriteColdMixesWithBufferedWrites(t *testing.T) {
 	for name, fs := range map[string]vfs.FS{"disk": vfs.Default, "memory": vfs.NewMem()} {
 		t.Run(name, func(t *testing.T) {
 			f, page := openSegment(t, fs), os.Getpagesize()
 			noise, at := rand.NewChaCha8([32]byte{}), int64(0)
-			for _, size := range [][2]int{{0, page}, {page, 2 * page}, {1, 5}, {0, page - 6}, {7, page}, {100, 3*page + 1}, {33, stageBytes + 3*page}} {
+			for _, size := range [][2]int{{0, page}, {page, 2 * page}, {1, 5}, {0, page - 6}, {7, page}, {100, 3*page + 1}, {33, directBufferBytes + 3*page}} {
 				want, warm := make([]byte, size[0]+size[1]), size[0]
 				_, err := noise.Read(want)
 				must(t, err)
-				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at)) // the cache has zeros there, as behind a small frame
+				// Fill the page cache with zeros first, as the journal does after a small frame.
+				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
 				must(t, f.WriteCold([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
-				defer wantAt(t, f, at, want) // its neighbours leave it alone
+				defer wantAt(t, f, at, want) // checked last: later writes must not change it
 				at += int64(len(want))
 			}
 			must(t, f.Sync())

@@ -5,12 +5,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// partsMax is the kernel's limit (UIO_MAXIOV).
+// partsMax is the kernel's limit on the number of buffers in one pwritev call (UIO_MAXIOV).
 const partsMax = 1024
 
-// writeParts lets the kernel copy the parts from where they are.
+// writeParts writes parts with pwritev, which avoids copying them into one buffer first.
 func writeParts(f vfs.File, parts [][]byte, at int64) error {
-	if f.Fd() == vfs.InvalidFd { // in memory
+	if f.Fd() == vfs.InvalidFd { // an in-memory file
 		return writeEach(f, parts, at)
 	}
 	for len(parts) > 0 {
@@ -33,9 +33,9 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	return nil
 }
 
-// DropCache is part of journal.CacheDropper.
+// DropCache implements journal.CacheDropper.
 func (f *segmentFile) DropCache() error {
-	if f.Fd() == vfs.InvalidFd { // in memory
+	if f.Fd() == vfs.InvalidFd { // an in-memory file
 		return nil
 	}
 	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)

@@ -7,56 +7,70 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// PebbleOptions says where a Pebble store is and whom it tells of its end.
+// PebbleOptions configure an on-disk store.
 type PebbleOptions struct {
 	// Dir is the store's directory. It is created if it is missing, and must hold nothing else.
 	Dir string
 	// FS is the filesystem; nil means the operating system's.
 	FS vfs.FS
-	// OnFatal is called once, with the first failure of a write, an fsync or a background job, on whatever
-	// goroutine found it, perhaps with locks of the store held. It must end the node: nothing is durable from
-	// then on. It must not call the store. When it returns, the store stays failed. nil means that only the
-	// errors of Commit tell.
+	// OnFatal is called once, with the first failure of a write, an fsync or a background job. It
+	// runs on the goroutine that hit the failure, possibly with store locks held, so it must not
+	// call the store. It must stop the node, because no later write is durable. The store stays
+	// failed after it returns. If OnFatal is nil, the failure is reported only through returned
+	// errors.
 	OnFatal func(error)
-	// CacheBytes bounds the block cache. 0 means 64 MiB. More helps readers of old records.
+	// CacheBytes is the size of the block cache; 0 means 64 MiB. A larger cache speeds up reads of
+	// old records.
 	CacheBytes int64
-	// MemtableBytes is how much is written before it is flushed; up to four of them are in memory. 0 means 64 MiB. More
-	// writes larger files less often. It must be four times what is written at once, or flushes come early.
+	// MemtableBytes is the size of a memtable, of which up to four are in memory; 0 means 64 MiB.
+	// Larger memtables produce fewer and larger files. It must be at least four times the size of a
+	// commit, or flushes happen early.
 	MemtableBytes int
-	// Logf receives the errors that Pebble reports, and a notice when the journal was not closed cleanly. It may be nil.
+	// Logf receives the errors that Pebble reports, and a notice when the journal was not closed
+	// cleanly. It may be nil.
 	Logf func(format string, args ...any)
-	// Counters counts; nil means a set that nobody reads.
+	// Counters receives the store's metrics. It may be nil.
 	Counters *Counters
 
-	// JournalDir is where Open puts the journal, beside Dir. It is created.
+	// JournalDir is the directory, next to Dir, in which Open keeps the journal. It is created if
+	// it is missing.
 	JournalDir string
-	// SegmentBytes is how long the journal's files get; 0 means 64 MiB. Space comes back in such pieces.
+	// SegmentBytes is the size at which a new journal segment is started; 0 means 64 MiB. Disk
+	// space is reclaimed one segment at a time.
 	SegmentBytes int64
 
-	reclaimDelay time.Duration // 0 means 20 s
-	// barrier makes the store an Index, without a log of its own: it is called before anything that was committed becomes durable.
-	barrier func() error
-	still   bool // nothing is tidied up: it is only looked at
+	reclaimDelay time.Duration // delay before a deleted range is compacted; 0 means 20 s
+	// syncJournal, if set, makes the store an Index with no WAL. It is called before any commit
+	// becomes durable in Pebble.
+	syncJournal   func() error
+	noCompactions bool // disables automatic compactions, for read-only inspection
 }
 
 const (
-	memtableBytes         = 64 << 20
-	blockCacheBytes       = 64 << 20
-	separatedValueBytes   = 512  // values from this size on live in blob files: compaction does not move them
-	batchRetainedShare    = 2    // of a memtable: a batch buffer up to this size is used again, since growing one copies it over and over
-	memtablesMax          = 4    // then writes wait for a flush
-	l0SublevelsStop       = 1000 // then writes wait for compaction; far off, since blobs keep tables small
+	memtableBytes   = 64 << 20
+	blockCacheBytes = 64 << 20
+	// Values of this size or more go to blob files, which compaction does not rewrite.
+	separatedValueBytes = 512
+	// A batch buffer of up to 1/batchRetainedDivisor of a memtable is reused, because growing a new
+	// one copies it repeatedly.
+	batchRetainedDivisor = 2
+	memtablesMax         = 4 // writes stall for a flush at this count
+	// Writes stall for compaction at this count. It is high because blob files keep the tables
+	// small.
+	l0SublevelsStop       = 1000
 	blobReferenceDepthMax = 10
 	blobGarbageRatio      = 0.20
 	compactionsMax        = 2
-	indexMemtableShare    = 4 // of a memtable, when large values are elsewhere
+	indexMemtableDivisor  = 4 // an Index holds no large values, so its memtables are smaller
 	indexMemtableBytesMin = 2 << 20
 	blobRewriteAge        = 5 * time.Minute
-	deleteRangeFlushDelay = 10 * time.Second // so that tables that are deleted whole go on an idle store
+	// Flush range deletions after this delay, so that an idle store drops fully deleted tables too.
+	deleteRangeFlushDelay = 10 * time.Second
 )
 
-// comparer is Pebble's own order of bytes under a name of ours. The name is in each manifest: Pebble refuses
-// a directory with another one, and other programs refuse ours, before anything is changed.
+// comparer is Pebble's default bytewise order under a multiraftd name. The name is stored in the
+// manifest, so Pebble rejects another program's directory, and other programs reject this one,
+// before anything is modified.
 var comparer = func() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Name = "multiraftd.bytes.1"
@@ -81,12 +95,13 @@ func (o *PebbleOptions) setDefaults() {
 	}
 }
 
-// pebbleOptions is rule 7. The format is explicit, and not "the newest": unset it would be the oldest, with
-// value separation silently off and a damaged last WAL that reads as its end; the newest would change under
-// an update of Pebble, and an older multiraftd could not go back.
+// pebbleOptions returns the options for opening Pebble. The format version is pinned. The default
+// is the oldest format, which silently disables value separation and treats corruption in the last
+// WAL file as its end. The newest format would change with a Pebble upgrade and prevent a downgrade
+// of multiraftd.
 func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 	opts := &pebble.Options{
-		FS:                          &logFS{o.FS, k},
+		FS:                          &guardedFS{o.FS, k},
 		Comparer:                    comparer,
 		FormatMajorVersion:          pebble.FormatValueSeparation,
 		CacheSize:                   o.CacheBytes,
@@ -99,14 +114,15 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 		EventListener: &pebble.EventListener{
 			BackgroundError: k.backgroundError,
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
-				_ = k.fail("%w: %s: %v", ErrDamaged, info.Path, info.Details) // with %s the info has a stack
+				// Formatting info itself with %s would include a stack trace.
+				_ = k.fail("%w: %s: %v", ErrDamaged, info.Path, info.Details)
 			},
 			WriteStallBegin: func(pebble.WriteStallBeginInfo) { k.counters.WriteStalls.Add(1) },
 		},
 	}
-	opts.DisableAutomaticCompactions = o.still
-	if k.barrier != nil {
-		opts.DisableWAL, opts.MemTableSize = true, max(opts.MemTableSize/indexMemtableShare, indexMemtableBytesMin)
+	opts.DisableAutomaticCompactions = o.noCompactions
+	if k.syncJournal != nil {
+		opts.DisableWAL, opts.MemTableSize = true, max(opts.MemTableSize/indexMemtableDivisor, indexMemtableBytesMin)
 	}
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{

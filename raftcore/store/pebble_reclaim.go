@@ -8,36 +8,40 @@ import (
 	"time"
 )
 
-// Pebble deletes what a range deletion covers when it compacts the tables that hold it. Tables that a deletion
-// covers whole go soon; those with keys of several groups, as a flush makes them when many groups write, stay until
-// something else makes Pebble compact them, on an idle store for ever (seen: 48 groups truncated to a tenth, and
-// 280 of 280 MiB still there after seven minutes; 0.3 s of compaction gave back 250). So ranges that were deleted
-// are compacted, a while later and not many at a time: that moves keys and references, hardly any values.
+// Pebble frees the data under a range deletion only when it compacts the tables that hold it. Fully
+// covered tables are dropped soon. But when many groups write, a flush produces tables with keys of
+// several groups, and an idle store never compacts those. In one measurement, 48 groups were
+// truncated to a tenth and all 280 MiB remained after seven minutes; 0.3 s of compaction freed 250
+// MiB.
+//
+// The reclaimer therefore compacts deleted ranges explicitly, after a delay and a few at a time.
+// This rewrites keys and blob references, but hardly any values.
 
 const (
 	reclaimDelayDefault = 20 * time.Second
-	reclaimRangesMax    = 64   // compacted in one go
-	reclaimPendingMax   = 4096 // the rest is left to Pebble
+	reclaimRangesMax    = 64   // ranges compacted per round
+	reclaimPendingMax   = 4096 // further ranges are left to Pebble's own compactions
 )
 
-// keyRange is [lo, hi).
+// keyRange is the half-open key range [lo, hi).
 type keyRange struct{ lo, hi []byte }
 
-// reclaimer remembers deleted ranges and compacts them. It decides nothing about data.
+// reclaimer tracks deleted ranges and compacts them to free disk space. It never changes the
+// logical contents of the store.
 type reclaimer struct {
 	delay time.Duration
-	wake  chan struct{} // holds one
+	wake  chan struct{} // capacity 1; signals that ranges are pending
 
 	mu      sync.Mutex
-	pending []keyRange // by first mention; neighbours are one
+	pending []keyRange // oldest first; adjacent and overlapping ranges are merged
 }
 
 func newReclaimer(delay time.Duration) *reclaimer {
 	return &reclaimer{delay: delay, wake: make(chan struct{}, 1)}
 }
 
-// note remembers the deletions of a batch.
-func (r *reclaimer) note(b *Batch) {
+// trackDeletes queues the ranges that b deletes.
+func (r *reclaimer) trackDeletes(b *Batch) {
 	noted := false
 	for _, op := range b.Ops() {
 		if op.Kind == DeleteRange && bytes.Compare(op.Key, op.Value) < 0 {
@@ -54,7 +58,7 @@ func (r *reclaimer) note(b *Batch) {
 	}
 }
 
-// add joins a range with one that it touches, or remembers it on its own.
+// add merges k into a pending range that it overlaps or adjoins, or else queues it separately.
 func (r *reclaimer) add(k keyRange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,7 +78,7 @@ func (r *reclaimer) add(k keyRange) {
 	}
 }
 
-// take returns the ranges of one go.
+// take removes and returns the pending ranges for one round of compaction.
 func (r *reclaimer) take() []keyRange {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +88,8 @@ func (r *reclaimer) take() []keyRange {
 	return taken
 }
 
-// run compacts what was deleted until ctx ends. A failure of a compaction ends the store by itself.
+// run compacts deleted ranges until ctx is canceled or compact fails. compact is responsible for
+// reporting its failure.
 func (r *reclaimer) run(ctx context.Context, compact func(context.Context, keyRange) error) {
 	for {
 		select {

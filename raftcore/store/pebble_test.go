@@ -18,7 +18,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// faultFS fails the operations that fault chooses, once it is armed.
+// faultFS returns a file system that, once arm is called, fails the operations for which fault
+// returns true.
 func faultFS(inner vfs.FS, fault func(op errorfs.Op) bool) (fs vfs.FS, arm func()) {
 	armed := new(atomic.Bool)
 	return errorfs.Wrap(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -31,27 +32,28 @@ func faultFS(inner vfs.FS, fault func(op errorfs.Op) bool) (fs vfs.FS, arm func(
 
 func isWAL(op errorfs.Op) bool { return strings.HasSuffix(op.Path, ".log") }
 
-// failures records what OnFatal was told.
-type failures struct {
-	mu   sync.Mutex
-	errs []error
-	told chan struct{}
+// fatalRecorder records the errors passed to OnFatal.
+type fatalRecorder struct {
+	mu     sync.Mutex
+	errs   []error
+	called chan struct{}
 }
 
-func newFailures() *failures { return &failures{told: make(chan struct{})} }
+func newFatalRecorder() *fatalRecorder { return &fatalRecorder{called: make(chan struct{})} }
 
-func (f *failures) onFatal(err error) {
+func (f *fatalRecorder) onFatal(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.errs = append(f.errs, err); len(f.errs) == 1 {
-		close(f.told)
+		close(f.called)
 	}
 }
 
-// wantDead proves that kv has told once, and that nothing is durable any more.
-func (f *failures) wantDead(t *testing.T, kv KV) {
+// wantFailed checks that OnFatal was called exactly once and that all operations on kv return
+// ErrFailed.
+func (f *fatalRecorder) wantFailed(t *testing.T, kv KV) {
 	t.Helper()
-	<-f.told
+	<-f.called
 	for range 2 {
 		if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) {
 			t.Fatalf("a commit after the failure: %v", err)
@@ -70,16 +72,16 @@ func (f *failures) wantDead(t *testing.T, kv KV) {
 	}
 }
 
-func openFaulty(t *testing.T, fs vfs.FS) (KV, *failures) {
+func openFaulty(t *testing.T, fs vfs.FS) (KV, *fatalRecorder) {
 	t.Helper()
-	f := newFailures()
+	f := newFatalRecorder()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal})
 	must(t, err)
 	put(t, kv, true, "a", "1")
 	return kv, f
 }
 
-func TestACommitWhoseFsyncFailsReturnsAnErrorAndNothingCommitsAfterwards(t *testing.T) {
+func TestWALFsyncErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool {
 		return isWAL(op) && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
 	})
@@ -90,15 +92,16 @@ func TestACommitWhoseFsyncFailsReturnsAnErrorAndNothingCommitsAfterwards(t *test
 	if err := kv.Commit(b, true); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "injected") {
 		t.Fatalf("got %v, want a failure that names its cause", err)
 	}
-	f.wantDead(t, kv)
+	f.wantFailed(t, kv)
 }
 
-func TestAFailedWriteToTheLogFailsACommitThatFollowsEvenUnsynced(t *testing.T) {
+func TestWALWriteErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool { return isWAL(op) && op.Kind == errorfs.OpFileWrite })
 	kv, f := openFaulty(t, fs)
 	arm()
 	b := new(Batch)
-	b.Set([]byte("b"), make([]byte, 1<<20)) // each rotates the log, while the memtable is still small
+	// Each commit rotates the WAL while the memtable is still small.
+	b.Set([]byte("b"), make([]byte, 1<<20))
 	var err error
 	for range 100 {
 		if err = kv.Commit(b, false); err != nil {
@@ -111,20 +114,20 @@ func TestAFailedWriteToTheLogFailsACommitThatFollowsEvenUnsynced(t *testing.T) {
 	if !errors.Is(err, ErrFailed) {
 		t.Fatalf("got %v, want ErrFailed", err)
 	}
-	f.wantDead(t, kv)
+	f.wantFailed(t, kv)
 }
 
-func TestAFailedFlushEndsTheStore(t *testing.T) {
+func TestFlushErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool { return op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") })
 	kv, f := openFaulty(t, fs)
 	arm()
 	if _, err := kv.(*pebbleKV).db.AsyncFlush(); err != nil {
 		t.Fatal(err)
 	}
-	f.wantDead(t, kv)
+	f.wantFailed(t, kv)
 }
 
-func TestAFailureWhileOpeningIsReturned(t *testing.T) {
+func TestOpenReturnsManifestSyncError(t *testing.T) {
 	inner := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: inner})
 	must(t, err)
@@ -138,7 +141,7 @@ func TestAFailureWhileOpeningIsReturned(t *testing.T) {
 	}
 }
 
-func TestLargeValuesGoToBlobFilesAndSmallOnesDoNot(t *testing.T) {
+func TestOnlyLargeValuesGoToBlobFiles(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
@@ -174,9 +177,10 @@ func countBlobs(t *testing.T, fs vfs.FS) (n int) {
 	return n
 }
 
-// TestABitFlippedInTheLogBeforeALaterSyncFailsOpen runs over sizes for which Pebble alone finds the damage, or
-// does not: within a block of its log, far into it, and over the end of one.
-func TestABitFlippedInTheLogBeforeALaterSyncFailsOpen(t *testing.T) {
+// Corruption of synced WAL data must fail OpenPebble. The record sizes include cases that Pebble
+// detects and cases that it misses: within one WAL block, many blocks in, and across a block
+// boundary.
+func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 	for _, size := range []int{0, 1000, 33 << 10, 100 << 10} {
 		for _, damaged := range []int{0, 15, 28} {
 			fs := vfs.NewCrashableMem()
@@ -201,21 +205,23 @@ func TestABitFlippedInTheLogBeforeALaterSyncFailsOpen(t *testing.T) {
 	}
 }
 
-// TestATornTailIsCut flips a bit that nothing synced comes after: nobody was told that the record is stored.
-func TestATornTailIsCut(t *testing.T) {
+// Corruption after the last synced commit is a torn tail. Those records were never acknowledged, so
+// they are discarded.
+func TestOpenDiscardsTornWALTail(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
 	put(t, kv, true, "a", "1")
 	put(t, kv, false, "b", "damage-me")
 	put(t, kv, false, "c", "3")
-	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync)) // it is on the disk, but no commit has noted that
+	// Sync the WAL without a later commit that would record the sync.
+	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync))
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
 	if n := flipBit(t, after, "damage-me"); n != 1 {
 		t.Fatalf("the record is in %d log files", n)
 	}
-	for range 2 { // also when the cut log is still there
+	for range 2 { // the second round may still find the torn WAL file
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 		must(t, err)
 		wantDump(t, dumpAll(t, kv), "a=1")
@@ -225,8 +231,8 @@ func TestATornTailIsCut(t *testing.T) {
 	}
 }
 
-// TestABatchTooLargeForAMemtableIsStored: Pebble keeps one of more than half of it as a table of its own.
-func TestABatchTooLargeForAMemtableIsStored(t *testing.T) {
+// Pebble handles a batch larger than half a memtable separately, as a table of its own.
+func TestPebbleStoresOversizedBatch(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
@@ -244,7 +250,8 @@ func TestABatchTooLargeForAMemtableIsStored(t *testing.T) {
 	must(t, kv.Close())
 }
 
-// flipBit changes one bit of each log file where needle starts, and returns in how many it was found.
+// flipBit flips a bit at the first occurrence of needle in each WAL file, and returns the number of
+// files changed.
 func flipBit(t *testing.T, fs *vfs.MemFS, needle string) (n int) {
 	names, err := fs.List("store")
 	must(t, err)
@@ -266,9 +273,9 @@ func flipBit(t *testing.T, fs *vfs.MemFS, needle string) (n int) {
 	return n
 }
 
-// TestACrashKeepsAPrefix runs over what a real disk may keep of unsynced pages: nothing, all, or some. Blocks
-// that survive out of order leave a torn tail, which recovery cuts.
-func TestACrashKeepsAPrefix(t *testing.T) {
+// A crash may preserve none, some or all of the unsynced pages. Pages that survive out of order
+// leave a torn tail, which recovery discards, so a prefix of the commits remains.
+func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 	for seed := range uint64(40) {
 		fs := vfs.NewCrashableMem()
 		kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
@@ -296,7 +303,7 @@ func TestACrashKeepsAPrefix(t *testing.T) {
 	}
 }
 
-func TestADirectoryInUseIsRefused(t *testing.T) {
+func TestOpenRejectsLockedDirectory(t *testing.T) {
 	for name, o := range map[string]PebbleOptions{
 		"disk": {Dir: t.TempDir() + "/store"},
 		"mem":  {Dir: "store", FS: vfs.NewMem()},
@@ -317,9 +324,9 @@ func TestADirectoryInUseIsRefused(t *testing.T) {
 	}
 }
 
-func TestAForeignPebbleDirectoryIsRefusedAndNotChanged(t *testing.T) {
+func TestOpenRejectsForeignDirectory(t *testing.T) {
 	fs := vfs.NewMem()
-	db, err := pebble.Open("store", &pebble.Options{FS: fs, Logger: quiet{}})
+	db, err := pebble.Open("store", &pebble.Options{FS: fs, Logger: silentLogger{}})
 	must(t, err)
 	must(t, db.Set([]byte("theirs"), []byte("1"), pebble.Sync))
 	must(t, db.Close())
@@ -335,20 +342,20 @@ func TestAForeignPebbleDirectoryIsRefusedAndNotChanged(t *testing.T) {
 	if !slices.Equal(before, after) {
 		t.Fatalf("files were %v, are %v", before, after)
 	}
-	db, err = pebble.Open("store", &pebble.Options{FS: fs, Logger: quiet{}})
+	db, err = pebble.Open("store", &pebble.Options{FS: fs, Logger: silentLogger{}})
 	must(t, err)
 	must(t, db.Close())
 }
 
-// quiet is the logger of somebody else's Pebble.
-type quiet struct{}
+// silentLogger discards the log output of a Pebble database that a test opens directly.
+type silentLogger struct{}
 
-func (quiet) Infof(string, ...any)      {}
-func (quiet) Errorf(string, ...any)     {}
-func (quiet) Fatalf(f string, a ...any) { panic(f) }
+func (silentLogger) Infof(string, ...any)      {}
+func (silentLogger) Errorf(string, ...any)     {}
+func (silentLogger) Fatalf(f string, a ...any) { panic(f) }
 
-func TestAClosedOrRefusedStoreLeavesNoGoroutine(t *testing.T) {
-	ignore := goleak.IgnoreCurrent() // those that failures in other tests have stopped
+func TestPebbleLeaksNoGoroutines(t *testing.T) {
+	ignore := goleak.IgnoreCurrent() // ignore goroutines that other tests' failures have blocked
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)

@@ -13,19 +13,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A torn tail of the log is cut at Open; damage before a later fsync must keep the store shut, or records that
-// were acknowledged would silently be gone. Pebble v2.1.7 tells the two apart by an offset in its chunk
-// headers that says how far the log was synced, but it counts only the last block of each write into it
-// (record/log_writer.go:727), and looks for it only from the next block (32 KiB) on: damage within the newest
-// 32 KiB, or with entries of 100 KB within the newest megabyte, reads as the end of the log (tested).
+// Opening a store discards a torn tail of the WAL. But corruption of data that was fsynced must
+// make opening fail, or acknowledged records would be lost silently. Pebble v2.1.7 distinguishes
+// the two cases by a synced offset in its chunk headers. However, it counts only the last block of
+// each write toward that offset (record/log_writer.go:727), and looks for it only from the next 32
+// KiB block on. In tests, corruption in the last 32 KiB, or in the last megabyte with 100 KB
+// entries, was read as the end of the WAL.
 //
-// So each commit notes in its record how much of which log file was synced before it, and the check below,
-// before each Open, looks for such notes behind the first chunk that is not valid. A note is written after
-// the fsync that it tells of, so it never claims too much: a torn tail can't be taken for damage.
+// Each commit therefore includes a syncNote with how far the WAL was synced before it. Before
+// Pebble is opened, checkWAL looks for such notes after the first invalid chunk. A note is written
+// only after the fsync that it describes, so a torn tail is never mistaken for corruption.
 
-// syncNote is the state of a log file: bytes [0, Synced) of file Log were synced.
+// syncNote records that bytes [0, Synced) of WAL file Log were fsynced.
 type syncNote struct {
-	Log    uint32 // as in chunk headers: the lower half of the file's number
+	Log    uint32 // low 32 bits of the file number, as in chunk headers
 	Synced uint64
 }
 
@@ -40,8 +41,9 @@ func (n syncNote) encode(dst []byte) []byte {
 	return binary.LittleEndian.AppendUint64(dst, n.Synced)
 }
 
-// The log's format: pebble/v2/record. Blocks hold chunks; a chunk is CRC, length, type, log number, with
-// types from walSyncFull on an offset, and then the payload. A batch starts in chunks of a full or first type.
+// These constants describe the WAL format of pebble/v2/record. Blocks hold chunks. A chunk consists
+// of a CRC, length, type and log number, a synced offset for types from walTypeSyncFull on, and the
+// payload. A batch starts in a chunk of a "full" or "first" type.
 const (
 	walBlockBytes      = 32 << 10
 	walHeaderBytes     = 11
@@ -55,15 +57,16 @@ const (
 	batchKindLogData   = 3
 )
 
-var walTable = crc32.MakeTable(crc32.Castagnoli)
+var walCRCTable = crc32.MakeTable(crc32.Castagnoli)
 
 func walChecksum(b []byte) uint32 {
-	c := crc32.Checksum(b, walTable)
+	c := crc32.Checksum(b, walCRCTable)
 	return (c>>15 | c<<17) + 0xa282ead8
 }
 
-// walChunk returns the length of the valid chunk at the start of b, or 0, and the note in it, if there is one.
-func walChunk(b []byte, log uint32) (size int, note syncNote, noted bool) {
+// parseWALChunk returns the length of the chunk at the start of b, or 0 if it is invalid, and the
+// syncNote in it, if any.
+func parseWALChunk(b []byte, log uint32) (size int, note syncNote, noted bool) {
 	if len(b) < walHeaderBytes || b[6] < walTypeFull || b[6] > walTypeLast || binary.LittleEndian.Uint32(b[7:]) != log {
 		return 0, note, false
 	}
@@ -88,14 +91,15 @@ func walChunk(b []byte, log uint32) (size int, note syncNote, noted bool) {
 	return size, syncNote{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
 }
 
-// walScan is what the files of a log say: where each is valid to, and the latest note on each.
+// walScan records, for each WAL file, how many bytes are valid and how many a syncNote reports as
+// synced.
 type walScan struct {
 	names  map[uint32]string
 	valid  map[uint32]uint64
 	synced map[uint32]uint64
 }
 
-// scan reads one file.
+// scan reads one WAL file and records the results in s.
 func (s *walScan) scan(log uint32, name string, r io.Reader) error {
 	s.names[log] = name
 	buf := make([]byte, walBlockBytes)
@@ -116,12 +120,13 @@ func (s *walScan) scan(log uint32, name string, r io.Reader) error {
 	}
 }
 
-// scanBlock notes what the chunks of a block say and returns how far the block is valid, and whether the log
-// was closed there. Behind an invalid chunk it tries every byte: that chunk's length may be what is wrong.
+// scanBlock records the sync notes in a block. It returns the length of the block's valid prefix
+// and whether the WAL file was closed there. After an invalid chunk it tries every offset, because
+// that chunk's length may be corrupt.
 func (s *walScan) scanBlock(b []byte, log uint32) (valid int, closed bool) {
 	intact := true
 	for at := 0; at < len(b); {
-		size, note, noted := walChunk(b[at:], log)
+		size, note, noted := parseWALChunk(b[at:], log)
 		if noted {
 			s.synced[note.Log] = max(s.synced[note.Log], note.Synced)
 		}
@@ -143,13 +148,14 @@ func (s *walScan) scanBlock(b []byte, log uint32) (valid int, closed bool) {
 	return valid, false
 }
 
-// isTrailer tells the chunk that ends a closed log: an empty one with the next log's number and no checksum.
+// isTrailer reports whether b starts with the chunk that ends a closed WAL file: an empty chunk
+// with the next file's number and no checksum.
 func isTrailer(b []byte, log uint32) bool {
 	return len(b) >= walHeaderBytes && binary.LittleEndian.Uint32(b) == 0 && binary.LittleEndian.Uint16(b[4:]) == 0 &&
 		b[6] == walTypeFull && binary.LittleEndian.Uint32(b[7:]) == log+1
 }
 
-// isPadding tells the zeros that fill a full block whose rest is too small for a chunk.
+// isPadding reports whether b is the zero padding at the end of a block, too short to hold a chunk.
 func isPadding(b []byte) bool {
 	for _, c := range b {
 		if c != 0 {
@@ -159,9 +165,9 @@ func isPadding(b []byte) bool {
 	return len(b) < walSyncHeaderBytes
 }
 
-// checkLog returns ErrDamaged if a log file in dir is not valid as far as it is known to have been synced.
-// The directory must be locked. A missing directory is an empty one.
-func checkLog(dir string, in vfs.FS) error {
+// checkWAL returns ErrDamaged if a WAL file in dir is invalid before the offset up to which it is
+// known to have been synced. The directory must be locked. A missing directory counts as empty.
+func checkWAL(dir string, in vfs.FS) error {
 	names, err := in.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -171,7 +177,7 @@ func checkLog(dir string, in vfs.FS) error {
 	}
 	s := &walScan{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 	for _, name := range names {
-		number, ok := logNumber(name)
+		number, ok := parseWALNumber(name)
 		if !ok {
 			continue
 		}
@@ -183,10 +189,10 @@ func checkLog(dir string, in vfs.FS) error {
 			return err
 		}
 	}
-	return s.verdict()
+	return s.checkSyncedIsValid()
 }
 
-func (s *walScan) verdict() error {
+func (s *walScan) checkSyncedIsValid() error {
 	var faults []error
 	for log, name := range s.names {
 		if s.synced[log] > s.valid[log] {
@@ -196,7 +202,7 @@ func (s *walScan) verdict() error {
 	return errors.Join(faults...)
 }
 
-func logNumber(name string) (uint32, bool) {
+func parseWALNumber(name string) (uint32, bool) {
 	number, ok := strings.CutSuffix(name, ".log")
 	n, err := strconv.ParseUint(number, 10, 64)
 	return uint32(n), ok && err == nil

@@ -12,9 +12,9 @@ import (
 
 // Restorer is a KV that can replace a corrupt value with an intact copy.
 type Restorer interface {
-	// Restore durably writes value under key if it is the value that was stored there, as shown by
-	// the length and checksum that were recorded then. It reports whether it wrote the value. It
-	// cannot change what the store contains, so any goroutine may call it beside the LogWriter.
+	// Restore durably writes value under key if it matches the length and checksum recorded for the
+	// original value, and reports whether it did. It cannot change the logical contents of the
+	// store, so any goroutine may call it concurrently with the LogWriter.
 	Restore(key, value []byte) (bool, error)
 }
 
@@ -29,7 +29,7 @@ func (r EntryRef) key() []byte {
 	return entryKey(nil, dataKey(r.Group, r.Generation, kindEntry), r.Index)
 }
 
-// Entry returns the log entry that is corrupt, or false if something else is.
+// Entry returns the corrupt log entry, or false if the corrupt data is not known to be an entry.
 func (e *DamageError) Entry() (EntryRef, bool) {
 	generation, ok := e.Generation()
 	if !ok || len(e.Key) != entryKeyBytes || e.Key[dataKeyBytes-1] != kindEntry {
@@ -43,7 +43,7 @@ func (e *DamageError) Generation() (uint64, bool) {
 	if len(e.Key) < dataKeyBytes || e.Key[0] != spaceData {
 		return 0, false
 	}
-	return binary.BigEndian.Uint64(e.Key[generationByte:]), true
+	return binary.BigEndian.Uint64(e.Key[generationOffset:]), true
 }
 
 // EntryIsCorrupt reports whether an entry is corrupt and still part of its replica's log.
@@ -68,15 +68,15 @@ func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 // IntactEntries returns the readable copies of entry i of a group in all generations, including
 // those of a replica that no longer runs. The copies may have different terms.
 func IntactEntries(v View, g raftcore.GroupID, i raftcore.Index) (entries []*raftpb.Entry, err error) {
-	for lo, hi := groupData(g); ; {
-		first, err := edgeKey(v, lo, hi, false)
+	for lo, hi := groupDataRange(g); ; {
+		first, err := boundaryKey(v, lo, hi, false)
 		if err != nil || first == nil {
 			return entries, err
 		}
 		if len(first) < dataKeyBytes {
 			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d", ErrDamaged, len(first), g)
 		}
-		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationByte:]), i}
+		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffset:]), i}
 		switch e, err := readEntry(v, ref); {
 		case err == nil:
 			entries = append(entries, e)

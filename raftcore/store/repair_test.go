@@ -12,14 +12,14 @@ import (
 )
 
 // corruptEntry stores entries 2 to 5 of testGroup, and flips a bit in entry 3.
-func corruptEntry(t *testing.T) (*journaledRig, EntryRef) {
-	r := newJournaledRig(t, 1)
+func corruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
+	r := newJournaledFixture(t, 1)
 	putSource(t, r.kv, 5, 5, 1, 600)
 	ref := EntryRef{testGroup, firstGeneration, 3}
 	v := viewOf(t, r.kv)
 	pointer, err := v.(*journaledView).View.Get(ref.key())
 	must(t, err)
-	s, _ := pointed(pointer)
+	s, _ := decodePointer(pointer)
 	must(t, r.fs.Flip(journal.Name(s.At.Segment()), s.At.Offset()+100, 2))
 	_, err = v.Get(ref.key())
 	if got, ok := Damage(testGroup, err).Entry(); !ok || got != ref {
@@ -74,7 +74,7 @@ func TestReplacedDataStaysUntilVoter(t *testing.T) {
 		must(t, v.Close())
 	}
 	b := new(Batch)
-	PutReplacement(b, testGroup, lagging)
+	PutReplacement(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
 	l, b := openLog(t, kv, 0), new(Batch)
 	l.DropStrays(b)
@@ -84,7 +84,7 @@ func TestReplacedDataStaysUntilVoter(t *testing.T) {
 	receive(t, kv, l, snapshot, chunks)
 	commitAppend(t, kv, l, snapshotMsg(snapshot), true)
 	wantCopies("a learner", 1)
-	commitState(t, kv, l, func(s *State) { s.ConfState.Voters, s.ConfState.Learners = []uint64{2, 3, uint64(lagging)}, nil })
+	commitState(t, kv, l, func(s *State) { s.ConfState.Voters, s.ConfState.Learners = []uint64{2, 3, uint64(laggingReplica)}, nil })
 	wantCopies("a voter", 0)
 }
 

@@ -11,37 +11,38 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A snapshot of a group is the records of one generation as they are stored: the applied state, the entries from
-// the first of the log to the applied one, and what the machine keeps, in the order of their keys. Never the hard
-// state: a copied vote is a double vote. Each record is
+// A snapshot of a group consists of the stored records of one generation, in key order: the applied
+// state, the log entries up to the applied index, and the state machine's data. It never includes
+// the hard state, because a copied vote would be a double vote. Each record is encoded as
 //
-//	uvarint, length of the key's suffix · suffix (what follows the generation: kind and rest) ·
-//	uvarint, length of the value        · value
+//	uvarint(len(suffix)) suffix uvarint(len(value)) value
 //
-// and their concatenation is cut into chunks anywhere, also inside a record.
+// where suffix is the part of the key after the generation, starting with the kind. The
+// concatenated records are split into chunks at arbitrary points, even within a record.
 
-// Limits of a record in a snapshot.
+// Size limits for one record in a snapshot.
 const (
-	suffixBytesMax = 1 << 10
-	valueBytesMax  = 16 << 20 // the transport's bound on a message: an entry above it never replicates
+	snapshotKeyBytesMax   = 1 << 10
+	snapshotValueBytesMax = 16 << 20 // the transport's limit, which also bounds an entry
 )
 
 // Snapshot reads the snapshot of one group from one view, which it does not close.
 type Snapshot struct {
 	view    View
-	prefix  []byte // of the generation's keys
+	prefix  []byte // key prefix of the group's current generation
 	State   State
-	Replica raftcore.ReplicaID // whose snapshot it is
+	Replica raftcore.ReplicaID // the replica that the snapshot is read from
 }
 
-// Cursor is where in a snapshot a chunk begins. The zero Cursor is its start. A Cursor stays good as long as the
-// view: a chunk can be read again.
+// Cursor marks the start of a chunk in a snapshot. The zero Cursor is the start of the snapshot. A
+// Cursor is valid as long as the view is open, so a chunk can be read again.
 type Cursor struct {
-	suffix []byte // of the record, or of the first after it
-	skip   int    // bytes of the record that went into the chunk before
+	suffix []byte // key suffix at which the scan resumes
+	skip   int    // bytes of that record already returned in earlier chunks
 }
 
-// OpenSnapshot returns the snapshot of g as it is in v: ErrNoGroup, ErrTombstone, ErrDamaged.
+// OpenSnapshot returns the snapshot of g as of v. It may return ErrNoGroup, ErrTombstone or
+// ErrDamaged.
 func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 	id, err := loadIdentity(v, g)
 	if err != nil {
@@ -55,26 +56,28 @@ func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 	return &Snapshot{view: v, prefix: key[:len(key)-1], State: state, Replica: id.Replica}, nil
 }
 
-// Position returns the last entry that the snapshot contains.
+// Position returns the index and term of the last entry in the snapshot.
 func (s *Snapshot) Position() raftcore.Position {
 	return raftcore.Position{Index: s.State.Applied, Term: s.State.AppliedTerm}
 }
 
-// Chunk reads at most bytesMax bytes from at on, and returns where the next chunk begins. last says that there is
-// none; only a last chunk may be shorter than bytesMax.
+// Chunk reads up to bytesMax bytes starting at the cursor, and returns the cursor of the next
+// chunk. last reports whether this is the final chunk, the only one that may be shorter than
+// bytesMax.
 func (s *Snapshot) Chunk(at Cursor, bytesMax int) (data []byte, next Cursor, last bool, err error) {
-	f := chunkFill{data: make([]byte, 0, bytesMax), at: at, prefixBytes: len(s.prefix)}
+	f := chunkBuilder{data: make([]byte, 0, bytesMax), cursor: at, prefixBytes: len(s.prefix)}
 	if at.suffix == nil {
-		f.at.suffix = []byte{kindApplied}
+		f.cursor.suffix = []byte{kindAppliedState}
 	}
-	// Entries above the applied one are not part of it, and may be many.
+	// Scan two ranges to skip the unapplied entries, which are not part of the snapshot and may be
+	// numerous.
 	for _, part := range [...][2][]byte{
-		{{kindApplied}, binary.BigEndian.AppendUint64([]byte{kindEntry}, uint64(s.State.Applied)+1)},
-		{{kindMachine}, {kindMachine + 1}},
+		{{kindAppliedState}, binary.BigEndian.AppendUint64([]byte{kindEntry}, uint64(s.State.Applied)+1)},
+		{{kindStateMachine}, {kindStateMachine + 1}},
 	} {
 		lo := part[0]
-		if bytes.Compare(f.at.suffix, lo) > 0 {
-			lo = f.at.suffix
+		if bytes.Compare(f.cursor.suffix, lo) > 0 {
+			lo = f.cursor.suffix
 		}
 		if bytes.Compare(lo, part[1]) >= 0 {
 			continue
@@ -82,33 +85,33 @@ func (s *Snapshot) Chunk(at Cursor, bytesMax int) (data []byte, next Cursor, las
 		if err := s.view.Scan(s.key(lo), s.key(part[1]), false, f.add); err != nil {
 			return nil, Cursor{}, false, err
 		}
-		if f.more {
-			return f.data, f.at, false, nil
+		if f.hasMore {
+			return f.data, f.cursor, false, nil
 		}
 	}
-	return f.data, f.at, true, nil
+	return f.data, f.cursor, true, nil
 }
 
 func (s *Snapshot) key(suffix []byte) []byte {
 	return append(append(make([]byte, 0, len(s.prefix)+len(suffix)), s.prefix...), suffix...)
 }
 
-// chunkFill fills one chunk. Invariant: at is where the next byte comes from.
-type chunkFill struct {
+// chunkBuilder fills one snapshot chunk. Its cursor always points at the next byte to copy.
+type chunkBuilder struct {
 	data        []byte
-	at          Cursor
-	more        bool // the chunk is full, and something is left
+	cursor      Cursor
+	hasMore     bool // the chunk is full and more data remains
 	prefixBytes int
 }
 
-// add takes as much of a record as fits, and says whether to go on.
-func (f *chunkFill) add(key, value []byte) bool {
+// add copies as much of a record as fits, and reports whether the scan should continue.
+func (f *chunkBuilder) add(key, value []byte) bool {
 	suffix := key[f.prefixBytes:]
-	if !bytes.Equal(suffix, f.at.suffix) { // the cursor stood on the first possible key after the record before
-		f.at = Cursor{suffix: bytes.Clone(suffix)}
+	if !bytes.Equal(suffix, f.cursor.suffix) { // the cursor was between records: move it to this one
+		f.cursor = Cursor{suffix: bytes.Clone(suffix)}
 	}
-	skip := f.at.skip
-	for _, part := range [...][]byte{recordHead(suffix, len(value)), value} {
+	skip := f.cursor.skip
+	for _, part := range [...][]byte{snapshotRecordHeader(suffix, len(value)), value} {
 		if skip >= len(part) {
 			skip -= len(part)
 			continue
@@ -117,26 +120,27 @@ func (f *chunkFill) add(key, value []byte) bool {
 		skip = 0
 		n := min(len(rest), cap(f.data)-len(f.data))
 		f.data = append(f.data, rest[:n]...)
-		f.at.skip += n
+		f.cursor.skip += n
 		if n < len(rest) {
-			f.more = true
+			f.hasMore = true
 			return false
 		}
 	}
-	f.at = Cursor{suffix: append(bytes.Clone(suffix), 0)}
+	f.cursor = Cursor{suffix: append(bytes.Clone(suffix), 0)}
 	return true
 }
 
-func recordHead(suffix []byte, valueBytes int) []byte {
+func snapshotRecordHeader(suffix []byte, valueBytes int) []byte {
 	head := make([]byte, 0, len(suffix)+2*binary.MaxVarintLen64)
 	head = appendBytes(head, suffix)
 	return binary.AppendUvarint(head, uint64(valueBytes))
 }
 
-// Snapshot is part of raft.Storage. It says what is applied and leaves the data to whoever sends them: the sender
-// reads them from a view of its own, which may show an older or a newer state, and says which.
+// Snapshot implements raft.Storage. It returns only the metadata of the applied state. The snapshot
+// sender reads the data from its own view, which may be older or newer, and announces the position
+// of that view.
 func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
-	if l.state.Applied == 0 { // a joining replica has nothing to give; any other error would panic etcd/raft
+	if l.state.Applied == 0 { // a joining replica has no data; other errors make etcd/raft panic
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{

@@ -14,16 +14,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// lagging is the replica that a snapshot fills in these tests: of testGroup, with replica 9 as a learner.
-const lagging raftcore.ReplicaID = 9
+// laggingReplica is the learner of testGroup that receives the snapshot in these tests.
+const laggingReplica raftcore.ReplicaID = 9
 
-var snapshotMembers = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13, lagging: 19}
+var snapshotMembers = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13, laggingReplica: 19}
 
-// putSource makes a group with entries 2 to last of term 3, applied to applied, truncated to truncated, and a
-// machine with a key for each applied entry.
+// putSource creates testGroup with entries 2 to last in term 3, the given applied and truncated
+// indexes, and one state machine key per applied entry.
 func putSource(t rapid.TB, kv KV, last, applied, truncated uint64, dataBytes int) *Log {
 	t.Helper()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	m := appendMsg(entriesFrom(2, 3, int(last)-1, dataBytes)...)
 	m.Term, m.Vote, m.Commit = new(uint64(3)), new(uint64(2)), new(applied)
@@ -36,10 +36,10 @@ func putSource(t rapid.TB, kv KV, last, applied, truncated uint64, dataBytes int
 	s.Applied, s.AppliedTerm, s.Hash = raftcore.Index(applied), 3, 0xfeed
 	s.Truncated = raftcore.Position{Index: raftcore.Index(truncated), Term: 3}
 	if truncated <= 1 {
-		s.Truncated = birthPosition
+		s.Truncated = bootstrapPosition
 	}
 	s.Members = snapshotMembers
-	s.ConfState = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{uint64(lagging)}, AutoLeave: new(false)}
+	s.ConfState = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{uint64(laggingReplica)}, AutoLeave: new(false)}
 	l.PutState(b, s)
 	must(t, kv.Commit(b, true))
 	return l
@@ -81,16 +81,16 @@ func snapshotMsg(s *Snapshot, entries ...*raftpb.Entry) *raftpb.Message {
 	return m
 }
 
-// joined makes an empty replica in a store of its own.
-func joined(t rapid.TB, kv KV) *Log {
+// joinReplica creates an empty joining replica in kv and opens its log.
+func joinReplica(t rapid.TB, kv KV) *Log {
 	t.Helper()
 	b := new(Batch)
-	PutJoin(b, testGroup, lagging)
+	PutJoin(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
 	return openLog(t, kv, 1<<20)
 }
 
-// receive stages chunks into l, each in a batch of its own.
+// receive stages the chunks of a snapshot in l, with one commit per chunk.
 func receive(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 	t.Helper()
 	b := new(Batch)
@@ -105,7 +105,7 @@ func receive(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 	}
 }
 
-// keysOf returns the group's keys in the data space, without their generation, and what they hold.
+// keysOf returns the records of one generation of testGroup, by key suffix.
 func keysOf(t rapid.TB, v View, gen uint64) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -117,13 +117,13 @@ func keysOf(t rapid.TB, v View, gen uint64) map[string]string {
 	return all
 }
 
-func TestASnapshotCarriesWhatIsAppliedAndNothingElse(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestSnapshotHasOnlyAppliedData(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		for _, bytesMax := range []int{1, 7, 100, 1 << 20} {
 			from, to := open(t), open(t)
 			src := putSource(t, from, 40, 30, 12, 64) // ten entries are not applied
 			s, chunks := chunksOf(t, from, bytesMax)
-			l := joined(t, to)
+			l := joinReplica(t, to)
 			receive(t, to, l, s, chunks)
 			commitAppend(t, to, l, snapshotMsg(s), true)
 
@@ -142,7 +142,7 @@ func TestASnapshotCarriesWhatIsAppliedAndNothingElse(t *testing.T) {
 			}
 			hard, _, err := l.InitialState()
 			must(t, err)
-			if hard.GetVote() != 0 || hard.GetTerm() != 4 || src.hard.GetVote() != 2 {
+			if hard.GetVote() != 0 || hard.GetTerm() != 4 || src.hardState.GetVote() != 2 {
 				t.Fatalf("hard state %v: the sender voted for 2 in term 3", hard)
 			}
 			must(t, errors.Join(v.Close(), w.Close(), from.Close(), to.Close()))
@@ -150,12 +150,12 @@ func TestASnapshotCarriesWhatIsAppliedAndNothingElse(t *testing.T) {
 	})
 }
 
-func TestAnActivatedSnapshotIsALogLikeAnyOther(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestInstalledSnapshotIsUsableLog(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
 		putSource(t, from, 30, 30, 12, 64)
 		s, chunks := chunksOf(t, from, 100)
-		l := joined(t, to)
+		l := joinReplica(t, to)
 		receive(t, to, l, s, chunks)
 		commitAppend(t, to, l, snapshotMsg(s, entriesFrom(31, 4, 3, 8)...), true)
 		to = to.crash(t)
@@ -163,7 +163,7 @@ func TestAnActivatedSnapshotIsALogLikeAnyOther(t *testing.T) {
 		for _, log := range []*Log{l, again} {
 			first, _ := log.FirstIndex()
 			last, _ := log.LastIndex()
-			if first != 13 || last != 33 || log.Generation() != 2 || log.Replica() != lagging || log.State().Applied != 30 || log.State().Hash != 0xfeed {
+			if first != 13 || last != 33 || log.Generation() != 2 || log.Replica() != laggingReplica || log.State().Applied != 30 || log.State().Hash != 0xfeed {
 				t.Fatalf("entries [%d, %d], %+v", first, last, log)
 			}
 		}
@@ -179,14 +179,15 @@ func TestAnActivatedSnapshotIsALogLikeAnyOther(t *testing.T) {
 	})
 }
 
-func TestALogMayBeReplacedWhileItHasEntriesAndAMachine(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestSnapshotReplacesExistingLog(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
 		putSource(t, from, 30, 30, 12, 64)
 		s, chunks := chunksOf(t, from, 100)
-		birth(t, to)
+		bootstrapGroup(t, to)
 		l := openLog(t, to, 1<<20)
-		commitAppend(t, to, l, appendMsg(entriesFrom(2, 2, 50, 8)...), true) // longer, and none of it committed
+		// The old log is longer than the snapshot, and uncommitted.
+		commitAppend(t, to, l, appendMsg(entriesFrom(2, 2, 50, 8)...), true)
 		receive(t, to, l, s, chunks)
 		commitAppend(t, to, l, snapshotMsg(s), true)
 		if term, err := l.Term(30); err != nil || term != 3 {
@@ -203,13 +204,13 @@ func TestALogMayBeReplacedWhileItHasEntriesAndAMachine(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotTheAnnouncedSnapshotIsRefused(t *testing.T) {
+func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 	from := NewMem()
 	putSource(t, from, 30, 30, 12, 64)
 	s, chunks := chunksOf(t, from, 1<<20)
 	whole := chunks[0]
 	record := func(suffix string, value []byte) []byte {
-		return append(recordHead([]byte(suffix), len(value)), value...)
+		return append(snapshotRecordHeader([]byte(suffix), len(value)), value...)
 	}
 	entry := func(i, term uint64) []byte {
 		return record("L"+string(binary.BigEndian.AppendUint64(nil, i)), appendEntryHeader(nil, newEntry(i, term, nil)))
@@ -244,8 +245,8 @@ func TestWhatIsNotTheAnnouncedSnapshotIsRefused(t *testing.T) {
 		"the same key twice":          {data: slices.Concat(full, record("Mb", nil), record("Mb", nil))},
 		"a hard state":                {data: slices.Concat(full, record("H", encodeHardState(9, 2, 9)))},
 		"a key without a kind":        {data: slices.Concat(full, record("", nil))},
-		"a key that is too long":      {data: slices.Concat(full, record("M"+string(make([]byte, suffixBytesMax)), nil))},
-		"a value that is too long":    {data: slices.Concat(full, recordHead([]byte("M"), valueBytesMax+1))},
+		"a key that is too long":      {data: slices.Concat(full, record("M"+string(make([]byte, snapshotKeyBytesMax)), nil))},
+		"a value that is too long":    {data: slices.Concat(full, snapshotRecordHeader([]byte("M"), snapshotValueBytesMax+1))},
 		"a length that has no end":    {data: slices.Concat(full, bytes.Repeat([]byte{0x80}, 12))},
 		"a state that is not decoded": {data: record("A", []byte{9})},
 		"a state under a longer key":  {data: record("Ax", s.State.encode())},
@@ -258,23 +259,23 @@ func TestWhatIsNotTheAnnouncedSnapshotIsRefused(t *testing.T) {
 			conf = s.State.ConfState
 		}
 		b := new(Batch)
-		if err := joined(t, NewMem()).Stage(b, at, conf).Add(b, row.data, true); !errors.Is(err, ErrSnapshotContent) {
+		if err := joinReplica(t, NewMem()).Stage(b, at, conf).Add(b, row.data, true); !errors.Is(err, ErrSnapshotContent) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for name, data := range map[string][]byte{"the snapshot as it is": whole, "a machine without keys": full} {
 		b := new(Batch)
-		if err := joined(t, NewMem()).Stage(b, s.Position(), s.State.ConfState).Add(b, data, true); err != nil {
+		if err := joinReplica(t, NewMem()).Stage(b, s.Position(), s.State.ConfState).Add(b, data, true); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func TestAnAppendOfASnapshotThatIsNotStagedPanics(t *testing.T) {
+func TestAppendPanicsOnUnstagedSnapshot(t *testing.T) {
 	from, to := NewMem(), NewMem()
 	putSource(t, from, 30, 30, 12, 64)
 	s, chunks := chunksOf(t, from, 1<<20)
-	wantPanic(t, func() { joined(t, to).Append(new(Batch), snapshotMsg(s)) })
+	wantPanic(t, func() { joinReplica(t, to).Append(new(Batch), snapshotMsg(s)) })
 
 	l := openLog(t, to, 0)
 	b := new(Batch)
@@ -288,8 +289,8 @@ func TestAnAppendOfASnapshotThatIsNotStagedPanics(t *testing.T) {
 	wantPanic(t, func() { l.Append(new(Batch), other) })
 }
 
-func TestOnlyTheCurrentGenerationIsLeftAfterOpen(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestDropStraysDeletesStagedData(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
 		putSource(t, from, 30, 30, 12, 64)
 		s, chunks := chunksOf(t, from, 100)
@@ -301,7 +302,7 @@ func TestOnlyTheCurrentGenerationIsLeftAfterOpen(t *testing.T) {
 			t.Fatal("a store without other generations has something to delete")
 		}
 		receive(t, to, l, s, chunks)
-		must(t, to.Commit(new(Batch), true)) // as another group's sync would
+		must(t, to.Commit(new(Batch), true)) // as a sync by another group would
 		to = to.crash(t)
 		l = openLog(t, to, 0)
 		b := new(Batch)
@@ -320,24 +321,25 @@ func TestOnlyTheCurrentGenerationIsLeftAfterOpen(t *testing.T) {
 	})
 }
 
-// commitList is a KV that remembers its commits.
-type commitList struct {
+// recordingKV is a KV that records the operations of each commit.
+type recordingKV struct {
 	KV
 	commits [][]Op
 }
 
-func (c *commitList) Commit(b *Batch, sync bool) error {
+func (c *recordingKV) Commit(b *Batch, sync bool) error {
 	c.commits = append(c.commits, copyOps(b.Ops()))
 	return c.KV.Commit(b, sync)
 }
 
-// Any prefix of the commits of a replacement is a store in which the group is wholly old or wholly new.
-func TestEveryPrefixOfAReplacementIsConsistent(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+// After any prefix of the commits that install a snapshot, the group is entirely in its old or its
+// new state.
+func TestSnapshotInstallIsAtomic(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from := NewMem()
 		putSource(t, from, 30, 30, 12, 64)
 		s, chunks := chunksOf(t, from, 150)
-		list := &commitList{KV: NewMem()}
+		list := &recordingKV{KV: NewMem()}
 		l := putSource(t, list, 20, 10, 1, 8)
 		b := new(Batch)
 		given := l.Stage(b, s.Position(), s.State.ConfState)
@@ -346,7 +348,7 @@ func TestEveryPrefixOfAReplacementIsConsistent(t *testing.T) {
 			must(t, list.Commit(b, false))
 			b = new(Batch)
 		}
-		l.DropStaging(b) // given up
+		l.DropStaging(b) // abandon the first attempt
 		must(t, list.Commit(b, false))
 		receive(t, list, l, s, chunks)
 		activation := len(list.commits)
@@ -355,7 +357,7 @@ func TestEveryPrefixOfAReplacementIsConsistent(t *testing.T) {
 		kv := open(t)
 		for n, ops := range list.commits {
 			must(t, kv.Commit(&Batch{ops: ops}, true))
-			if n < 2 { // birth and its first append
+			if n < 2 { // skip the bootstrap and the first append
 				continue
 			}
 			log := openLog(t, kv, 0)
@@ -386,7 +388,7 @@ func FuzzStaging(f *testing.F) {
 	s, chunks := chunksOf(f, from, 1<<20)
 	f.Add(chunks[0], 10)
 	f.Fuzz(func(t *testing.T, data []byte, cut int) {
-		l := joined(t, NewMem())
+		l := joinReplica(t, NewMem())
 		b := new(Batch)
 		staging := l.Stage(b, s.Position(), s.State.ConfState)
 		cut = min(max(cut, 0), len(data))

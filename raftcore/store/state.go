@@ -16,26 +16,28 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// State is what a group has applied, apart from what its machine keeps itself. It is stored with the
-// machine's operations, so that they cannot disagree.
+// State is a group's applied state, excluding the state machine's own data. It is stored in the
+// same batch as the state machine's writes, so the two are always consistent.
 type State struct {
 	Applied     raftcore.Index
 	AppliedTerm uint64
-	Hash        uint64            // raftcore.Chain at Applied
-	Truncated   raftcore.Position // last entry that is no longer in the log; Truncated.Index <= Applied
+	Hash        uint64            // running hash of the entries up to Applied; see raftcore.Chain
+	Truncated   raftcore.Position // last entry removed from the log; Truncated.Index <= Applied
 	ConfState   *raftpb.ConfState
 	Members     map[raftcore.ReplicaID]raftcore.NodeID
-	// FollowedTarget is the id of the latest target that a membership change was applied for; 0 = none.
+	// FollowedTarget is the ID of the latest target membership for which a membership change was
+	// applied; 0 means none.
 	FollowedTarget uint64
-	// Version is that of the latest entry applied: the rules by which the machine goes from there on. 0 = those from before
-	// raftcore.Version3.
+	// Version is the cluster version of the last applied entry, which selects the state machine's
+	// behavior from then on. 0 means a version before raftcore.Version3.
 	Version raftcore.Version
-	// MachineHash is a running hash over all that the machine has stored since Version rose last (ChainOps). Replicas with
-	// equal hashes at equal applied indexes have made the same of the same entries.
+	// MachineHash is a running hash of the state machine's writes since Version last increased (see
+	// ChainOps). Replicas with equal hashes at the same applied index have produced the same state
+	// from the same entries.
 	MachineHash uint64
 }
 
-// Clone returns a copy that shares nothing with s.
+// Clone returns a deep copy of s.
 func (s *State) Clone() State {
 	c := *s
 	c.Members = maps.Clone(s.Members)
@@ -45,12 +47,12 @@ func (s *State) Clone() State {
 	return c
 }
 
-// encode writes the fields in their order; ConfState as a flag and its four lists; members in ascending order;
-// the followed target if there is one, as in records of before there were targets; version and machine hash from
-// Version3 on, and then the followed target always.
+// encode serializes the fields in declaration order. ConfState is written as a flag and four lists,
+// and Members in ascending order. Before Version3 the record ends with FollowedTarget, which is
+// omitted if it is 0. From Version3 on, FollowedTarget, Version and MachineHash are always written.
 func (s *State) encode() []byte {
 	ids := make([]raftcore.ReplicaID, 0, 8)
-	for id := range s.Members { // sorted below: the order of the map must not show
+	for id := range s.Members { // map order does not matter: ids is sorted below
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
@@ -91,22 +93,23 @@ func appendConfState(v []byte, cs *raftpb.ConfState) []byte {
 }
 
 func decodeState(value []byte) (State, error) {
-	d := decode("applied state", value)
-	s := State{Applied: raftcore.Index(d.upTo(indexMax)), AppliedTerm: d.uvarint(), Hash: d.uint64()}
+	d := newDecoder("applied state", value)
+	s := State{Applied: raftcore.Index(d.uvarintUpTo(entryIndexMax)), AppliedTerm: d.uvarint(), Hash: d.uint64()}
 	s.Truncated = raftcore.Position{Index: raftcore.Index(d.uvarint()), Term: d.uvarint()}
 	s.ConfState = d.confState()
 	s.Members = d.members()
-	if !d.bad && len(d.rest) > 0 {
+	if !d.invalid && len(d.rest) > 0 {
 		s.FollowedTarget = d.uvarint()
-		d.bad = d.bad || s.FollowedTarget == 0 && len(d.rest) == 0 // absent then
+		d.invalid = d.invalid || s.FollowedTarget == 0 && len(d.rest) == 0 // encode omits a trailing 0
 	}
-	if !d.bad && len(d.rest) > 0 {
-		s.Version = raftcore.Version(d.upTo(math.MaxUint32))
+	if !d.invalid && len(d.rest) > 0 {
+		s.Version = raftcore.Version(d.uvarintUpTo(math.MaxUint32))
 		if s.Version > raftcore.VersionKnown {
 			return State{}, &raftcore.NewerError{What: "reading this Raft group's stored state", Has: s.Version}
 		}
 		s.MachineHash = d.uint64()
-		d.bad = d.bad || !s.Version.Has(raftcore.FeatureVersionedState) // absent then
+		// Encode omits older versions.
+		d.invalid = d.invalid || !s.Version.Has(raftcore.FeatureVersionedState)
 	}
 	if err := d.err(); err != nil {
 		return State{}, err
@@ -117,13 +120,13 @@ func decodeState(value []byte) (State, error) {
 	return s, nil
 }
 
-// members takes replicas, which ascend, and their nodes.
+// members reads pairs of replica ID and node ID. The replica IDs must be strictly ascending.
 func (d *decoder) members() map[raftcore.ReplicaID]raftcore.NodeID {
 	n := d.count()
 	members, last := make(map[raftcore.ReplicaID]raftcore.NodeID, n), raftcore.ReplicaID(0)
 	for i := range n {
 		id := raftcore.ReplicaID(d.uvarint())
-		d.bad = d.bad || i > 0 && id <= last
+		d.invalid = d.invalid || i > 0 && id <= last
 		members[id], last = raftcore.NodeID(d.uvarint()), id
 	}
 	return members
@@ -150,9 +153,9 @@ func (d *decoder) ids() []uint64 {
 	return list
 }
 
-// LoadState reads what g has applied.
+// LoadState reads the applied state of g in generation gen.
 func LoadState(v View, g raftcore.GroupID, gen uint64) (State, error) {
-	value, err := v.Get(dataKey(g, gen, kindApplied))
+	value, err := v.Get(dataKey(g, gen, kindAppliedState))
 	if errors.Is(err, ErrNotFound) {
 		return State{}, fmt.Errorf("%w: the record that holds the applied index of Raft group %d is missing", ErrDamaged, g)
 	}
@@ -162,8 +165,9 @@ func LoadState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 	return decodeState(value)
 }
 
-// ChainOps extends a running hash by what a state machine has put into a batch for one entry. Keys count without prefix, the
-// machine's own, which has a generation in it: a replica that was filled by a snapshot has another one.
+// ChainOps extends a running hash with the operations that a state machine produced for one entry.
+// Keys are hashed without the state machine's prefix, because it contains the generation, which
+// differs on a replica that has received a snapshot.
 func ChainOps(hash uint64, ops []Op, prefix []byte) uint64 {
 	if len(ops) == 0 {
 		return hash
@@ -180,7 +184,7 @@ func ChainOps(hash uint64, ops []Op, prefix []byte) uint64 {
 			value = bytes.TrimPrefix(value, prefix)
 		}
 		key := bytes.TrimPrefix(op.Key, prefix)
-		var sizes [9]byte // no part can grow into the next
+		var sizes [9]byte // hash the lengths too, so that field boundaries are unambiguous
 		sizes[0] = byte(op.Kind)
 		binary.BigEndian.PutUint32(sizes[1:], uint32(len(key)))
 		binary.BigEndian.PutUint32(sizes[5:], uint32(len(op.Head)+len(value)))

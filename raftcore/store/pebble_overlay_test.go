@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// contentsOf is what the files of a directory have in them.
-func contentsOf(t *testing.T, in vfs.FS, dirs ...string) map[string][sha256.Size]byte {
+// fileHashes returns the SHA-256 hash of each file in dirs, by path.
+func fileHashes(t *testing.T, in vfs.FS, dirs ...string) map[string][sha256.Size]byte {
 	t.Helper()
 	all := map[string][sha256.Size]byte{}
 	for _, dir := range dirs {
@@ -38,7 +38,7 @@ func contentsOf(t *testing.T, in vfs.FS, dirs ...string) map[string][sha256.Size
 	return all
 }
 
-func TestAnImageShowsWhatANodeWouldOpenAndChangesNothing(t *testing.T) {
+func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
 	for name, version := range map[string]raftcore.Version{"with a journal": raftcore.VersionKnown, "of Pebble alone": raftcore.Version2} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewCrashableMem()
@@ -59,7 +59,7 @@ func TestAnImageShowsWhatANodeWouldOpenAndChangesNothing(t *testing.T) {
 				}
 			}
 			o.FS = disk.CrashClone(vfs.CrashCloneCfg{}) // as after kill -9: nothing is closed
-			before := contentsOf(t, o.FS, o.Dir, o.JournalDir)
+			before := fileHashes(t, o.FS, o.Dir, o.JournalDir)
 			for range 2 {
 				image, err := OpenImage(o)
 				if err != nil {
@@ -68,11 +68,11 @@ func TestAnImageShowsWhatANodeWouldOpenAndChangesNothing(t *testing.T) {
 				if _, err := OpenImage(o); !errors.Is(err, ErrLocked) {
 					t.Errorf("somebody else opens it too: %v", err)
 				}
-				wantImage(t, image, value)
+				checkImage(t, image, value)
 				if err := image.Close(); err != nil {
 					t.Fatal(err)
 				}
-				if after := contentsOf(t, o.FS, o.Dir, o.JournalDir); !maps.Equal(before, after) {
+				if after := fileHashes(t, o.FS, o.Dir, o.JournalDir); !maps.Equal(before, after) {
 					t.Error("looking has changed the disk")
 				}
 			}
@@ -80,8 +80,9 @@ func TestAnImageShowsWhatANodeWouldOpenAndChangesNothing(t *testing.T) {
 	}
 }
 
-// wantImage wants all values, and writes something that must not last.
-func wantImage(t *testing.T, image KV, value []byte) {
+// checkImage checks that image holds the expected values, and then commits a key that must be gone
+// when the store is next opened.
+func checkImage(t *testing.T, image KV, value []byte) {
 	t.Helper()
 	v, err := image.View()
 	if err != nil {
@@ -105,7 +106,7 @@ func wantImage(t *testing.T, image KV, value []byte) {
 	}
 }
 
-func TestAnImageOfNothingIsRefused(t *testing.T) {
+func TestOpenImageRejectsMissingStore(t *testing.T) {
 	disk := vfs.NewMem()
 	if _, err := OpenImage(PebbleOptions{Dir: "data/store", FS: disk}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// watchedIndex notes the keys of each commit, or fails.
-type watchedIndex struct {
+// recordingIndex records the keys of each commit, or returns fault if it is set.
+type recordingIndex struct {
 	MemIndex
 	commits [][]string
 	fault   error
 }
 
-func (w *watchedIndex) Apply(b *Batch) error {
+func (w *recordingIndex) Apply(b *Batch) error {
 	if w.fault != nil {
 		return w.fault
 	}
@@ -25,21 +25,21 @@ func (w *watchedIndex) Apply(b *Batch) error {
 	return w.MemIndex.Apply(b)
 }
 
-func newGatherer() (*gatherer, *watchedIndex) {
-	index := &watchedIndex{MemIndex: MemIndex{NewMem()}}
-	return &gatherer{index: index}, index
+func newTestIndexBuffer() (*indexBuffer, *recordingIndex) {
+	index := &recordingIndex{MemIndex: MemIndex{NewMem()}}
+	return &indexBuffer{index: index}, index
 }
 
-func setting(key, value string) *Batch {
+func batchWithSet(key, value string) *Batch {
 	b := new(Batch)
 	b.Set([]byte(key), []byte(value))
 	return b
 }
 
-func TestAnIndexGetsEachKeyOnceAndInOrderWhenSomebodyLooks(t *testing.T) {
-	g, index := newGatherer()
+func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
+	g, index := newTestIndexBuffer()
 	for i, key := range []string{"c", "a", "c", "b", "a"} {
-		must(t, g.add(setting(key, fmt.Sprint(i))))
+		must(t, g.add(batchWithSet(key, fmt.Sprint(i))))
 	}
 	v, err := g.View()
 	must(t, err)
@@ -50,10 +50,10 @@ func TestAnIndexGetsEachKeyOnceAndInOrderWhenSomebodyLooks(t *testing.T) {
 	}
 }
 
-func TestWhatIsHeldBackFromAnIndexIsBounded(t *testing.T) {
-	g, index := newGatherer()
-	for i := range 3 * gatheredBytesMax / 100 {
-		if must(t, g.add(setting(fmt.Sprintf("%0100d", i), ""))); len(g.data) > gatheredBytesMax {
+func TestIndexBufferSizeIsBounded(t *testing.T) {
+	g, index := newTestIndexBuffer()
+	for i := range 3 * indexBufferBytesMax / 100 {
+		if must(t, g.add(batchWithSet(fmt.Sprintf("%0100d", i), ""))); len(g.data) > indexBufferBytesMax {
 			t.Fatalf("%d bytes are held", len(g.data))
 		}
 	}
@@ -62,15 +62,15 @@ func TestWhatIsHeldBackFromAnIndexIsBounded(t *testing.T) {
 	}
 }
 
-func TestNobodySeesAnIndexThatHasMissedACommit(t *testing.T) {
-	g, index := newGatherer()
-	must(t, g.add(setting("a", "1")))
+func TestIndexBufferFailureIsPermanent(t *testing.T) {
+	g, index := newTestIndexBuffer()
+	must(t, g.add(batchWithSet("a", "1")))
 	broken := errors.New("broken")
 	index.fault = broken
 	_, first := g.View()
 	index.fault = nil
 	_, second := g.View()
-	for i, err := range []error{first, second, g.add(setting("b", "2")), g.Flush()} {
+	for i, err := range []error{first, second, g.add(batchWithSet("b", "2")), g.Flush()} {
 		if !errors.Is(err, broken) {
 			t.Errorf("call %d: %v", i, err)
 		}

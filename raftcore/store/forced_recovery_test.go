@@ -11,10 +11,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestALoneReplicaKeepsItsLogAndNobodyWhoWasToJoinIt(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crasher) {
+func TestPutAloneKeepsLogAndDropsMembers(t *testing.T) {
+	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		birth(t, kv)
+		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 0)
 		ents := entriesFrom(2, 3, 4, 40)
 		ents[2].Type, ents[2].Data = raftpb.EntryConfChangeV2.Enum(), []byte("whoever comes")
@@ -54,7 +54,7 @@ func TestALoneReplicaKeepsItsLogAndNobodyWhoWasToJoinIt(t *testing.T) {
 	})
 }
 
-func TestAReplicaThatWasNeverFilledCannotGoOnAlone(t *testing.T) {
+func TestPutAloneRejectsEmptyReplica(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	PutJoin(b, testGroup, 2)
@@ -64,9 +64,9 @@ func TestAReplicaThatWasNeverFilledCannotGoOnAlone(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatJoinsAnewHasNothingLeftAndItsID(t *testing.T) {
+func TestPutRejoinClearsDataAndKeepsID(t *testing.T) {
 	kv := NewMem()
-	birth(t, kv)
+	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 3, 4, 40)...), true)
 	b := new(Batch)

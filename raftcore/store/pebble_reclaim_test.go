@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	spaceEntries     = 1024
-	spaceEntryBytes  = 64 << 10
-	spaceGroupBytes  = spaceEntries * spaceEntryBytes
-	spaceReturnLimit = 2 * time.Minute // ends what hangs; seen: some 12 s, of which FlushDelayDeleteRange is 10
+	fillEntries    = 1024
+	fillEntryBytes = 64 << 10
+	fillGroupBytes = fillEntries * fillEntryBytes
+	// Typically takes 12 s, of which 10 s is FlushDelayDeleteRange.
+	reclaimTimeout = 2 * time.Minute
 )
 
-// tableBytes is the size of what holds the store's data; the files of the log are apart: up to
-// memtablesMax+1 of them are kept, to be written again.
+// tableBytes returns the total size of the tables and blob files in dir. It excludes WAL files, of
+// which Pebble keeps up to memtablesMax+1 for reuse.
 func tableBytes(t *testing.T, dir string) (bytes int64) {
 	t.Helper()
 	for _, pattern := range []string{"*.sst", "*.blob"} {
@@ -32,7 +33,7 @@ func tableBytes(t *testing.T, dir string) (bytes int64) {
 			t.Fatal(err)
 		}
 		for _, name := range names {
-			if info, err := os.Stat(name); err == nil { // else it has just been deleted
+			if info, err := os.Stat(name); err == nil { // Pebble may have just deleted the file
 				bytes += info.Size()
 			}
 		}
@@ -40,8 +41,8 @@ func tableBytes(t *testing.T, dir string) (bytes int64) {
 	return bytes
 }
 
-// spaceGroup gives a new group entries of noise, which nothing compresses, all of them applied.
-func spaceGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
+// fillGroup creates a group and fills its log with applied entries of incompressible data.
+func fillGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	t.Helper()
 	b := new(Batch)
 	PutBirth(b, Birth{Group: g, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
@@ -53,8 +54,8 @@ func spaceGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 		t.Fatal(err)
 	}
 	noise := rand.NewChaCha8([32]byte{byte(g)})
-	for i := range uint64(spaceEntries) {
-		data := make([]byte, spaceEntryBytes)
+	for i := range uint64(fillEntries) {
+		data := make([]byte, fillEntryBytes)
 		noise.Read(data)
 		b := new(Batch)
 		l.Append(b, &raftpb.Message{Term: new(uint64(1)), Vote: new(uint64(1)), Commit: new(i + 2),
@@ -65,7 +66,7 @@ func spaceGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	}
 	b = new(Batch)
 	s := l.State().Clone()
-	s.Applied, s.AppliedTerm = spaceEntries+1, 1
+	s.Applied, s.AppliedTerm = fillEntries+1, 1
 	l.PutState(b, s)
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
@@ -73,7 +74,7 @@ func spaceGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	return l
 }
 
-// awaitBytes waits until no more than so many bytes are in use.
+// awaitBytes waits until the tables in dir take at most want bytes.
 func awaitBytes(t *testing.T, dir string, before, want int64) {
 	t.Helper()
 	began := time.Now()
@@ -82,12 +83,13 @@ func awaitBytes(t *testing.T, dir string, before, want int64) {
 			return fmt.Errorf("%d MiB of %d are in use, want at most %d", used>>20, before>>20, want>>20)
 		}
 		return nil
-	}, testkit.Within(spaceReturnLimit))
+	}, testkit.Within(reclaimTimeout))
 	t.Logf("%d MiB before, %d MiB %v after the deletion", before>>20, tableBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
 }
 
-// Many groups that write at the same time share tables: a deletion covers none of them whole.
-func TestTheSpaceOfManyLogsThatGrewTogetherComesBackOnAnIdleStore(t *testing.T) {
+// Groups that write concurrently share tables, so no single deletion covers a whole table. The
+// space must still be reclaimed.
+func TestReclaimSpaceInSharedTables(t *testing.T) {
 	const groups, entries, entryBytes = 24, 1024, 4 << 10
 	dir := filepath.Join(t.TempDir(), "store")
 	counters := new(Counters)
@@ -114,14 +116,15 @@ func TestTheSpaceOfManyLogsThatGrewTogetherComesBackOnAnIdleStore(t *testing.T) 
 		t.Fatal(err)
 	}
 	before := tableBytes(t, dir)
-	for g := range raftcore.GroupID(groups) { // each by itself, as replicas do
+	for g := range raftcore.GroupID(groups) { // one commit per group, as replicas would do
 		b := new(Batch)
 		b.DeleteRange(key(g+2, 0), key(g+2, entries*3/4))
 		if err := kv.Commit(b, false); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// A file of values goes when all in it are gone, or is rewritten when a fifth is (after five minutes).
+	// Allow 50% slack: a blob file is deleted only when all its values are dead, and is rewritten
+	// only after five minutes, if a fifth of them are.
 	awaitBytes(t, dir, before, groups*entries*entryBytes/4*15/10)
 	if n := counters.Reclaims.Load(); n == 0 || n > groups {
 		t.Errorf("%d ranges compacted", n)
@@ -131,14 +134,14 @@ func TestTheSpaceOfManyLogsThatGrewTogetherComesBackOnAnIdleStore(t *testing.T) 
 	}
 }
 
-func TestDeletedRangesThatTouchAreCompactedAsOneAndNotManyAtOnce(t *testing.T) {
+func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 	r := newReclaimer(time.Hour)
 	k := func(i int) []byte { return []byte{byte(i >> 8), byte(i)} }
 	for _, pair := range [][2]int{{10, 20}, {20, 30}, {5, 12}, {40, 41}, {7, 7}} {
 		b := new(Batch)
 		b.Set(k(50), nil)
 		b.DeleteRange(k(pair[0]), k(pair[1]))
-		r.note(b)
+		r.trackDeletes(b)
 	}
 	if got := r.take(); len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
 		t.Fatalf("%v", got)
@@ -157,40 +160,41 @@ func TestDeletedRangesThatTouchAreCompactedAsOneAndNotManyAtOnce(t *testing.T) {
 	}
 }
 
-func TestTheSpaceOfWhatIsTruncatedOrDeletedComesBackOnAnIdleStore(t *testing.T) {
+func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	testkit.Long(t, "writes and compacts hundreds of MiB")
 	dir := filepath.Join(t.TempDir(), "store")
 	kv, err := OpenPebble(PebbleOptions{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	truncated := spaceGroup(t, kv, 2)
-	spaceGroup(t, kv, 3)
-	spaceGroup(t, kv, 4)
+	truncated := fillGroup(t, kv, 2)
+	fillGroup(t, kv, 3)
+	fillGroup(t, kv, 4)
 	if err := kv.(*pebbleKV).db.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	before := tableBytes(t, dir)
-	if before < 3*spaceGroupBytes {
-		t.Fatalf("%d MiB in tables for %d MiB of entries", before>>20, 3*spaceGroupBytes>>20)
+	if before < 3*fillGroupBytes {
+		t.Fatalf("%d MiB in tables for %d MiB of entries", before>>20, 3*fillGroupBytes>>20)
 	}
 	b := new(Batch)
 	s := truncated.State().Clone()
-	s.Truncated = raftcore.Position{Index: spaceEntries * 9 / 10, Term: 1}
+	s.Truncated = raftcore.Position{Index: fillEntries * 9 / 10, Term: 1}
 	truncated.PutState(b, s)
 	PutTombstone(b, 3, 1)
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	// What is left to live, and a fifth: a table at the edge of what is gone goes only when it is rewritten.
-	const want = (spaceGroupBytes + spaceGroupBytes/10) * 12 / 10
+	// Allow the live data plus 20%, because a partly deleted table is freed only when it is
+	// rewritten.
+	const want = (fillGroupBytes + fillGroupBytes/10) * 12 / 10
 	awaitBytes(t, dir, before, want)
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, i := range []raftcore.Index{spaceEntries*9/10 + 1, spaceEntries + 1} {
-		if _, data, err := EntryData(v, 2, 1, i); err != nil || len(data) != spaceEntryBytes {
+	for _, i := range []raftcore.Index{fillEntries*9/10 + 1, fillEntries + 1} {
+		if _, data, err := EntryData(v, 2, 1, i); err != nil || len(data) != fillEntryBytes {
 			t.Errorf("entry %d, which is still there: %d bytes, %v", i, len(data), err)
 		}
 	}

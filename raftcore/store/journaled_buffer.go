@@ -1,0 +1,104 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync"
+)
+
+// indexBufferBytesMax limits the buffered keys and values to about 4,000 operations, which Pebble
+// applies in a few milliseconds.
+const indexBufferBytesMax = 256 << 10
+
+// indexBuffer buffers commits to an Index until it is read or the buffer is full. Durability comes
+// from the journal, so only readers need the index to be current. Five of the seven keys that an
+// entry sets are overwritten by a later entry, and each write costs Pebble a skiplist search with
+// CPU cache misses. The buffer passes on only the last value of each key, in key order.
+//
+// Invariant: the index receives whole commits, in commit order.
+type indexBuffer struct {
+	index Index
+
+	mu      sync.Mutex
+	ops     []bufferedOp
+	data    []byte // keys and values of ops
+	batch   Batch
+	failure error // set when the index has missed a commit and must not be read again
+}
+
+// bufferedOp is a buffered Set or Delete. key, value and end are offsets in indexBuffer.data.
+type bufferedOp struct {
+	kind            Kind
+	key, value, end int
+}
+
+// add accepts one commit. The caller may reuse the slices in b as soon as it returns.
+func (g *indexBuffer) add(b *Batch) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.data)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), deletesRange) {
+		return g.drainAndApply(b)
+	}
+	for _, op := range b.Ops() {
+		at := len(g.data)
+		g.data = append(append(append(g.data, op.Key...), op.Head...), op.Value...)
+		g.ops = append(g.ops, bufferedOp{op.Kind, at, at + len(op.Key), len(g.data)})
+	}
+	return g.failure
+}
+
+// deletesRange reports whether op is a range deletion, which must not be reordered with other
+// operations.
+func deletesRange(op Op) bool { return op.Kind == DeleteRange }
+
+// drainAndApply applies the buffered operations to the index, followed by those of the given batch
+// in their original order.
+func (g *indexBuffer) drainAndApply(then *Batch) error {
+	g.fill()
+	g.batch.Merge(then)
+	if g.failure == nil && len(g.batch.Ops()) > 0 {
+		g.failure = g.index.Apply(&g.batch)
+	}
+	g.batch.Reset()
+	g.ops, g.data = g.ops[:0], g.data[:0]
+	return g.failure
+}
+
+// fill adds the last buffered operation on each key to g.batch, in key order.
+func (g *indexBuffer) fill() {
+	slices.SortFunc(g.ops, func(a, b bufferedOp) int { return cmp.Or(bytes.Compare(g.key(a), g.key(b)), b.key-a.key) })
+	for i, op := range g.ops {
+		if i == 0 || !bytes.Equal(g.key(op), g.key(g.ops[i-1])) {
+			g.batch.add(Op{Kind: op.kind, Key: g.key(op), Value: g.data[op.value:op.end]})
+		}
+	}
+}
+
+func (g *indexBuffer) key(op bufferedOp) []byte { return g.data[op.key:op.value] }
+
+// drain applies all buffered operations to the index.
+func (g *indexBuffer) drain() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.drainAndApply(new(Batch))
+}
+
+// View returns a view that includes all commits added so far.
+func (g *indexBuffer) View() (View, error) {
+	if err := g.drain(); err != nil {
+		return nil, err
+	}
+	return g.index.View()
+}
+
+// Flush makes all commits added so far durable.
+func (g *indexBuffer) Flush() error {
+	if err := g.drain(); err != nil {
+		return err
+	}
+	return g.index.Flush()
+}
+
+// Close closes the index. The next journal replay restores any commits that were not flushed.
+func (g *indexBuffer) Close() error { return g.index.Close() }

@@ -1,0 +1,199 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+const (
+	// journalVersion is the first cluster version at which a store uses a journal. Before that,
+	// older builds must be able to open it.
+	journalVersion = raftcore.Version(raftcore.FeatureJournal)
+	// onlineMigrationBytesMax is the largest store that is migrated to the journal while in use,
+	// which then takes a few milliseconds. A larger store is migrated the next time it is opened.
+	onlineMigrationBytesMax = 32 << 20
+)
+
+// Open opens or creates the store in o.Dir and o.JournalDir. It returns the same errors as
+// OpenPebble.
+//
+// A store of an older cluster version uses only Pebble and its WAL. It is migrated once its format
+// allows the journal. Migration copies nothing: values in Pebble stay there until they are deleted.
+func Open(o PebbleOptions) (KV, error) {
+	o.setDefaults()
+	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
+	if err != nil {
+		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
+	}
+	if hasJournal {
+		return openJournaledPebble(o)
+	}
+	k, err := openPebble(o)
+	if err != nil {
+		return nil, err
+	}
+	m := &migratingKV{opts: o, pebbleOnly: k, current: k, smallAtOpen: k.tableBytes() < onlineMigrationBytesMax}
+	v, err := k.View()
+	if err != nil {
+		return nil, err
+	}
+	format, err := loadFormat(v)
+	if err := closeView(v, err); err != nil {
+		return nil, errors.Join(err, k.Close())
+	}
+	if raftcore.Version(format) >= journalVersion {
+		return m, m.migrate()
+	}
+	return m, nil
+}
+
+// diskKV is the interface that a node needs from an on-disk store.
+type diskKV interface {
+	KV
+	Progressive
+	DiskBytes() uint64
+}
+
+// migratingKV is a Pebble-only store that switches to the journal as soon as its format allows it,
+// provided that it is small and has no open views.
+type migratingKV struct {
+	opts        PebbleOptions
+	pebbleOnly  *pebbleKV
+	current     diskKV // the store in use; guarded by mu
+	smallAtOpen bool   // the store was below onlineMigrationBytesMax when it was opened
+
+	committedBytes int  // bytes committed since opening; owned by the committing goroutine
+	journalAllowed bool // the format has been raised to journalVersion or later
+	migrated       atomic.Bool
+
+	onDamage func(*DamageError) // guarded by mu
+
+	mu        sync.RWMutex // migration takes the write lock; users of current take the read lock
+	openViews atomic.Int64 // number of open views of the Pebble-only store
+}
+
+// View implements KV.
+func (m *migratingKV) View() (View, error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	v, err := m.current.View()
+	if err != nil || m.migrated.Load() {
+		return v, err
+	}
+	m.openViews.Add(1)
+	return &countedView{v.(*pebbleView), &m.openViews}, nil
+}
+
+type countedView struct {
+	*pebbleView
+	openViews *atomic.Int64
+}
+
+func (v *countedView) Close() error {
+	defer v.openViews.Add(-1)
+	return v.pebbleView.Close()
+}
+
+// Commit implements KV.
+func (m *migratingKV) Commit(b *Batch, sync bool) error {
+	m.mu.RLock()
+	err := m.current.Commit(b, sync)
+	m.mu.RUnlock()
+	if err != nil || m.migrated.Load() {
+		return err
+	}
+	m.committedBytes += b.Bytes()
+	m.journalAllowed = m.journalAllowed || enablesJournal(b)
+	if m.journalAllowed && m.smallAtOpen && m.committedBytes < onlineMigrationBytesMax {
+		return m.migrateIfNoViews()
+	}
+	return nil
+}
+
+// enablesJournal reports whether b raises the format to one that allows a journal.
+func enablesJournal(b *Batch) bool {
+	for _, op := range b.Ops() {
+		if op.Kind != Set || !bytes.Equal(op.Key, nodeKey(kindFormat)) {
+			continue
+		}
+		if format, err := decodeFormat(op.Value); err == nil && raftcore.Version(format) >= journalVersion {
+			return true
+		}
+	}
+	return false
+}
+
+// tableBytes returns the size of Pebble's tables and blob files. It excludes the WAL, which is
+// preallocated.
+func (k *pebbleKV) tableBytes() uint64 {
+	m := k.db.Metrics()
+	return m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize
+}
+
+func (m *migratingKV) migrateIfNoViews() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.openViews.Load() > 0 { // the next commit retries
+		return nil
+	}
+	err := m.migrate()
+	if err != nil && m.opts.OnFatal != nil {
+		m.opts.OnFatal(err)
+	}
+	return err
+}
+
+// migrate flushes and closes the Pebble-only store, and reopens it with a journal. A crash at any
+// point leaves a valid store of either kind.
+func (m *migratingKV) migrate() error {
+	if err := errors.Join(m.pebbleOnly.Flush(), m.pebbleOnly.Close()); err != nil {
+		return err
+	}
+	k, err := openJournaledPebble(m.opts)
+	if err != nil {
+		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w", ErrFailed, err)
+	}
+	k.OnDamage(m.onDamage)
+	m.current = k
+	m.migrated.Store(true)
+	return nil
+}
+
+// OnDamage implements Scrubbing. Before migration f is not called: corruption in Pebble is not
+// attributed to a group, and fails the whole store.
+func (m *migratingKV) OnDamage(f func(*DamageError)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onDamage = f
+	if k, ok := m.current.(Scrubbing); ok {
+		k.OnDamage(f)
+	}
+}
+
+// Restore implements Restorer. Only values in the journal can be restored.
+func (m *migratingKV) Restore(key, value []byte) (bool, error) {
+	if k, ok := m.kv().(Restorer); ok {
+		return k.Restore(key, value)
+	}
+	return false, nil
+}
+
+func (m *migratingKV) kv() diskKV {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.current
+}
+
+// Close implements KV.
+func (m *migratingKV) Close() error { return m.kv().Close() }
+
+// DiskBytes returns the store's disk usage.
+func (m *migratingKV) DiskBytes() uint64 { return m.kv().DiskBytes() }
+
+// Progress implements Progressive.
+func (m *migratingKV) Progress() uint64 { return m.kv().Progress() }

@@ -1,0 +1,281 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"sync"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// OpenImage opens the store in o.Dir and o.JournalDir as a node would, but without modifying the
+// disk. All writes, including those of crash recovery, stay in memory and are discarded by Close.
+// The store is locked while it is open. OpenImage returns the errors of OpenPebble, or
+// fs.ErrNotExist if there is no store.
+func OpenImage(o PebbleOptions) (KV, error) {
+	o.setDefaults()
+	if _, err := o.FS.Stat(o.Dir); err != nil {
+		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
+	}
+	o.FS, o.noCompactions = &overlayFS{FS: o.FS, memory: vfs.NewMem(), hidden: map[string]bool{}}, true
+	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
+	case hasJournal:
+		k, _, err := openJournaled(o)
+		if err != nil { // avoid returning a non-nil KV that holds a nil *JournaledKV
+			return nil, err
+		}
+		return k, nil
+	}
+	return OpenPebble(o)
+}
+
+// overlayFS is a copy-on-write overlay that reads from a file system and keeps all changes in
+// memory.
+//
+// Invariant: every file is in memory, deleted, or unchanged on disk.
+type overlayFS struct {
+	vfs.FS // the underlying disk, which is only read
+	memory *vfs.MemFS
+
+	mu     sync.Mutex
+	hidden map[string]bool // files on disk that were deleted, or replaced by one in memory
+}
+
+// Unwrap implements vfs.FS. It returns nil so that callers cannot bypass the overlay and write to
+// the disk.
+func (f *overlayFS) Unwrap() vfs.FS { return nil }
+
+// inMemory reports whether the named file is in the in-memory layer.
+func (f *overlayFS) inMemory(name string) bool {
+	_, err := f.memory.Stat(name)
+	return err == nil
+}
+
+func notExistError(op, name string) error {
+	return &fs.PathError{Op: op, Path: name, Err: fs.ErrNotExist}
+}
+
+// hide masks the named file on disk and creates its parent directory in memory.
+func (f *overlayFS) hide(name string) error {
+	f.hidden[name] = true
+	return f.memory.MkdirAll(f.PathDir(name), 0o700)
+}
+
+func (f *overlayFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.hide(name); err != nil {
+		return nil, err
+	}
+	return f.memory.Create(name, c)
+}
+
+func (f *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case f.inMemory(name):
+		return f.memory.Open(name, opts...)
+	case f.hidden[name]:
+		return nil, notExistError("open", name)
+	}
+	return f.FS.Open(name, opts...)
+}
+
+// OpenReadWrite defers copying the file until the first write, because the journal opens all its
+// segments for writing.
+func (f *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.inMemory(name) && !f.hidden[name] {
+		file, err := f.FS.Open(name, opts...)
+		if err == nil {
+			return &copyOnWriteFile{File: file, fs: f, name: name}, nil
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	if err := f.hide(name); err != nil {
+		return nil, err
+	}
+	return f.memory.OpenReadWrite(name, c, opts...)
+}
+
+func (f *overlayFS) OpenDir(name string) (vfs.File, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.memory.MkdirAll(name, 0o700); err != nil {
+		return nil, err
+	}
+	return f.memory.OpenDir(name)
+}
+
+func (f *overlayFS) Remove(name string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.remove(name)
+}
+
+func (f *overlayFS) remove(name string) error {
+	written := f.inMemory(name)
+	if _, err := f.FS.Stat(name); !written && (err != nil || f.hidden[name]) {
+		return notExistError("remove", name)
+	}
+	f.hidden[name] = true
+	if written {
+		return f.memory.Remove(name)
+	}
+	return nil
+}
+
+// RemoveAll handles only files, since no directory of an open store is ever removed.
+func (f *overlayFS) RemoveAll(name string) error {
+	if err := f.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (f *overlayFS) Rename(oldname, newname string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.copy(oldname, newname); err != nil {
+		return err
+	}
+	return f.remove(oldname)
+}
+
+func (f *overlayFS) Link(oldname, newname string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.copy(oldname, newname)
+}
+
+func (f *overlayFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if err := f.Remove(oldname); err != nil {
+		return nil, err
+	}
+	return f.Create(newname, c)
+}
+
+// copy copies a file into the in-memory layer. from and to may be the same.
+func (f *overlayFS) copy(from, to string) (err error) {
+	open := f.FS.Open
+	if f.inMemory(from) {
+		open = f.memory.Open
+	} else if f.hidden[from] {
+		return notExistError("open", from)
+	}
+	source, err := open(from)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, source.Close()) }()
+	if err := f.hide(to); err != nil {
+		return err
+	}
+	target, err := f.memory.Create(to, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Close())
+}
+
+func (f *overlayFS) MkdirAll(dir string, perm fs.FileMode) error { return f.memory.MkdirAll(dir, perm) }
+
+// Lock takes the real lock, so that no node can open the store. A read-only file system needs no
+// lock, because no node can start on it.
+func (f *overlayFS) Lock(name string) (io.Closer, error) {
+	lock, err := f.FS.Lock(name)
+	if errors.Is(err, syscall.EROFS) {
+		return io.NopCloser(nil), nil
+	}
+	return lock, err
+}
+
+func (f *overlayFS) List(dir string) ([]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	names, err := f.FS.List(dir)
+	written, inMemory := f.memory.List(dir)
+	if err != nil && (!errors.Is(err, fs.ErrNotExist) || inMemory != nil) {
+		return nil, err
+	}
+	for _, name := range names {
+		if !f.hidden[f.PathJoin(dir, name)] {
+			written = append(written, name)
+		}
+	}
+	return written, nil
+}
+
+func (f *overlayFS) Stat(name string) (vfs.FileInfo, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if info, err := f.memory.Stat(name); err == nil {
+		return info, nil
+	}
+	if f.hidden[name] {
+		return nil, notExistError("stat", name)
+	}
+	return f.FS.Stat(name)
+}
+
+// copyOnWriteFile reads from a file on disk until the first write, which copies it into memory.
+type copyOnWriteFile struct {
+	vfs.File
+	fs   *overlayFS
+	name string
+
+	mu     sync.RWMutex
+	copied bool
+}
+
+func (f *copyOnWriteFile) ReadAt(p []byte, at int64) (int, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.File.ReadAt(p, at)
+}
+
+func (f *copyOnWriteFile) WriteAt(p []byte, at int64) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.copied {
+		if err := f.copy(); err != nil {
+			return 0, err
+		}
+	}
+	return f.File.WriteAt(p, at)
+}
+
+// copy switches f to an in-memory copy. Only the segment that the journal appends to needs this.
+func (f *copyOnWriteFile) copy() error {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.fs.copy(f.name, f.name); err != nil {
+		return err
+	}
+	copied, err := f.fs.memory.OpenReadWrite(f.name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	onDisk := f.File
+	f.File, f.copied = copied, true
+	return onDisk.Close()
+}
+
+// Fd returns an invalid descriptor, so that callers cannot bypass WriteAt and write to the disk.
+func (f *copyOnWriteFile) Fd() uintptr { return vfs.InvalidFd }
+
+func (f *copyOnWriteFile) Sync() error     { return nil }
+func (f *copyOnWriteFile) SyncData() error { return nil }
+
+func (f *copyOnWriteFile) SyncTo(int64) (bool, error) { return true, nil }
