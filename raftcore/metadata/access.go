@@ -13,40 +13,42 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// PrincipalOf is what a user is called in rules.
+// PrincipalOf returns the ACL principal of a user name.
 func PrincipalOf(user string) string { return "User:" + user }
 
-// UserOf is the way back; ok is false for what names no single user.
+// UserOf returns the user name in an ACL principal. ok is false if the principal is the wildcard or
+// does not name a user.
 func UserOf(principal string) (user string, ok bool) {
 	user, ok = strings.CutPrefix(principal, "User:")
 	return user, ok && principal != acl.Everybody
 }
 
-// Access is who may do what, at one revision. Like State it never changes.
+// Access holds the users, ACLs and quotas of the cluster at one revision. Like State, it is
+// immutable.
 type Access struct {
 	settings *metav1.Access
-	users    []*metav1.User // by name
+	users    []*metav1.User // sorted by name
 	rules    *acl.Rules
 }
 
-var noAccess = &Access{settings: &metav1.Access{NextId: 1}, rules: new(acl.Rules)}
+var emptyAccess = &Access{settings: &metav1.Access{NextId: 1}, rules: new(acl.Rules)}
 
-// Access returns who may do what.
+// Access returns the users, ACLs and quotas.
 func (s *State) Access() *Access { return s.access }
 
-// Authorization says whether rules are asked at all.
+// Authorization reports whether ACLs are enforced.
 func (a *Access) Authorization() bool { return a.settings.GetAuthorization() }
 
-// Revision grows with each change.
+// Revision returns a counter that increases with each change to Access.
 func (a *Access) Revision() uint64 { return a.settings.GetRevision() }
 
-// Rules returns all rules.
+// Rules returns all ACLs.
 func (a *Access) Rules() *acl.Rules { return a.rules }
 
-// Users returns all users, by name.
+// Users returns all users, sorted by name.
 func (a *Access) Users() []*metav1.User { return a.users }
 
-// User returns a user.
+// User looks up a user by name.
 func (a *Access) User(name string) (*metav1.User, bool) {
 	i, ok := slices.BinarySearchFunc(a.users, name, compareUser)
 	if !ok {
@@ -55,7 +57,8 @@ func (a *Access) User(name string) (*metav1.User, bool) {
 	return a.users[i], true
 }
 
-// StillHolds says whether a user as it was once has the same passwords now.
+// StillHolds reports whether an earlier version of a user still exists with the same ID and
+// credentials.
 func (a *Access) StillHolds(was *metav1.User) bool {
 	now, ok := a.User(was.GetName())
 	return ok && (now == was || now.GetUserId() == was.GetUserId() && slices.EqualFunc(now.GetCredentials(), was.GetCredentials(), sameCredential))
@@ -63,7 +66,8 @@ func (a *Access) StillHolds(was *metav1.User) bool {
 
 func sameCredential(a, b *metav1.Credential) bool { return proto.Equal(a, b) }
 
-// QuotaOf returns what bounds a user's clients: its own quota, or that of all. The name may be of nobody.
+// QuotaOf returns the quota for a user's clients: the user's own quota if it is set, otherwise the
+// cluster default. An unknown user gets the default.
 func (a *Access) QuotaOf(name string) *metav1.Quota {
 	u, _ := a.User(name)
 	own, all := u.GetQuota(), a.settings.GetQuota()
@@ -85,27 +89,28 @@ func (a *Access) QuotaOf(name string) *metav1.Quota {
 
 func compareUser(u *metav1.User, name string) int { return strings.Compare(u.GetName(), name) }
 
-// RuleOf is a rule of a command as package rights has it; RuleProto is the way back.
+// RuleOf converts an ACL from its protobuf form. It is the inverse of RuleProto.
 func RuleOf(r *metav1.Rule) acl.Rule {
 	return acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 }
 
-// RuleProto is a rule as commands have it.
+// RuleProto converts an ACL to its protobuf form.
 func RuleProto(r acl.Rule) *metav1.Rule {
 	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny}
 }
 
-// accessCommands change who may do what.
-type accessCommands struct{ *table }
+// accessCommands applies the commands that change users, ACLs and quotas.
+type accessCommands struct{ *machineState }
 
-// changeAccess checks all of a command, and then does it: users go before others come, and so do rules.
-func (m *accessCommands) changeAccess(c *metav1.ChangeAccess, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+// changeAccess validates the whole command and then applies it. For both users and ACLs, deletions
+// are applied before additions.
+func (m *accessCommands) changeAccess(c *metav1.ChangeAccess, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	before := m.state.access
-	if err := before.mayChange(c, by); err != nil {
+	if err := before.validateChange(c, entryVersion); err != nil {
 		return refused(err)
 	}
-	next := before.successor()
+	next := before.nextRevision()
 	for _, name := range c.GetGone() {
 		m.dropUser(next, name, b)
 	}
@@ -128,8 +133,8 @@ func (m *accessCommands) changeAccess(c *metav1.ChangeAccess, by raftcore.Versio
 	return raftcore.Outcome{Value: next}
 }
 
-// successor returns the next revision, to be changed.
-func (a *Access) successor() *Access {
+// nextRevision returns a copy of a with the next revision number, for the caller to modify.
+func (a *Access) nextRevision() *Access {
 	next := &Access{settings: proto.CloneOf(a.settings), users: slices.Clone(a.users), rules: a.rules}
 	next.settings.Revision++
 	return next
@@ -137,20 +142,21 @@ func (a *Access) successor() *Access {
 
 func (m *accessCommands) putAccess(next *Access, b *store.Batch) {
 	m.state = withAccess(m.state, next)
-	set(b, m.key(accessSpace, nil), next.settings)
+	storeMessage(b, m.key(accessSpace, nil), next.settings)
 }
 
-// id gives out the next one.
-func (a *Access) id() uint64 {
+// allocateID returns the next unused ID. Users and ACLs share one counter.
+func (a *Access) allocateID() uint64 {
 	a.settings.NextId++
 	return a.settings.GetNextId() - 1
 }
 
-// dropUser takes the rules along: somebody else may get the name.
+// dropUser deletes a user and its ACLs, so that a later user with the same name does not inherit
+// them.
 func (m *accessCommands) dropUser(a *Access, name string, b *store.Batch) {
 	i, ok := slices.BinarySearchFunc(a.users, name, compareUser)
 	if !ok {
-		return // named twice
+		return // the command lists this user twice
 	}
 	b.Delete(m.idKey(userSpace, a.users[i].GetUserId()))
 	a.users = slices.Delete(a.users, i, i+1)
@@ -165,10 +171,10 @@ func (m *accessCommands) putUser(a *Access, u *metav1.User, b *store.Batch) {
 		u.UserId = a.users[i].GetUserId()
 		a.users[i] = u
 	} else {
-		u.UserId = a.id()
+		u.UserId = a.allocateID()
 		a.users = slices.Insert(a.users, i, u)
 	}
-	set(b, m.idKey(userSpace, u.GetUserId()), u)
+	storeMessage(b, m.idKey(userSpace, u.GetUserId()), u)
 }
 
 func (m *accessCommands) dropRule(a *Access, r acl.Rule, b *store.Batch) {
@@ -186,15 +192,16 @@ func (m *accessCommands) putRule(a *Access, r *metav1.Rule, b *store.Batch) {
 		return
 	}
 	a.rules = a.rules.With(rule)
-	r.RuleId = a.id()
+	r.RuleId = a.allocateID()
 	m.ruleIDs[rule] = r.GetRuleId()
-	set(b, m.idKey(ruleSpace, r.GetRuleId()), r)
+	storeMessage(b, m.idKey(ruleSpace, r.GetRuleId()), r)
 }
 
-// mayChange judges a command. What goes in it makes no room for what comes: that takes another one.
-func (a *Access) mayChange(c *metav1.ChangeAccess, by raftcore.Version) error {
-	if !by.Has(raftcore.FeatureAccessControl) {
-		return invalid("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", by)
+// validateChange checks a command against the current users and ACLs. The limits ignore deletions
+// in the same command, so freeing capacity takes a separate command.
+func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Version) error {
+	if !entryVersion.Has(raftcore.FeatureAccessControl) {
+		return invalid("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
 		return ErrAccessChanged

@@ -10,22 +10,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// Mechanisms are those by which a password is kept, with the bytes of their keys.
-var mechanisms = map[string]int{"SCRAM-SHA-256": 32, "SCRAM-SHA-512": 64}
+// scramKeyBytes maps each supported SCRAM mechanism to the size of its keys.
+var scramKeyBytes = map[string]int{"SCRAM-SHA-256": 32, "SCRAM-SHA-512": 64}
 
 const (
 	saltBytesMax  = 64
-	iterationsMin = 4096 // as Kafka's
+	iterationsMin = 4096 // same as Kafka
 	iterationsMax = 16384
 )
 
-// ValidateUser reports the first field of a user that is missing or out of range.
+// ValidateUser returns an error for the first field of a user that is missing or out of range.
 func ValidateUser(u *metav1.User) error {
 	if err := ValidateUserName(u.GetName()); err != nil {
 		return err
 	}
 	for i, c := range u.GetCredentials() {
-		size, known := mechanisms[c.GetMechanism()]
+		size, known := scramKeyBytes[c.GetMechanism()]
 		switch {
 		case !known:
 			return invalid("mechanism", "unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
@@ -42,8 +42,9 @@ func ValidateUser(u *metav1.User) error {
 	return nil
 }
 
-// ValidateUserName reports what no user can be called. A colon ends a name where name and password are sent together, and rules for *
-// are for everybody.
+// ValidateUserName returns an error if name is not a valid user name. A colon is forbidden because
+// it separates name and password when they are sent together, and an asterisk because it is the
+// wildcard in ACLs.
 func ValidateUserName(name string) error {
 	switch {
 	case name == "" || len(name) > UserNameBytesMax:
@@ -56,7 +57,7 @@ func ValidateUserName(name string) error {
 	return nil
 }
 
-// ValidateRule reports the first field of a rule that is missing or out of range.
+// ValidateRule returns an error for the first field of an ACL that is missing or out of range.
 func ValidateRule(r *metav1.Rule) error {
 	rule := RuleOf(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
@@ -124,8 +125,8 @@ func (m *loader) loadRule(ids []uint64, value []byte) error {
 	return nil
 }
 
-// loadedRules makes the rules of all that were loaded.
-func (m *loader) loadedRules() {
+// buildRules builds the ACL set once all ACL records are loaded.
+func (m *loader) buildRules() {
 	if len(m.ruleIDs) > 0 {
 		m.state.access.rules = acl.New(slices.Collect(maps.Keys(m.ruleIDs)))
 	}

@@ -14,22 +14,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func changeAccess(c *metav1.ChangeAccess) []byte {
+func changeAccessCmd(c *metav1.ChangeAccess) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 }
 
-func user(name string) *metav1.User {
+func testUser(name string) *metav1.User {
 	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: iterationsMin,
 		StoredKey: bytes.Repeat([]byte{1}, 32), ServerKey: bytes.Repeat([]byte{2}, 32)}}}
 }
 
-func mayRead(name, topics string) *metav1.Rule {
+func allowReadRule(name, topics string) *metav1.Rule {
 	return RuleProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
-// someUser, someRevision, someNames and someRules make of a number something that may be wrong.
+// someUser, someRevision, someNames and someRules derive a possibly invalid value from a random
+// byte.
 func someUser(n byte) *metav1.User {
-	u := user([]string{"ada", "bob", "eve", ""}[n%4])
+	u := testUser([]string{"ada", "bob", "eve", ""}[n%4])
 	if n > 200 {
 		u.Credentials[0].Iterations = 1
 	}
@@ -49,7 +50,7 @@ func someNames(n byte) []string {
 
 func someRules(n byte) (rules []*metav1.Rule) {
 	for i := range n % 3 {
-		rules = append(rules, mayRead([]string{"ada", "bob", "eve"}[(n+i)%3], "orders."))
+		rules = append(rules, allowReadRule([]string{"ada", "bob", "eve"}[(n+i)%3], "orders."))
 	}
 	if n > 220 {
 		rules = append(rules, &metav1.Rule{Principal: "ada"})
@@ -57,14 +58,14 @@ func someRules(n byte) (rules []*metav1.Rule) {
 	return rules
 }
 
-func newAccessFixture(t *testing.T) *world {
-	w := newWorld(t)
-	w.by = raftcore.Version5
-	w.accepted(changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{user("bob"), user("ada")}, Rules: []*metav1.Rule{mayRead("ada", "orders."), mayRead("bob", "orders.")}}))
+func newAccessFixture(t *testing.T) *fixture {
+	w := newFixture(t)
+	w.entryVersion = raftcore.Version5
+	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Users: []*metav1.User{testUser("bob"), testUser("ada")}, Rules: []*metav1.Rule{allowReadRule("ada", "orders."), allowReadRule("bob", "orders.")}}))
 	return w
 }
 
-func TestUsersAndTheirRulesComeAndGoTogether(t *testing.T) {
+func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	w := newAccessFixture(t)
 	for range 2 {
 		a := w.m.State().Access()
@@ -73,7 +74,7 @@ func TestUsersAndTheirRulesComeAndGoTogether(t *testing.T) {
 		}
 		w.reopen()
 	}
-	w.accepted(changeAccess(&metav1.ChangeAccess{Gone: []string{"ada"}}))
+	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Gone: []string{"ada"}}))
 	for range 2 {
 		a := w.m.State().Access()
 		if _, ok := a.User("ada"); ok || a.Rules().Len() != 1 || len(a.Rules().Of("User:ada")) > 0 {
@@ -83,12 +84,12 @@ func TestUsersAndTheirRulesComeAndGoTogether(t *testing.T) {
 	}
 }
 
-func TestAUserThatIsChangedKeepsItsIDAndItsRules(t *testing.T) {
+func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	w := newAccessFixture(t)
 	before, _ := w.m.State().Access().User("ada")
-	changed := user("ada")
+	changed := testUser("ada")
 	changed.Quota = &metav1.Quota{AppendBytes: 5}
-	w.accepted(changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{changed}}))
+	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Users: []*metav1.User{changed}}))
 	w.reopen()
 	a := w.m.State().Access()
 	if after, _ := a.User("ada"); after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
@@ -96,33 +97,33 @@ func TestAUserThatIsChangedKeepsItsIDAndItsRules(t *testing.T) {
 	}
 }
 
-func TestAChangeOfAccessHappensWholeOrNotAtAll(t *testing.T) {
+func TestChangeAccessIsAtomic(t *testing.T) {
 	w := newAccessFixture(t)
 	before := dump(w.m.State())
 	for name, c := range map[string]struct {
 		change *metav1.ChangeAccess
 		why    error
 	}{
-		"made for another revision": {&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{user("eve")}}, ErrAccessChanged},
-		"somebody else who is not":  {&metav1.ChangeAccess{Users: []*metav1.User{user("eve")}, Gone: []string{"nobody"}}, ErrUnknownUser},
-		"a rule without principal":  {&metav1.ChangeAccess{Users: []*metav1.User{user("eve")}, Rules: []*metav1.Rule{{}}}, ErrInvalid},
-		"a name with a colon":       {&metav1.ChangeAccess{Rules: []*metav1.Rule{mayRead("ada", "x")}, Users: []*metav1.User{user("a:b")}}, ErrInvalid},
+		"made for another revision": {&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{testUser("eve")}}, ErrAccessChanged},
+		"somebody else who is not":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Gone: []string{"nobody"}}, ErrUnknownUser},
+		"a rule without principal":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Rules: []*metav1.Rule{{}}}, ErrInvalid},
+		"a name with a colon":       {&metav1.ChangeAccess{Rules: []*metav1.Rule{allowReadRule("ada", "x")}, Users: []*metav1.User{testUser("a:b")}}, ErrInvalid},
 	} {
-		refusedFor(t, w, changeAccess(c.change), c.why)
+		checkRefused(t, w, changeAccessCmd(c.change), c.why)
 		if after := dump(w.m.State()); after != before {
 			t.Errorf("%s: refused, and the state changed", name)
 		}
 	}
-	w.by = raftcore.Version4
-	refusedFor(t, w, changeAccess(&metav1.ChangeAccess{Authorization: proto.Bool(true)}), ErrInvalid)
+	w.entryVersion = raftcore.Version4
+	checkRefused(t, w, changeAccessCmd(&metav1.ChangeAccess{Authorization: proto.Bool(true)}), ErrInvalid)
 }
 
-func TestQuotasAreAUsersOwnOrThoseOfAll(t *testing.T) {
+func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	w := newAccessFixture(t)
-	w.accepted(changeAccess(&metav1.ChangeAccess{Quota: &metav1.Quota{ReadBytes: 9}, Authorization: proto.Bool(true)}))
-	own, partly := user("ada"), user("eve")
+	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Quota: &metav1.Quota{ReadBytes: 9}, Authorization: proto.Bool(true)}))
+	own, partly := testUser("ada"), testUser("eve")
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
-	w.accepted(changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{own, partly}}))
+	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Users: []*metav1.User{own, partly}}))
 	w.reopen()
 	a := w.m.State().Access()
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
@@ -133,16 +134,16 @@ func TestQuotasAreAUsersOwnOrThoseOfAll(t *testing.T) {
 	}
 }
 
-func TestStoredAccessThatContradictsItselfDoesNotOpen(t *testing.T) {
+func TestOpenRejectsCorruptAccess(t *testing.T) {
 	for name, spoil := range map[string]func(*Machine) (key, value []byte){
-		"a user under another id": func(m *Machine) ([]byte, []byte) { return m.idKey(userSpace, 3), encodeValue(user("eve")) },
+		"a user under another id": func(m *Machine) ([]byte, []byte) { return m.idKey(userSpace, 3), encodeValue(testUser("eve")) },
 		"a user twice": func(m *Machine) ([]byte, []byte) {
-			u := user("ada")
+			u := testUser("ada")
 			u.UserId = 4
 			return m.idKey(userSpace, 4), encodeValue(u)
 		},
 		"a rule beyond the next id": func(m *Machine) ([]byte, []byte) {
-			r := mayRead("ada", "else")
+			r := allowReadRule("ada", "else")
 			r.RuleId = 99
 			return m.idKey(ruleSpace, 99), encodeValue(r)
 		},

@@ -9,42 +9,45 @@ import (
 )
 
 const (
-	// CoordinatorsName is what the topic of the coordinators is called, as in Kafka. It is no topic for clients, who may have
-	// one of that name.
+	// CoordinatorsName is the name of the internal topic that holds the consumer group
+	// coordinators, as in Kafka. Clients cannot access it and may create an ordinary topic with the
+	// same name.
 	CoordinatorsName = "__consumer_offsets"
-	// coordinatorReplicas is how many replicas a coordinator has, where there are as many nodes.
-	coordinatorReplicas = 3
+	// coordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
+	// nodes.
+	coordinatorReplicasMax = 3
 )
 
-// Coordinators returns the groups that coordinate consumer groups, as the partitions of a topic without an id; nil = there are none
-// yet.
+// Coordinators returns the Raft groups that coordinate consumer groups, as the partitions of a
+// topic with ID 0. It returns nil if they have not been created yet.
 func (s *State) Coordinators() *metav1.Topic { return s.coordinators }
 
-// CoordinatorOf returns which partition of Coordinators coordinates a consumer group. It never changes, since what the group has
-// committed is there.
-func (s *State) CoordinatorOf(consumers string) (partition uint32, ok bool) {
+// CoordinatorOf returns the partition of Coordinators that coordinates a consumer group. The
+// mapping never changes, because that partition stores the group's committed offsets.
+func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) {
 	n := uint64(len(s.coordinators.GetPartitions()))
 	if n == 0 {
 		return 0, false
 	}
-	return uint32(xxhash.Sum64String(consumers) % n), true
+	return uint32(xxhash.Sum64String(consumerGroup) % n), true
 }
 
-// coordinatorCopies is how many replicas each coordinator should have now. Nobody asks for a number, and nobody should have to: a
-// cluster that began as one node gets the others when it has more.
-func (s *State) coordinatorCopies() (n int) {
+// coordinatorReplicationFactor returns how many replicas each coordinator should have. The number
+// follows the cluster size, so a cluster that started with one node gains coordinator replicas as
+// it grows, without operator action.
+func (s *State) coordinatorReplicationFactor() (n int) {
 	for _, node := range s.nodes {
 		if node.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			n++
 		}
 	}
-	return max(1, min(coordinatorReplicas, n))
+	return max(1, min(coordinatorReplicasMax, n))
 }
 
-// createCoordinators makes them, once.
-func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !by.Has(raftcore.FeatureCoordinators) {
-		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", by))
+// createCoordinators creates the consumer group coordinators. A repeated command is a Duplicate.
+func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+	if !entryVersion.Has(raftcore.FeatureCoordinators) {
+		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	if m.state.coordinators != nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinators}
@@ -52,21 +55,22 @@ func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, by raft
 	if n := c.GetGroups(); n < 1 || n > PartitionsMax {
 		return refused(invalid("groups", "the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
 	}
-	if m.hosts.open() == 0 {
+	if m.loads.countAvailable() == 0 {
 		return refused(&NotEnoughNodesError{0, 1})
 	}
-	t := &metav1.Topic{Name: CoordinatorsName, Replicas: uint32(min(m.state.coordinatorCopies(), m.hosts.open()))}
-	m.extend(t, c.GetGroups(), c.GetAway())
+	t := &metav1.Topic{Name: CoordinatorsName, Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.loads.countAvailable()))}
+	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinators(m.state, t)
-	m.state = withRun(m.state, runsOf(t)[0])
-	set(b, m.key(coordinatorSpace, nil), t)
+	m.state = withGroupRange(m.state, groupRangesOf(t)[0])
+	storeMessage(b, m.key(coordinatorSpace, nil), t)
 	return raftcore.Outcome{Value: t}
 }
 
-// extend gives t more partitions, with groups of their own, and returns them.
-func (m *topicCommands) extend(t *metav1.Topic, partitions uint32, away []uint64) []*metav1.Partition {
+// placePartitions appends new partitions to t, allocates a Raft group for each, places their
+// replicas, and returns the new partitions.
+func (m *topicCommands) placePartitions(t *metav1.Topic, partitions uint32, away []uint64) []*metav1.Partition {
 	a := m.state.allocators
-	more := m.hosts.place(a.Group, int(partitions), int(t.GetReplicas()), away)
+	more := m.loads.place(a.Group, int(partitions), int(t.GetReplicas()), away)
 	for _, p := range more {
 		p.ReplicasWish = t.GetReplicasWish()
 	}

@@ -12,23 +12,24 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A deleted topic can be taken back for a time:
+// A deleted topic is retained for a period, during which it can be undeleted:
 //
-//	a topic --DeleteTopic, it waits--> deleted --UndeleteTopic--> the same topic: its id, its groups, their replicas
-//	                                     |
-//	                                     +--DropDeleted--> its replicas are ordered deleted, and nothing is left of it
+//	topic --DeleteTopic (Waits)--> retained --UndeleteTopic--> same topic ID, groups and replicas
+//	                                  |
+//	                                  +--DropDeleted--> replicas are scheduled for removal
 //
-// While it waits it is no topic: its name is free, its groups are nobody's, and no replica of theirs runs. What belongs to its id stays:
-// records on the nodes that had them, and positions of consumers at their coordinators. When the time is over is the Controller's affair.
+// A retained topic is invisible: its name is free, its Raft groups belong to no topic, and its
+// replicas do not run. The data under its ID remains: records on the nodes that hosted them, and
+// committed offsets at the coordinators. The controller decides when the period has ended.
 
-// KeepDeletedMillisDefault is for how long deleted topics can be taken back where nobody has said it: a day, so that who comes back in
-// the morning can. KeepDeletedMillisMax is a year.
+// KeepDeletedMillisDefault is the default undelete period: one day, so that a mistake can still be
+// undone the next morning. KeepDeletedMillisMax is the longest allowed period, one year.
 const (
 	KeepDeletedMillisDefault = 24 * 60 * 60_000
 	KeepDeletedMillisMax     = 366 * 24 * 60 * 60_000
 )
 
-// KeepDeletedMillis returns for how long deleted topics can be taken back; 0 = not at all.
+// KeepDeletedMillis returns how long a deleted topic can be undeleted. Zero disables undelete.
 func (s *State) KeepDeletedMillis() int64 {
 	if s.settings == nil || s.settings.KeepDeletedMs == nil {
 		return KeepDeletedMillisDefault
@@ -36,10 +37,10 @@ func (s *State) KeepDeletedMillis() int64 {
 	return s.settings.GetKeepDeletedMs()
 }
 
-// Deleted returns the deleted topics that can be taken back, by id.
+// Deleted returns the deleted topics that can be undeleted, sorted by ID.
 func (s *State) Deleted() []*metav1.DeletedTopic { return s.deleted }
 
-// DeletedTopic returns a deleted topic that can be taken back.
+// DeletedTopic looks up a deleted topic that can be undeleted.
 func (s *State) DeletedTopic(id uint64) (*metav1.DeletedTopic, bool) {
 	i, ok := slices.BinarySearchFunc(s.deleted, id, compareDeleted)
 	if !ok {
@@ -48,7 +49,7 @@ func (s *State) DeletedTopic(id uint64) (*metav1.DeletedTopic, bool) {
 	return s.deleted[i], true
 }
 
-// Known returns a topic, or a deleted one that can be taken back.
+// Known looks up a topic by ID among both live topics and those that can be undeleted.
 func (s *State) Known(id uint64) (*metav1.Topic, bool) {
 	if t, ok := s.Topic(id); ok {
 		return t, true
@@ -57,7 +58,7 @@ func (s *State) Known(id uint64) (*metav1.Topic, bool) {
 	return d.GetTopic(), ok
 }
 
-// DeletedNamed returns the deleted topics that had a name, the latest first.
+// DeletedNamed returns the deleted topics with the given name, most recently deleted first.
 func (s *State) DeletedNamed(name string) (found []*metav1.DeletedTopic) {
 	for _, d := range s.deleted {
 		if d.GetTopic().GetName() == name {
@@ -68,7 +69,8 @@ func (s *State) DeletedNamed(name string) (found []*metav1.DeletedTopic) {
 	return found
 }
 
-// EarlierDeleted orders deleted topics from the oldest to the latest. One of which it is not known when it was deleted is a late one.
+// EarlierDeleted compares deleted topics by deletion time, oldest first. Topics with an unknown
+// deletion time sort last.
 func EarlierDeleted(a, b *metav1.DeletedTopic) int {
 	at := func(d *metav1.DeletedTopic) int64 {
 		if d.GetTimeMs() == 0 {
@@ -79,7 +81,7 @@ func EarlierDeleted(a, b *metav1.DeletedTopic) int {
 	return cmp.Or(cmp.Compare(at(a), at(b)), cmp.Compare(a.GetTopic().GetTopicId(), b.GetTopic().GetTopicId()))
 }
 
-// Waits says whether a group is a deleted topic's that can be taken back.
+// Waits reports whether a Raft group belongs to a deleted topic that can be undeleted.
 func (s *State) Waits(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.deleted, func(d *metav1.DeletedTopic) bool {
 		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g), func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })
@@ -87,18 +89,19 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// needs returns the name of a deleted topic that could not be taken back without a node: some partition would have no majority.
-func (s *State) needs(node uint64) (topic string, ok bool) {
+// deletedTopicNeeding returns the name of a deleted topic that could not be undeleted without the
+// node, because one of its partitions would lose its quorum.
+func (s *State) deletedTopicNeeding(node uint64) (topic string, ok bool) {
 	for _, d := range s.deleted {
 		for _, p := range d.GetTopic().GetPartitions() {
 			left, here := 0, false
-			for _, r := range current(p) {
+			for _, r := range currentReplicas(p) {
 				_, member := s.Node(raftcore.NodeID(r.GetNodeId()))
 				if here = here || r.GetNodeId() == node; member && r.GetNodeId() != node {
 					left++
 				}
 			}
-			if here && left <= len(current(p))/2 {
+			if here && left <= len(currentReplicas(p))/2 {
 				return d.GetTopic().GetName(), true
 			}
 		}
@@ -106,27 +109,28 @@ func (s *State) needs(node uint64) (topic string, ok bool) {
 	return "", false
 }
 
-// letWait keeps a topic that was deleted just now. Where too many wait, the oldest make room.
-func (m *topicCommands) letWait(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
+// retainDeleted retains a just-deleted topic so that it can be undeleted. If that exceeds the
+// limits, it purges the oldest deleted topics.
+func (m *topicCommands) retainDeleted(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
 	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.access.settings.GetNextId()}
 	m.state = withDeleted(m.state, d)
-	set(b, m.idKey(deletedSpace, t.GetTopicId()), d)
-	for m.state.deletedGroups() > DeletedGroupsMax || len(m.state.deleted) > DeletedTopicsMax {
-		m.drop(slices.MinFunc(m.state.deleted, EarlierDeleted), b)
+	storeMessage(b, m.idKey(deletedSpace, t.GetTopicId()), d)
+	for m.state.deletedGroupCount() > DeletedGroupsMax || len(m.state.deleted) > DeletedTopicsMax {
+		m.purge(slices.MinFunc(m.state.deleted, EarlierDeleted), b)
 	}
 }
 
-func (s *State) deletedGroups() (n int) {
+func (s *State) deletedGroupCount() (n int) {
 	for _, d := range s.deleted {
 		n += len(d.GetTopic().GetPartitions())
 	}
 	return n
 }
 
-// drop orders the replicas of a deleted topic deleted.
-func (m *topicCommands) drop(d *metav1.DeletedTopic, b *store.Batch) {
+// purge permanently deletes a retained topic and schedules its replicas for removal.
+func (m *topicCommands) purge(d *metav1.DeletedTopic, b *store.Batch) {
 	for _, p := range d.GetTopic().GetPartitions() {
-		m.placementCommands.orderDeleted(p, nil, b)
+		m.placementCommands.scheduleRemovals(p, nil, b)
 	}
 	m.state = withoutDeleted(m.state, d)
 	b.Delete(m.idKey(deletedSpace, d.GetTopic().GetTopicId()))
@@ -137,11 +141,11 @@ func (m *topicCommands) dropDeleted(c *metav1.DropDeleted, b *store.Batch) raftc
 	if !ok || c.TimeMs != nil && c.GetTimeMs() != d.GetTimeMs() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	m.drop(d, b)
+	m.purge(d, b)
 	return raftcore.Outcome{}
 }
 
-func (m *topicCommands) dateDeletion(c *metav1.DateDeletion, b *store.Batch) raftcore.Outcome {
+func (m *topicCommands) setDeletionTime(c *metav1.DateDeletion, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok || d.GetTimeMs() != 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
@@ -149,42 +153,43 @@ func (m *topicCommands) dateDeletion(c *metav1.DateDeletion, b *store.Batch) raf
 	dated := &metav1.DeletedTopic{Topic: d.GetTopic(), TimeMs: c.GetTimeMs(), RecordBytes: d.GetRecordBytes(), NextRuleId: d.GetNextRuleId()}
 	m.state = withoutDeleted(m.state, d)
 	m.state = withDeleted(m.state, dated)
-	set(b, m.idKey(deletedSpace, c.GetTopicId()), dated)
+	storeMessage(b, m.idKey(deletedSpace, c.GetTopicId()), dated)
 	return raftcore.Outcome{}
 }
 
-// undeleteTopic takes a deleted topic back, as it was.
+// undeleteTopic restores a deleted topic with its original ID, groups and replicas.
 func (m *topicCommands) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
-		return m.notDeleted(c)
+		return m.undeleteNotRetained(c)
 	}
-	t := successorOf(d.GetTopic())
+	t := shallowCopyTopic(d.GetTopic())
 	t.Name, t.UndeletedMs = cmp.Or(c.GetName(), t.GetName()), c.GetTimeMs()
-	t.RequestId = m.freeRequest(t.GetRequestId())
-	if err := m.mayReturn(t); err != nil {
+	t.RequestId = m.unusedRequestID(t.GetRequestId())
+	if err := m.validateUndelete(t); err != nil {
 		return refused(err)
 	}
 	if c.GetRules() && t.GetName() != d.GetTopic().GetName() {
-		if err := m.accessCommands.bring(d, t.GetName(), b); err != nil {
+		if err := m.accessCommands.copyTopicRules(d, t.GetName(), b); err != nil {
 			return refused(err)
 		}
 	}
 	m.state = withoutDeleted(m.state, d)
-	m.state = withTopicAgain(m.state, t)
-	m.requests[string(t.GetRequestId())] = t.GetTopicId()
+	m.state = withUndeletedTopic(m.state, t)
+	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
 	b.Delete(m.idKey(deletedSpace, t.GetTopicId()))
-	set(b, m.idKey(topicSpace, t.GetTopicId()), t)
+	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), t)
 	for _, p := range t.GetPartitions() {
-		if m.hosts.count(p, 1); p.GetTargetId() > 0 {
-			set(b, m.idKey(partitionSpace, p.GetGroupId()), p)
+		if m.loads.addLoad(p, 1); p.GetTargetId() > 0 {
+			storeMessage(b, m.idKey(partitionSpace, p.GetGroupId()), p)
 		}
 	}
 	return raftcore.Outcome{Value: t}
 }
 
-// notDeleted answers for a topic that there is, or that nobody has any more.
-func (m *topicCommands) notDeleted(c *metav1.UndeleteTopic) raftcore.Outcome {
+// undeleteNotRetained returns the outcome of undeleting a topic that is not retained, because it is
+// either live or permanently deleted.
+func (m *topicCommands) undeleteNotRetained(c *metav1.UndeleteTopic) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if ok && (c.GetName() == "" || c.GetName() == t.GetName()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
@@ -192,23 +197,23 @@ func (m *topicCommands) notDeleted(c *metav1.UndeleteTopic) raftcore.Outcome {
 	return refused(fmt.Errorf("%w: %d", ErrNotDeleted, c.GetTopicId()))
 }
 
-func (m *topicCommands) mayReturn(t *metav1.Topic) error {
+func (m *topicCommands) validateUndelete(t *metav1.Topic) error {
 	if err := validateName(t.GetName()); err != nil {
 		return err
 	}
 	if _, ok := m.state.TopicByName(t.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, t.GetName())
 	}
-	if m.state.groups+len(t.GetPartitions()) > GroupsMax {
+	if m.state.groupCount+len(t.GetPartitions()) > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
 }
 
-// freeRequest returns the id of a request that created a topic, or, when that has been sent again meanwhile and created another one, the
-// next that is free.
-func (m *topicCommands) freeRequest(id []byte) []byte {
-	for m.requests[string(id)] != 0 {
+// unusedRequestID returns id, the request ID that created an undeleted topic, if it is unused. If a
+// resent request has since created another topic with it, the next unused ID is returned.
+func (m *topicCommands) unusedRequestID(id []byte) []byte {
+	for m.topicByRequestID[string(id)] != 0 {
 		id = slices.Clone(id)
 		for i := len(id) - 1; i >= 0; i-- {
 			if id[i]++; id[i] != 0 {
@@ -219,9 +224,10 @@ func (m *topicCommands) freeRequest(id []byte) []byte {
 	return id
 }
 
-// bring has the rules that name a deleted topic hold under its new name too. Those that were made when it was gone are about another
-// topic of its old name; but what was denied since is denied.
-func (m *accessCommands) bring(d *metav1.DeletedTopic, name string, b *store.Batch) error {
+// copyTopicRules copies the ACLs of a deleted topic to the name under which it is undeleted. Allow
+// ACLs created after the deletion are skipped, because they concern another topic with the old
+// name. Deny ACLs are always copied.
+func (m *accessCommands) copyTopicRules(d *metav1.DeletedTopic, name string, b *store.Batch) error {
 	before := m.state.access
 	var all []acl.Rule
 	for _, r := range before.RulesOn(d.GetTopic().GetName()) {
@@ -235,7 +241,7 @@ func (m *accessCommands) bring(d *metav1.DeletedTopic, name string, b *store.Bat
 	if before.rules.Len()+len(all) > RulesMax {
 		return &LimitError{"rules", RulesMax}
 	}
-	next := before.successor()
+	next := before.nextRevision()
 	for _, r := range all {
 		r.Pattern.Resource.Name = name
 		m.putRule(next, RuleProto(r), b)
@@ -244,13 +250,13 @@ func (m *accessCommands) bring(d *metav1.DeletedTopic, name string, b *store.Bat
 	return nil
 }
 
-// RulesOn returns the rules that name a topic, and no others with it.
+// RulesOn returns the ACLs on exactly this topic name, excluding prefix and wildcard ACLs.
 func (a *Access) RulesOn(topic string) []acl.Rule {
 	only := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}}
 	return slices.DeleteFunc(a.rules.List(), func(r acl.Rule) bool { return r.Pattern != only })
 }
 
-// alterCluster changes settings of the whole cluster.
+// alterCluster changes cluster-wide settings.
 func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raftcore.Outcome {
 	if keep := c.GetKeepDeletedMs(); keep < 0 || keep > KeepDeletedMillisMax {
 		return refused(invalid("keep_ms", "the undelete period for deleted topics is %d ms, but must be 0 to %d ms", keep, int64(KeepDeletedMillisMax)))
@@ -260,11 +266,12 @@ func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raf
 	}
 	next := &metav1.ClusterSettings{KeepDeletedMs: c.KeepDeletedMs}
 	m.state = withSettings(m.state, next)
-	set(b, m.key(settingsSpace, nil), next)
+	storeMessage(b, m.key(settingsSpace, nil), next)
 	return raftcore.Outcome{}
 }
 
-// LoadWaiting returns the groups for which State.Waits, by what is stored under a machine's prefix, without opening the machine.
+// LoadWaiting returns the Raft groups of deleted topics that can be undeleted (see State.Waits). It
+// reads them from the records under prefix without opening the machine.
 func LoadWaiting(v store.View, prefix []byte) (map[raftcore.GroupID]bool, error) {
 	waiting := map[raftcore.GroupID]bool{}
 	err := newMachine(prefix).load(v, deletedSpace, func(_ []uint64, value []byte) error {

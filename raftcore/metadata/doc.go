@@ -1,72 +1,85 @@
-// Package metadata is the state machine of the metadata group: the cluster's nodes, its topics with the
-// placement of their partitions, and the allocators of ids.
+// Package metadata implements the state machine of the metadata Raft group. It holds the cluster's
+// nodes, its topics with their replica placement, its users and ACLs, and the ID allocators.
 //
-//	entry {commands} --Apply--> one Outcome per command, what must be stored, a new State
-//	                              |
-//	   prefix|0            allocators: next topic, group, producer and node id
-//	   prefix|1|node id    a node
-//	   prefix|2|topic id   a topic with its partitions, their groups and initial replicas
-//	   prefix|3|group id   a partition that has had a target: takes the place of the one in its topic
-//	   prefix|4            the voters of the metadata group
-//	   prefix|5|node id    a node that was removed
-//	   prefix|6|node id|group id|replica id    a replica that the node has to delete
-//	   prefix|7            the cluster's version
-//	   prefix|8            the coordinators of consumer groups
-//	   prefix|9            whether rules are asked, and the revision of users and rules
-//	   prefix|10|user id   a user
-//	   prefix|11|rule id   a rule
-//	   prefix|12|topic id  a deleted topic that can be taken back
-//	   prefix|13           settings of the whole cluster
+// Apply executes the commands of an entry. It returns one Outcome per command, adds the changed
+// records to a batch, and produces a new State. The records are stored under these keys:
 //
-// Machine belongs to the replica's actor. State is what everybody else reads: immutable, so a pointer to it
-// may go to any goroutine; Apply replaces it, and only when something has changed. Successive states share
-// what did not change.
+//	prefix|0                              next topic, group, producer and node ID
+//	prefix|1|node ID                      node
+//	prefix|2|topic ID                     topic with its partitions and their initial replicas
+//	prefix|3|group ID                     partition that has had a target; overrides its topic's copy
+//	prefix|4                              voters of the metadata group
+//	prefix|5|node ID                      removed node
+//	prefix|6|node ID|group ID|replica ID  replica that the node must delete
+//	prefix|7                              cluster version
+//	prefix|8                              consumer group coordinators
+//	prefix|9                              authorization switch, revision of users and ACLs
+//	prefix|10|user ID                     user
+//	prefix|11|rule ID                     ACL
+//	prefix|12|topic ID                    deleted topic that can be undeleted
+//	prefix|13                             cluster-wide settings
 //
-// Each id is given out once: topics from 1, or from where RaiseVersion says, which is another number in every cluster;
-// groups from 2 (1 is this group), producers from 1 or, in Version8, from a number of the cluster's own,
-// nodes above all that ever were. A topic's groups have consecutive ids,
-// which is how a group's topic is found without an index.
+// The replica's actor owns the Machine. All other code reads State, which is immutable and may be
+// passed to any goroutine. Apply replaces the State only if something changed, and successive
+// states share their unchanged parts.
 //
-// # Membership is intent
+// IDs are never reused:
 //
-// A group's ConfState says who its members are; what is here is where they should be. Replicas are born from
-// it and die by it:
+//   - Topic IDs start at 1, or at the cluster-specific number set by RaiseVersion.
+//   - Group IDs start at 2, because 1 is the metadata group. Partitions that are created together
+//     get consecutive group IDs, so a group's topic is found without a per-group index.
+//   - Producer IDs start at 1 or, from Version8 on, at a cluster-specific number.
+//   - A new node ID is higher than all earlier ones.
 //
-//	created: Replicas, the initial voters, for ever
-//	SetTarget --> Open: members that stay keep their replicas, other nodes get new ids (Births)
-//	   |  supersede: another Open; what only the one before wanted is Leaving
-//	GroupSettled(target id) --> Current = the target's; everybody else placed is ordered deleted (Removals)
-//	ReplicaGone --> the order is forgotten
+// # Desired membership
 //
-// A deleted topic orders all its replicas deleted, as soon as nobody can take it back (deleted.go). Nothing is ever deleted for not being mentioned. A node has
-// at most one replica of a group, and gets another one only when it has confirmed the deletion of the last.
+// A group's Raft ConfState holds its actual members. This package holds its desired members, called
+// a target. A target is open until the group has reached it. Nodes create and delete replicas
+// according to these steps:
 //
-// Of the metadata group every node is a member: the recorded voters, and as learners all others. Its replica
-// ids are the node ids, which is why a node id is never used twice: a removed node leaves its id, by which it is refused
-// for ever, and its store id, of which the latest NodesRemovedMax are kept.
+//   - Creation fixes the initial voters (Group.Replicas), which never change.
+//   - SetTarget opens a target (Group.Open). Nodes that stay keep their replicas, and other nodes
+//     get new replica IDs (State.Births). A target can supersede the open one; replicas that only
+//     the superseded target needed become Group.Leaving.
+//   - GroupSettled makes the target's voters Group.Current and schedules all other replicas for
+//     removal (State.Removals).
+//   - ReplicaGone confirms that a node has deleted a replica, and clears the removal.
 //
-// A topic may begin at other offsets than 0. These are in the topic, from its creation on, and are part of each initial replica's birth.
+// All replicas of a deleted topic are scheduled for removal once it can no longer be undeleted (see
+// deleted.go). A replica is never deleted merely because the metadata does not mention it. A node
+// has at most one replica of a group, and gets a new one only after it has confirmed the deletion
+// of the previous one.
 //
-// # Users and rules
+// Every node is a member of the metadata group, either as a recorded voter or as a learner. Replica
+// IDs in that group equal node IDs, which is why node IDs are never reused. The ID of a removed
+// node is rejected permanently. Store IDs are kept for the latest NodesRemovedMax removed nodes.
 //
-// Who may do what changes as a whole: a command has users and rules that come and go, for a revision that it names, and all of it
-// happens or nothing. What a rule means is package rights' affair, and who asks them, the routers'. Of passwords there is only what
-// SCRAM checks them by.
+// A topic may start at offsets other than 0. They are stored in the topic at creation and are part
+// of the initial state of each initial replica.
+//
+// # Users and ACLs
+//
+// A ChangeAccess command adds and removes users and ACLs atomically, conditional on the revision
+// that it names. Package acl defines what an ACL means, and the routers enforce it. Passwords are
+// stored only as SCRAM credentials.
 //
 // # Placement
 //
-// Placement is decided here, at apply, from nothing but the state, so all replicas decide alike: each
-// partition spreads over racks first, then goes to the nodes with the fewest replicas, then to the lowest
-// ids; never to draining ones. Nodes without a rack count as being in one rack together. The first replica of
-// a partition is the one that is asked to campaign first: of those chosen, the node with the fewest such
-// partitions.
+// Placement is decided during Apply from the replicated state alone, so all replicas reach the same
+// result. A partition's replicas are spread over racks first, then go to the nodes with the fewest
+// replicas, then to the lowest node IDs. Draining nodes get none. Nodes without a rack count as one
+// rack. The first replica of a partition is its preferred leader and campaigns first. It goes to
+// the chosen node that is the preferred leader of the fewest partitions.
 //
-// # Changing a rule
+// # Changing a command's behavior
 //
-// While a cluster is upgraded, earlier and later builds apply the same commands and have to come to the same state. So what a
-// command does never changes by itself: a new rule is asked for by a new field or command, or goes by the entry's version, and
-// belongs to the next raftcore.Version. RaiseVersion says from where on all nodes know it.
+// During a rolling upgrade, old and new builds apply the same commands and must reach the same
+// state. The effect of an existing command therefore never changes. New behavior needs a new field
+// or command, or must depend on the entry's version, and belongs to the next raftcore.Version.
+// RaiseVersion marks the point in the log from which all nodes support that version.
 //
-// It does not know which nodes are alive, who leads what (a fact of each group) or what a group's members
-// are now. It contacts nobody.
+// # Out of scope
+//
+// The package does not know which nodes are alive, which replica leads a group, or a group's actual
+// members. It sends no messages.
 package metadata

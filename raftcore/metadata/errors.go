@@ -7,54 +7,60 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Why a command is refused; Outcome.Value of a Refused one wraps exactly one of these.
+// Reasons for refusing a command. The Value of a Refused outcome wraps exactly one of them.
 var (
-	// ErrInvalid: a field is not acceptable whatever the state is. See InvalidError.
+	// ErrInvalid means that a field is invalid regardless of the state. See InvalidError.
 	ErrInvalid = errors.New("metadata: invalid argument")
-	// ErrTopicExists: another request has created a topic with this name.
+	// ErrTopicExists means that another request has created a topic with this name.
 	ErrTopicExists = errors.New("metadata: topic already exists")
-	// ErrNotEnoughNodes: fewer nodes than replicas wanted. See NotEnoughNodesError.
+	// ErrNotEnoughNodes means that the replication factor exceeds the number of available nodes.
+	// See NotEnoughNodesError.
 	ErrNotEnoughNodes = errors.New("metadata: not enough nodes")
-	// ErrLimit: the cluster would have more of something than the machine keeps. See LimitError.
+	// ErrLimit means that the command would exceed a cluster-wide limit. See LimitError.
 	ErrLimit = errors.New("metadata: a cluster-wide limit was reached")
-	// ErrStoreChanged: a node came with another store than it had; a wiped node needs a new id.
+	// ErrStoreChanged means that a node registered with a different store ID than before. A node
+	// whose disk was wiped needs a new node ID.
 	ErrStoreChanged = errors.New("metadata: node is using a different data directory than it registered with")
-	// ErrUnknownNode: no node of that id is a member.
+	// ErrUnknownNode means that no cluster member has this node ID.
 	ErrUnknownNode = errors.New("metadata: unknown node")
-	// ErrNodeRemoved: the node, or its store, was a member and has been removed; it never comes back as it was.
+	// ErrNodeRemoved means that the node ID or store ID belongs to a removed node, which cannot
+	// rejoin.
 	ErrNodeRemoved = errors.New("metadata: node was removed")
-	// ErrNodeDraining: a draining node takes no new replicas.
+	// ErrNodeDraining means that the node is draining and accepts no new replicas.
 	ErrNodeDraining = errors.New("metadata: node is draining")
-	// ErrNodeInUse: the node has replicas or votes in the metadata group. See NodeInUseError.
+	// ErrNodeInUse means that the node hosts replicas or is a voter in the metadata group. See
+	// NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
-	// ErrVotersUnknown: the voters of the metadata group are not recorded yet.
+	// ErrVotersUnknown means that the voters of the metadata group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
-	// ErrUnknownGroup: no partition has that group.
+	// ErrUnknownGroup means that no partition has this Raft group ID.
 	ErrUnknownGroup = errors.New("metadata: unknown Raft group")
-	// ErrUnknownTopic: no topic of that id was ever created.
+	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
-	// ErrNotDeleted: no deleted topic of that id can be taken back.
+	// ErrNotDeleted means that no deleted topic with this ID can be undeleted.
 	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
-	// ErrTargetOpen: the group is on the way to another target. See TargetOpenError.
+	// ErrTargetOpen means that the group is already moving to another target. See TargetOpenError.
 	ErrTargetOpen = errors.New("metadata: another replica move is in progress for this Raft group")
-	// ErrRemovalPending: the node still has to delete an older replica of the group.
+	// ErrRemovalPending means that the node must first delete an older replica of the group.
 	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
-	// ErrStaleStart: a node came with a smaller start number than is recorded; an old copy of its disk.
+	// ErrStaleStart means that a node registered with a lower start number than recorded, so it
+	// runs from an old copy of its disk.
 	ErrStaleStart = errors.New("metadata: node was started from an outdated copy of its data directory")
-	// ErrStoreCopied: a node came with a start that does not follow the one recorded; an old copy of its disk, or two.
+	// ErrStoreCopied means that a node's start history does not continue the recorded one, so its
+	// disk was restored from a copy or cloned.
 	ErrStoreCopied = errors.New("metadata: node was started from a copy of its data directory")
-	// ErrUnknownUser: no user has that name.
+	// ErrUnknownUser means that no user has this name.
 	ErrUnknownUser = errors.New("metadata: unknown user")
-	// ErrAccessChanged: users or rules have changed since the command was made.
+	// ErrAccessChanged means that users or ACLs have changed since the command was built.
 	ErrAccessChanged = errors.New("metadata: users or ACLs were modified concurrently")
-	// ErrOldBuild: a node came with a build that does not know what the cluster uses.
+	// ErrOldBuild means that the node's build does not support the cluster version.
 	ErrOldBuild = errors.New("metadata: a later build is needed")
 )
 
-// ErrCorrupt is returned by Open: what is stored contradicts itself.
+// ErrCorrupt is returned by Open if the stored state is inconsistent.
 var ErrCorrupt = errors.New("metadata: stored state is corrupt")
 
-// InvalidError is an ErrInvalid that names the field, as it is called in the API.
+// InvalidError is an ErrInvalid for one field. Field is the name that the field has in the API.
 type InvalidError struct{ Field, Reason string }
 
 func (e *InvalidError) Error() string {
@@ -64,7 +70,7 @@ func (e *InvalidError) Error() string {
 // Unwrap returns ErrInvalid.
 func (e *InvalidError) Unwrap() error { return ErrInvalid }
 
-// NotEnoughNodesError is an ErrNotEnoughNodes.
+// NotEnoughNodesError is an ErrNotEnoughNodes with the available and required node counts.
 type NotEnoughNodesError struct{ Have, Want int }
 
 func (e *NotEnoughNodesError) Error() string {
@@ -74,12 +80,12 @@ func (e *NotEnoughNodesError) Error() string {
 // Unwrap returns ErrNotEnoughNodes.
 func (e *NotEnoughNodesError) Unwrap() error { return ErrNotEnoughNodes }
 
-// NodeInUseError is an ErrNodeInUse.
+// NodeInUseError is an ErrNodeInUse that explains why the node cannot be removed.
 type NodeInUseError struct {
 	Node     raftcore.NodeID
-	Replicas int  // of partitions
-	Votes    bool // in the metadata group
-	// Deleted is a deleted topic that could not be taken back without the node; empty = there is none.
+	Replicas int  // number of partition replicas on the node
+	Votes    bool // whether the node is a voter in the metadata group
+	// Deleted names a deleted topic that could not be undeleted without the node, if there is one.
 	Deleted string
 }
 
@@ -97,7 +103,7 @@ func (e *NodeInUseError) Error() string {
 // Unwrap returns ErrNodeInUse.
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
-// TargetOpenError is an ErrTargetOpen.
+// TargetOpenError is an ErrTargetOpen with the target of the move in progress.
 type TargetOpenError struct {
 	Group  raftcore.GroupID
 	Target Target
@@ -110,7 +116,7 @@ func (e *TargetOpenError) Error() string {
 // Unwrap returns ErrTargetOpen.
 func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
 
-// LimitError is an ErrLimit.
+// LimitError is an ErrLimit that names the limit and its value.
 type LimitError struct {
 	What string
 	Max  int

@@ -5,27 +5,28 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A topic may begin elsewhere than at offset 0: one that is restored, whose first records had gone. Its first offsets stand in the topic
-// and not in its partitions, which are written anew with each move, and nothing ever changes them: so every replica that is born of
-// them, however late, begins at the same offset. One that joins later gets it with all else from a snapshot.
+// A topic may start at offsets other than 0, as when it is restored from a backup that lacks its
+// oldest records. The first offsets are stored in the topic, not in its partitions, which are
+// rewritten on every move. They never change, so every initial replica starts at the same offset,
+// however late it is created. A replica that joins later gets the offset from a snapshot.
 
-// FirstOffset returns the offset that the first record of a partition got, or will get.
+// FirstOffset returns the offset at which a partition starts.
 func FirstOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
-	if int(partition) >= len(t.GetFirstOffsets()) { // it came later, or all begin at 0
+	if int(partition) >= len(t.GetFirstOffsets()) { // partition added later, or all start at 0
 		return 0
 	}
 	return raftcore.Offset(t.GetFirstOffsets()[partition])
 }
 
-// ValidateFirstOffsets checks those that a topic is to be created with. The error is an *InvalidError.
+// ValidateFirstOffsets checks the first offsets of a new topic. The error is an *InvalidError.
 func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 	if n := len(offsets); n > 0 && n != int(partitions) {
 		return invalid("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
 	}
-	return inRange(offsets)
+	return validateOffsetRange(offsets)
 }
 
-func inRange(offsets []int64) error {
+func validateOffsetRange(offsets []int64) error {
 	for i, o := range offsets {
 		if o < 0 || o > FirstOffsetMax {
 			return invalid("first_offsets", "starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
@@ -34,10 +35,11 @@ func inRange(offsets []int64) error {
 	return nil
 }
 
-// mayBegin keeps first offsets out of entries that earlier builds read: they would begin at 0.
-func mayBegin(c *metav1.CreateTopic, by raftcore.Version) error {
-	if len(c.GetFirstOffsets()) > 0 && !by.Has(raftcore.FeatureFirstOffsets) {
-		return invalid("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", by)
+// validateCreateOffsets checks the first offsets in c. It rejects them in entries that older builds
+// can read, because those builds would start at offset 0.
+func validateCreateOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
+	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureFirstOffsets) {
+		return invalid("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())
 }

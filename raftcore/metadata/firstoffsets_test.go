@@ -12,16 +12,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func createAt(request int, name string, partitions uint32, offsets ...int64) []byte {
+func createAtOffsetsCmd(request int, name string, partitions uint32, offsets ...int64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: 1, RequestId: fmt.Appendf(nil, "%016d", request), FirstOffsets: offsets}}})
 }
 
-func TestFirstOffsetsStayWhateverHappensToTheTopic(t *testing.T) {
+func TestFirstOffsetsSurviveTopicChanges(t *testing.T) {
 	w := withNodes(t, "", "")
-	refusedFor(t, w, createAt(1, "t", 2, 5, 0), ErrInvalid) // earlier builds would read it
-	w.by = raftcore.Version4
-	id := w.accepted(createAt(1, "t", 2, 5, 0)).(*metav1.Topic).GetTopicId()
+	checkRefused(t, w, createAtOffsetsCmd(1, "t", 2, 5, 0), ErrInvalid) // the entry version is too old
+	w.entryVersion = raftcore.Version4
+	id := w.mustAccept(createAtOffsetsCmd(1, "t", 2, 5, 0)).(*metav1.Topic).GetTopicId()
 	want := func(after string, offsets ...raftcore.Offset) {
 		t.Helper()
 		for range 2 {
@@ -35,26 +35,26 @@ func TestFirstOffsetsStayWhateverHappensToTheTopic(t *testing.T) {
 		}
 	}
 	want("its creation", 5, 0)
-	w.accepted(altered(&metav1.AlterTopic{TopicId: id, RetentionMs: proto.Int64(5)}))
+	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: id, RetentionMs: proto.Int64(5)}))
 	want("another retention", 5, 0)
-	w.accepted(target(2, 2))
-	w.accepted(settled(2, 1))
+	w.mustAccept(targetCmd(2, 2))
+	w.mustAccept(settledCmd(2, 1))
 	want("a move", 5, 0)
-	w.accepted(widen(id, 3))
+	w.mustAccept(addPartitionsCmd(id, 3))
 	want("another partition", 5, 0, 0)
-	if o := w.one(createAt(1, "t", 2, 7, 7)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(createAtOffsetsCmd(1, "t", 2, 7, 7)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("the same request again: %v", o)
 	}
 	want("the same request with others", 5, 0, 0)
 }
 
-func TestFirstOffsetsThatCannotBe(t *testing.T) {
+func TestFirstOffsetsRejectInvalidValues(t *testing.T) {
 	w := withNodes(t, "")
-	w.by = raftcore.Version4
+	w.entryVersion = raftcore.Version4
 	for _, offsets := range [][]int64{{1}, {1, 2, 3}, {-1, 0}, {0, FirstOffsetMax + 1}} {
-		refusedFor(t, w, createAt(1, "t", 2, offsets...), ErrInvalid)
+		checkRefused(t, w, createAtOffsetsCmd(1, "t", 2, offsets...), ErrInvalid)
 	}
-	w.accepted(createAt(1, "t", 2, FirstOffsetMax, 0))
+	w.mustAccept(createAtOffsetsCmd(1, "t", 2, FirstOffsetMax, 0))
 	topic, _ := w.m.State().Topic(1)
 	for _, offsets := range [][]int64{{1, 2, 3}, {-1, 0}} {
 		damaged := proto.Clone(topic).(*metav1.Topic)
@@ -66,9 +66,9 @@ func TestFirstOffsetsThatCannotBe(t *testing.T) {
 	}
 }
 
-func (w *world) commitTopic(t *metav1.Topic) {
+func (w *fixture) commitTopic(t *metav1.Topic) {
 	w.t.Helper()
 	var b store.Batch
-	set(&b, w.m.idKey(topicSpace, t.GetTopicId()), t)
+	storeMessage(&b, w.m.idKey(topicSpace, t.GetTopicId()), t)
 	w.commit(&b)
 }

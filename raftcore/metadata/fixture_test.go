@@ -13,27 +13,27 @@ import (
 
 var testPrefix = store.MachinePrefix(raftcore.MetadataGroup, 1)
 
-// failer is what testing.TB and rapid.T have in common.
+// failer is the subset of methods that testing.TB and rapid.T share.
 type failer interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// world is a machine and the store under it.
-type world struct {
-	t  failer
-	kv *store.MemKV
-	m  *Machine
-	by raftcore.Version // of its entries
+// fixture is a Machine on an in-memory store.
+type fixture struct {
+	t            failer
+	kv           *store.MemKV
+	m            *Machine
+	entryVersion raftcore.Version // version of the entries that apply builds
 }
 
-func newWorld(t failer) *world {
-	w := &world{t: t, kv: store.NewMem()}
+func newFixture(t failer) *fixture {
+	w := &fixture{t: t, kv: store.NewMem()}
 	w.reopen()
 	return w
 }
 
-func (w *world) reopen() {
+func (w *fixture) reopen() {
 	w.t.Helper()
 	m, err := w.open()
 	if err != nil {
@@ -42,7 +42,7 @@ func (w *world) reopen() {
 	w.m = m
 }
 
-func (w *world) open() (*Machine, error) {
+func (w *fixture) open() (*Machine, error) {
 	w.t.Helper()
 	v, err := w.kv.View()
 	if err != nil {
@@ -55,41 +55,41 @@ func (w *world) open() (*Machine, error) {
 	return m, err
 }
 
-func (w *world) commit(b *store.Batch) {
+func (w *fixture) commit(b *store.Batch) {
 	w.t.Helper()
 	if err := w.kv.Commit(b, false); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}
 }
 
-// apply applies one entry and stores what it leaves behind.
-func (w *world) apply(commands ...[]byte) []raftcore.Outcome {
+// apply applies the commands as one entry and commits the resulting writes.
+func (w *fixture) apply(commands ...[]byte) []raftcore.Outcome {
 	w.t.Helper()
 	var b store.Batch
-	outcomes := w.m.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: w.by, Payloads: commands}, &b)
+	outcomes := w.m.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: w.entryVersion, Payloads: commands}, &b)
 	w.commit(&b)
 	return outcomes
 }
 
-func (w *world) one(command []byte) raftcore.Outcome {
+func (w *fixture) applyOne(command []byte) raftcore.Outcome {
 	w.t.Helper()
 	return w.apply(command)[0]
 }
 
-func (w *world) accepted(command []byte) any {
+func (w *fixture) mustAccept(command []byte) any {
 	w.t.Helper()
-	o := w.one(command)
+	o := w.applyOne(command)
 	if o.Verdict != raftcore.Accepted {
 		w.t.Fatalf("%v: %v", o.Verdict, o.Value)
 	}
 	return o.Value
 }
 
-// withNodes registers nodes 1, 2, ... with these racks.
-func withNodes(t failer, racks ...string) *world {
-	w := newWorld(t)
+// withNodes returns a fixture with one registered node per rack argument, with IDs from 1.
+func withNodes(t failer, racks ...string) *fixture {
+	w := newFixture(t)
 	for i, rack := range racks {
-		w.accepted(register(&metav1.Node{NodeId: uint64(i + 1), StoreId: "s", StartNumber: 1, Rack: rack}))
+		w.mustAccept(registerCmd(&metav1.Node{NodeId: uint64(i + 1), StoreId: "s", StartNumber: 1, Rack: rack}))
 	}
 	return w
 }
@@ -102,22 +102,22 @@ func encode(c *metav1.Command) []byte {
 	return b
 }
 
-// encodeValue is a message as it is stored.
+// encodeValue encodes a message in its stored format.
 func encodeValue(msg proto.Message) []byte {
 	var b store.Batch
-	set(&b, nil, msg)
+	storeMessage(&b, nil, msg)
 	return b.Ops()[0].Value
 }
 
-func register(n *metav1.Node) []byte {
+func registerCmd(n *metav1.Node) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: n}}})
 }
 
-func join(storeID string) []byte {
+func joinCmd(storeID string) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: storeID}}}})
 }
 
-func drain(node uint64, draining bool) []byte {
+func drainCmd(node uint64, draining bool) []byte {
 	c := &metav1.SetNodeState{NodeId: node}
 	if draining {
 		c.State = metav1.NodeState_NODE_STATE_DRAINING
@@ -125,57 +125,57 @@ func drain(node uint64, draining bool) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: c}})
 }
 
-func remove(node uint64, force bool) []byte {
+func removeNodeCmd(node uint64, force bool) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: force}}})
 }
 
-func target(group uint64, voters ...uint64) []byte { return retargeted(group, false, voters...) }
+func targetCmd(group uint64, voters ...uint64) []byte { return setTargetCmd(group, false, voters...) }
 
-func retargeted(group uint64, supersede bool, voters ...uint64) []byte {
+func setTargetCmd(group uint64, supersede bool, voters ...uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Supersede: supersede}}})
 }
 
-func inOrder(group uint64, voters ...uint64) []byte {
+func orderedTargetCmd(group uint64, voters ...uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Ordered: true}}})
 }
 
-func settled(group, targetID uint64) []byte {
+func settledCmd(group, targetID uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: group, TargetId: targetID}}})
 }
 
-func gone(node, group, replica uint64) []byte {
+func replicaGoneCmd(node, group, replica uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{NodeId: node, GroupId: group, ReplicaId: replica}}})
 }
 
-func resize(topic uint64, replicas uint32) []byte {
+func setReplicasCmd(topic uint64, replicas uint32) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}})
 }
 
-func coordinate(groups uint32) []byte {
+func createCoordinatorsCmd(groups uint32) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: groups}}})
 }
 
-func widen(topic uint64, partitions uint32) []byte {
+func addPartitionsCmd(topic uint64, partitions uint32) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{TopicId: topic, Partitions: partitions}}})
 }
 
-func deleteTopic(id uint64) []byte {
+func deleteTopicCmd(id uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}})
 }
 
-// create's request id is made of the number.
-func create(request int, name string, partitions, replicas uint32) []byte {
+// createTopicCmd returns a CreateTopic command whose request ID is derived from request.
+func createTopicCmd(request int, name string, partitions, replicas uint32) []byte {
 	id := fmt.Appendf(nil, "%016d", request)
 	return encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: replicas, RequestId: id}}})
 }
 
-func allocate(count uint32) []byte {
+func allocateProducersCmd(count uint32) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: count}}})
 }
 
-// layout writes the nodes of each partition of a topic.
-func layout(t *metav1.Topic) (s []string) {
+// formatPlacement formats the node IDs of each partition of a topic.
+func formatPlacement(t *metav1.Topic) (s []string) {
 	for _, p := range t.GetPartitions() {
 		var nodes []uint64
 		for i, r := range p.GetReplicas() {
@@ -189,7 +189,7 @@ func layout(t *metav1.Topic) (s []string) {
 	return s
 }
 
-func isRefused(t *testing.T, o raftcore.Outcome) error {
+func mustRefuse(t *testing.T, o raftcore.Outcome) error {
 	t.Helper()
 	err, ok := o.Value.(error)
 	if o.Verdict != raftcore.Refused || !ok {

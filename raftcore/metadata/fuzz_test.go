@@ -15,14 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// executing is a program of commands for two replicas, one of which restarts.
-type executing struct {
+// fuzzRunner turns fuzz input into commands and applies them to two replicas, one of which
+// restarts.
+type fuzzRunner struct {
 	t                  *testing.T
 	program, raw       []byte
-	steady, restarting *world
+	steady, restarting *fixture
 }
 
-func (x *executing) byte() byte {
+func (x *fuzzRunner) nextByte() byte {
 	if len(x.program) == 0 {
 		return 0
 	}
@@ -31,87 +32,88 @@ func (x *executing) byte() byte {
 	return b
 }
 
-func (x *executing) run() {
+func (x *fuzzRunner) run() {
 	var commands [][]byte
 	for len(x.program) > 0 {
-		switch x.byte() % 14 {
+		switch x.nextByte() % 14 {
 		case 0:
 			x.restarting.reopen()
 		case 1:
 			commands = append(commands, x.raw)
 		case 2:
-			commands = append(commands, allocate(uint32(x.byte())<<(x.byte()%32)))
+			commands = append(commands, allocateProducersCmd(uint32(x.nextByte())<<(x.nextByte()%32)))
 		case 3, 4:
-			x.entry(commands)
+			x.applyEntry(commands)
 			commands = nil
 		case 5, 6:
-			rack := []string{"", "a", "b", strings.Repeat("c", NodeFieldBytesMax), strings.Repeat("c", NodeFieldBytesMax+1)}[x.byte()%5]
-			commands = append(commands, register(&metav1.Node{NodeId: uint64(x.byte() % 7), StoreId: "st"[:x.byte()%3], StartNumber: uint64(x.byte() % 4), Rack: rack}))
+			rack := []string{"", "a", "b", strings.Repeat("c", NodeFieldBytesMax), strings.Repeat("c", NodeFieldBytesMax+1)}[x.nextByte()%5]
+			commands = append(commands, registerCmd(&metav1.Node{NodeId: uint64(x.nextByte() % 7), StoreId: "st"[:x.nextByte()%3], StartNumber: uint64(x.nextByte() % 4), Rack: rack}))
 		case 7, 8, 9:
-			name := []string{"a", "b", "c", "d", "e", "", ".", "a/b"}[x.byte()%8]
-			commands = append(commands, create(int(x.byte()%9), name, uint32(x.byte()%7), uint32(x.byte()%5)))
+			name := []string{"a", "b", "c", "d", "e", "", ".", "a/b"}[x.nextByte()%8]
+			commands = append(commands, createTopicCmd(int(x.nextByte()%9), name, uint32(x.nextByte()%7), uint32(x.nextByte()%5)))
 		case 10, 11, 12, 13:
-			commands = append(commands, x.change())
+			commands = append(commands, x.nextChangeCmd())
 		}
 	}
-	x.entry(commands)
+	x.applyEntry(commands)
 }
 
-// change is a command about the cluster's life.
-func (x *executing) change() []byte {
-	node, group := uint64(x.byte()%9), uint64(x.byte()%12)
-	switch x.byte() % 14 {
+// nextChangeCmd decodes a command that changes nodes, placement, topics, access or the cluster
+// version.
+func (x *fuzzRunner) nextChangeCmd() []byte {
+	node, group := uint64(x.nextByte()%9), uint64(x.nextByte()%12)
+	switch x.nextByte() % 14 {
 	case 12:
-		return layAside(group%5, int64(node%3))
+		return softDeleteCmd(group%5, int64(node%3))
 	case 13:
 		if node == 0 {
-			return anyOfDeleted(group%5, x.byte())
+			return someDeletedTopicCmd(group%5, x.nextByte())
 		}
-		return undelete(group%5, "abcd"[:x.byte()%5])
+		return undeleteCmd(group%5, "abcd"[:x.nextByte()%5])
 	case 11:
-		return changeAccess(&metav1.ChangeAccess{Revision: someRevision(x.byte()), Users: []*metav1.User{someUser(x.byte())}, Gone: someNames(x.byte()),
-			Rules: someRules(x.byte()), Lifted: someRules(x.byte())})
+		return changeAccessCmd(&metav1.ChangeAccess{Revision: someRevision(x.nextByte()), Users: []*metav1.User{someUser(x.nextByte())}, Gone: someNames(x.nextByte()),
+			Rules: someRules(x.nextByte()), Lifted: someRules(x.nextByte())})
 	case 9:
-		return coordinate(uint32(x.byte() % 5))
+		return createCoordinatorsCmd(uint32(x.nextByte() % 5))
 	case 10:
-		return widen(uint64(x.byte()%5), uint32(x.byte()%12))
+		return addPartitionsCmd(uint64(x.nextByte()%5), uint32(x.nextByte()%12))
 	case 0:
-		return join("store"[:x.byte()%6])
+		return joinCmd("store"[:x.nextByte()%6])
 	case 1:
-		return drain(node, x.byte()%2 == 0)
+		return drainCmd(node, x.nextByte()%2 == 0)
 	case 2:
-		return remove(node, x.byte()%2 == 0)
+		return removeNodeCmd(node, x.nextByte()%2 == 0)
 	case 3, 4:
-		voters := make([]uint64, x.byte()%6)
+		voters := make([]uint64, x.nextByte()%6)
 		for i := range voters {
-			voters[i] = uint64(x.byte() % 9)
+			voters[i] = uint64(x.nextByte() % 9)
 		}
-		return retargeted(group, x.byte()%2 == 0, voters...)
+		return setTargetCmd(group, x.nextByte()%2 == 0, voters...)
 	case 5:
-		return settled(group, uint64(x.byte()%8))
+		return settledCmd(group, uint64(x.nextByte()%8))
 	case 6:
-		return gone(node, group, uint64(x.byte()%8))
+		return replicaGoneCmd(node, group, uint64(x.nextByte()%8))
 	case 7:
-		x.steady.by, x.restarting.by = raftcore.VersionKnown, raftcore.VersionKnown
-		return raise(raftcore.Version(x.byte()%6), uint64(x.byte())<<(x.byte()%64))
+		x.steady.entryVersion, x.restarting.entryVersion = raftcore.VersionKnown, raftcore.VersionKnown
+		return raiseVersionCmd(raftcore.Version(x.nextByte()%6), uint64(x.nextByte())<<(x.nextByte()%64))
 	default:
-		topic := x.byte()
+		topic := x.nextByte()
 		if topic >= 128 {
-			return resize(uint64(topic%5), uint32(x.byte()%9))
+			return setReplicasCmd(uint64(topic%5), uint32(x.nextByte()%9))
 		}
-		return deleteTopic(uint64(topic % 5))
+		return deleteTopicCmd(uint64(topic % 5))
 	}
 }
 
-// entry applies the commands on both replicas and compares them.
-func (x *executing) entry(commands [][]byte) {
+// applyEntry applies the commands to both replicas and checks that they agree.
+func (x *fuzzRunner) applyEntry(commands [][]byte) {
 	before := x.steady.m.State()
 	outcomes, others := x.steady.apply(commands...), x.restarting.apply(commands...)
 	if !slices.EqualFunc(outcomes, others, sameOutcome) {
 		x.t.Fatalf("replicas differ: %v and %v", outcomes, others)
 	}
-	if a, b := dump(x.steady.m.State()), dump(x.restarting.m.State()); a != b || !slices.Equal(x.steady.m.hosts, x.restarting.m.hosts) {
-		x.t.Fatalf("states differ:\n%s%v\n%s%v", a, x.steady.m.hosts, b, x.restarting.m.hosts)
+	if a, b := dump(x.steady.m.State()), dump(x.restarting.m.State()); a != b || !slices.Equal(x.steady.m.loads, x.restarting.m.loads) {
+		x.t.Fatalf("states differ:\n%s%v\n%s%v", a, x.steady.m.loads, b, x.restarting.m.loads)
 	}
 	accepted := false
 	for _, o := range outcomes {
@@ -124,16 +126,17 @@ func (x *executing) entry(commands [][]byte) {
 	checkLookups(x.t, x.steady.m.State())
 }
 
-var reasons = []error{
+var refusalReasons = []error{
 	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrLimit, ErrStoreChanged, ErrStaleStart, ErrStoreCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
 	ErrNodeInUse, ErrVotersUnknown, ErrUnknownGroup, ErrUnknownTopic, ErrTargetOpen, ErrRemovalPending, ErrOldBuild, ErrUnknownUser, ErrAccessChanged, ErrNotDeleted,
 }
 
-// checkOutcome: a refusal is for one of the reasons, and nothing else comes with an error.
+// checkOutcome checks that a refusal wraps exactly one known reason, and that no other outcome
+// carries an error.
 func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	err, failed := o.Value.(error)
 	wrapped := 0
-	for _, reason := range reasons {
+	for _, reason := range refusalReasons {
 		if errors.Is(err, reason) {
 			wrapped++
 		}
@@ -147,28 +150,28 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	}
 }
 
-// programBytesMax keeps the time of one program far from what fuzzing takes for a hang.
+// programBytesMax limits the input so that one run stays far below the fuzzer's hang timeout.
 const programBytesMax = 4 << 10
 
-// FuzzApply: no command makes apply panic; replicas decide alike, restarted or not; what is refused changes
-// nothing.
+// FuzzApply checks that no command makes Apply panic, that replicas agree whether or not they
+// restart, and that a refused command changes nothing.
 func FuzzApply(f *testing.F) {
-	f.Add([]byte{5, 0, 1, 1, 1, 5, 1, 2, 1, 1, 3, 7, 0, 1, 2, 2, 2, 10, 0, 3, 0, 7, 0, 1, 2, 2, 3}, create(7, "raw", 2, 1))
-	f.Add([]byte{5, 0, 1, 1, 1, 1, 3, 1, 0, 1, 3}, register(&metav1.Node{NodeId: 9, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "b:1"}))
-	f.Add([]byte{5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2, 3, 10, 0, 2, 5, 1}, create(7, "raw", 2, 1))
-	f.Add([]byte{1, 3, 1, 1}, allocate(ProducersMax))
+	f.Add([]byte{5, 0, 1, 1, 1, 5, 1, 2, 1, 1, 3, 7, 0, 1, 2, 2, 2, 10, 0, 3, 0, 7, 0, 1, 2, 2, 3}, createTopicCmd(7, "raw", 2, 1))
+	f.Add([]byte{5, 0, 1, 1, 1, 1, 3, 1, 0, 1, 3}, registerCmd(&metav1.Node{NodeId: 9, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "b:1"}))
+	f.Add([]byte{5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2, 3, 10, 0, 2, 5, 1}, createTopicCmd(7, "raw", 2, 1))
+	f.Add([]byte{1, 3, 1, 1}, allocateProducersCmd(ProducersMax))
 	f.Add([]byte{1}, []byte{0xff})
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
-		x := &executing{t: t, program: program[:min(len(program), programBytesMax)], raw: raw, steady: newWorld(t), restarting: newWorld(t)}
+		x := &fuzzRunner{t: t, program: program[:min(len(program), programBytesMax)], raw: raw, steady: newFixture(t), restarting: newFixture(t)}
 		x.run()
 	})
 }
 
-// FuzzOpen: a machine opens from whatever is stored, or it is corrupt. One that has opened goes on, and opens
-// again from what it then stores, in the same state.
+// FuzzOpen checks that Open either succeeds or returns ErrCorrupt for any stored data. An opened
+// machine must accept further commands and reopen in the same state.
 func FuzzOpen(f *testing.F) {
 	w := withNodes(f, "a", "b")
-	w.apply(create(1, "one", 2, 2), create(2, "two", 1, 1), allocate(5))
+	w.apply(createTopicCmd(1, "one", 2, 2), createTopicCmd(2, "two", 1, 1), allocateProducersCmd(5))
 	values := func(space byte, ids ...uint64) (all [][]byte) {
 		for _, id := range ids {
 			v, err := w.kv.View()
@@ -191,9 +194,9 @@ func FuzzOpen(f *testing.F) {
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), topics[0], uint64(2), topics[1])
 	f.Add(allocators, uint64(2), nodes[0], uint64(1), nodes[1], uint64(2), topics[0], uint64(1), topics[1])
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[0], uint64(1), topics[1], uint64(2), topics[1])
-	f.Add([]byte{version}, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), []byte{}, uint64(2), []byte{})
+	f.Add([]byte{formatVersion}, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), []byte{}, uint64(2), []byte{})
 	f.Fuzz(func(t *testing.T, allocators []byte, n1 uint64, node1 []byte, n2 uint64, node2 []byte, t1 uint64, topic1 []byte, t2 uint64, topic2 []byte) {
-		w := &world{t: t, kv: store.NewMem()}
+		w := &fixture{t: t, kv: store.NewMem()}
 		prefix := newMachine(testPrefix)
 		var b store.Batch
 		for _, kv := range []struct{ key, value []byte }{
@@ -209,7 +212,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-func checkOpened(t *testing.T, w *world) {
+func checkOpened(t *testing.T, w *fixture) {
 	m, err := w.open()
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
@@ -219,18 +222,18 @@ func checkOpened(t *testing.T, w *world) {
 	}
 	w.m = m
 	checkState(t, m)
-	for _, o := range w.apply(register(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}), create(77, "three", 3, 1), create(78, "four", 1, 3), allocate(3)) {
+	for _, o := range w.apply(registerCmd(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}), createTopicCmd(77, "three", 3, 1), createTopicCmd(78, "four", 1, 3), allocateProducersCmd(3)) {
 		checkOutcome(t, o)
 	}
-	want := dump(w.m.State()) + fmt.Sprint(w.m.hosts)
+	want := dump(w.m.State()) + fmt.Sprint(w.m.loads)
 	w.reopen()
-	if got := dump(w.m.State()) + fmt.Sprint(w.m.hosts); got != want {
+	if got := dump(w.m.State()) + fmt.Sprint(w.m.loads); got != want {
 		t.Errorf("reopened as\n%s\nwas\n%s", got, want)
 	}
 	checkState(t, w.m)
 }
 
-// checkState holds what has been opened against what apply keeps up.
+// checkState checks that a loaded state satisfies the invariants that Apply maintains.
 func checkState(t *testing.T, m *Machine) {
 	s := m.State()
 	for i, n := range s.Nodes() {
@@ -266,8 +269,8 @@ func checkState(t *testing.T, m *Machine) {
 
 var validName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 
-// FuzzValidateTopic: a topic is valid exactly if its name is one that Kafka takes and its numbers are within
-// their limits, and what is wrong is named in a short sentence.
+// FuzzValidateTopic checks that a topic is valid exactly if Kafka accepts its name and its counts
+// are within the limits, and that errors are short and name the invalid field.
 func FuzzValidateTopic(f *testing.F) {
 	for _, name := range []string{"", ".", "..", "...", "orders", "a/b", "a\x00b", "ü", "a b", "A-Za.z_0-9", "orders\n", strings.Repeat("x", 249), strings.Repeat("x", 250)} {
 		f.Add(name, uint32(1), uint32(3))

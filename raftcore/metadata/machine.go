@@ -13,33 +13,35 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// The key spaces under the machine's prefix. Values are a version byte and a message of metav1.
+// Key spaces under the machine's prefix. Each value is a format version byte followed by a metav1
+// message.
 const (
 	allocatorSpace = 0
 	nodeSpace      = 1
 	topicSpace     = 2
-	partitionSpace = 3 // of a partition that is not as it was created; takes the place of the one in its topic
+	partitionSpace = 3 // moved partitions; overrides the copy in the topic record
 	votersSpace    = 4
 	removedSpace   = 5
 	removalSpace   = 6
-	versionSpace   = 7 // from Version3 on
-	// coordinatorSpace has the coordinators; from Version4 on.
+	versionSpace   = 7 // since Version3
+	// coordinatorSpace holds the consumer group coordinators, since Version4.
 	coordinatorSpace = 8
-	accessSpace      = 9 // this and the next two from Version5 on
+	accessSpace      = 9 // this and the next two since Version5
 	userSpace        = 10
 	ruleSpace        = 11
-	deletedSpace     = 12 // this and the next one from Version6 on
+	deletedSpace     = 12 // this and the next one since Version6
 	settingsSpace    = 13
 
-	version = 1
+	formatVersion = 1
 )
 
-// Machine is the state of the metadata group, with what only Apply needs.
+// Machine is the state machine of the metadata group. It holds the current State and the indexes
+// that only Apply needs.
 //
-// Invariant: topic ids ascend in the order of creation, and group ids in the order in which partitions were made. So a topic's
-// groups are in few runs. Made by extend, checked by Open.
+// Invariant: topic IDs ascend in topic creation order and group IDs in partition creation order, so
+// a topic's groups form a few contiguous ranges. placePartitions maintains this and Open checks it.
 type Machine struct {
-	table
+	machineState
 	nodeCommands
 	placementCommands
 	topicCommands
@@ -47,41 +49,42 @@ type Machine struct {
 	loader
 }
 
-// table is what all commands work on: the state, and how it is stored.
-type table struct {
-	prefix   []byte
-	state    *State
-	hosts    hosts
-	requests map[string]uint64 // request id -> topic id
-	ruleIDs  map[acl.Rule]uint64
+// machineState is shared by all command handlers: the current State, its indexes and its key
+// prefix.
+type machineState struct {
+	prefix           []byte
+	state            *State
+	loads            nodeLoads
+	topicByRequestID map[string]uint64 // CreateTopic request ID to topic ID
+	ruleIDs          map[acl.Rule]uint64
 }
 
-// newMachine returns one without a cluster, and gives each part what it works with.
+// newMachine returns an empty machine with its command handlers connected to the shared state.
 func newMachine(prefix []byte) *Machine {
-	m := &Machine{table: table{prefix: bytes.Clone(prefix), state: Empty(), requests: map[string]uint64{}, ruleIDs: map[acl.Rule]uint64{}}}
-	b := &m.table
-	m.nodeCommands.table = b
-	m.placementCommands.table = b
+	m := &Machine{machineState: machineState{prefix: bytes.Clone(prefix), state: Empty(), topicByRequestID: map[string]uint64{}, ruleIDs: map[acl.Rule]uint64{}}}
+	b := &m.machineState
+	m.nodeCommands.machineState = b
+	m.placementCommands.machineState = b
 	m.placementCommands.nodeCommands = &m.nodeCommands
-	m.topicCommands.table = b
+	m.topicCommands.machineState = b
 	m.topicCommands.placementCommands = &m.placementCommands
-	m.accessCommands.table = b
+	m.accessCommands.machineState = b
 	m.topicCommands.accessCommands = &m.accessCommands
-	m.loader.table = b
+	m.loader.machineState = b
 	m.loader.nodeCommands = &m.nodeCommands
 	return m
 }
 
-// ProducerRange is the result of AllocateProducers: ids First to First+Count-1.
+// ProducerRange is the result of AllocateProducers: the IDs First to First+Count-1.
 type ProducerRange struct{ First, Count int64 }
 
-// State returns the present state.
+// State returns the current state.
 func (m *Machine) State() *State { return m.state }
 
-// Bounds returns 0, 0: there are no records.
+// Bounds returns 0, 0, because the metadata group stores no topic records.
 func (m *Machine) Bounds() (logStart, highWatermark raftcore.Offset) { return 0, 0 }
 
-// Apply executes the commands of a committed entry in order and adds to b what must be stored.
+// Apply executes the commands of a committed entry in order and adds the resulting writes to b.
 func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	before := m.state.allocators
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
@@ -89,23 +92,24 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 		outcomes[i] = m.execute(payload, e.Version, b)
 	}
 	if a := m.state.allocators; a != before {
-		set(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node), TargetId: a.Target})
+		storeMessage(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node), TargetId: a.Target})
 	}
 	return outcomes
 }
 
-func (m *Machine) execute(payload []byte, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *Machine) execute(payload []byte, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	var c metav1.Command
 	if err := proto.Unmarshal(payload, &c); err != nil {
-		return raftcore.Outcome{Verdict: raftcore.Invalid} // not with err: its text differs from run to run
+		// Err is omitted because its text is not deterministic.
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_RegisterNode:
 		return m.registerNode(c.RegisterNode, b)
 	case *metav1.Command_CreateTopic:
-		return m.createTopic(c.CreateTopic, by, b)
+		return m.createTopic(c.CreateTopic, entryVersion, b)
 	case *metav1.Command_AllocateProducers:
-		return m.allocateProducers(c.AllocateProducers, by)
+		return m.allocateProducers(c.AllocateProducers, entryVersion)
 	case *metav1.Command_JoinNode:
 		return m.joinNode(c.JoinNode.GetNode(), b)
 	case *metav1.Command_SetNodeState:
@@ -119,29 +123,30 @@ func (m *Machine) execute(payload []byte, by raftcore.Version, b *store.Batch) r
 	case *metav1.Command_ReplicaGone:
 		return m.replicaGone(c.ReplicaGone, b)
 	case *metav1.Command_AlterTopic:
-		return m.alterTopic(c.AlterTopic, by, b)
+		return m.alterTopic(c.AlterTopic, entryVersion, b)
 	case *metav1.Command_DeleteTopic:
-		return m.deleteTopic(c.DeleteTopic, by, b)
+		return m.deleteTopic(c.DeleteTopic, entryVersion, b)
 	case *metav1.Command_RaiseVersion:
-		return m.raiseVersion(c.RaiseVersion, by, b)
+		return m.raiseVersion(c.RaiseVersion, entryVersion, b)
 	case *metav1.Command_CreateCoordinators:
-		return m.createCoordinators(c.CreateCoordinators, by, b)
+		return m.createCoordinators(c.CreateCoordinators, entryVersion, b)
 	case *metav1.Command_AddPartitions:
-		return m.addPartitions(c.AddPartitions, by, b)
+		return m.addPartitions(c.AddPartitions, entryVersion, b)
 	case *metav1.Command_ReplaceReplica:
-		return m.replaceReplica(c.ReplaceReplica, by, b)
+		return m.replaceReplica(c.ReplaceReplica, entryVersion, b)
 	case *metav1.Command_ChangeAccess:
-		return m.changeAccess(c.ChangeAccess, by, b)
+		return m.changeAccess(c.ChangeAccess, entryVersion, b)
 	case *metav1.Command_Recover:
-		return m.recover(c.Recover, by, b)
+		return m.recover(c.Recover, entryVersion, b)
 	default:
-		return m.executeLater(c, by, b)
+		return m.executeSinceVersion6(c, entryVersion, b)
 	}
 }
 
-// executeLater has the commands from Version6 on. An entry of an earlier version holds none of them: earlier builds would pass over it.
-func (m *Machine) executeLater(command any, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !by.Has(raftcore.FeatureUndelete) {
+// executeSinceVersion6 executes the commands introduced in Version6 or later. They are invalid in
+// an entry of an older version, because older builds would skip them.
+func (m *Machine) executeSinceVersion6(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+	if !entryVersion.Has(raftcore.FeatureUndelete) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := command.(type) {
@@ -150,7 +155,7 @@ func (m *Machine) executeLater(command any, by raftcore.Version, b *store.Batch)
 	case *metav1.Command_DropDeleted:
 		return m.dropDeleted(c.DropDeleted, b)
 	case *metav1.Command_DateDeletion:
-		return m.dateDeletion(c.DateDeletion, b)
+		return m.setDeletionTime(c.DateDeletion, b)
 	case *metav1.Command_AlterCluster:
 		return m.alterCluster(c.AlterCluster, b)
 	default:
@@ -162,11 +167,11 @@ func refused(err error) raftcore.Outcome {
 	return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
 }
 
-func (t *table) key(space byte, id []byte) []byte {
+func (t *machineState) key(space byte, id []byte) []byte {
 	return append(append(bytes.Clone(t.prefix), space), id...)
 }
 
-func (t *table) idKey(space byte, ids ...uint64) []byte {
+func (t *machineState) idKey(space byte, ids ...uint64) []byte {
 	var key []byte
 	for _, id := range ids {
 		key = binary.BigEndian.AppendUint64(key, id)
@@ -174,10 +179,10 @@ func (t *table) idKey(space byte, ids ...uint64) []byte {
 	return t.key(space, key)
 }
 
-// set stores a message of the state. Marshalling fails only for strings that are not UTF-8, and all of them
-// came out of a command that was unmarshalled, which checks that.
-func set(b *store.Batch, key []byte, msg proto.Message) {
-	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{version}, msg)
+// storeMessage adds a write of msg to b. Marshalling fails only for strings that are not UTF-8, and
+// every string here comes from a command, which Unmarshal has already checked.
+func storeMessage(b *store.Batch, key []byte, msg proto.Message) {
+	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{formatVersion}, msg)
 	if err != nil {
 		panic(fmt.Sprintf("metadata: state cannot be encoded: %v", err))
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// nodeCommands register nodes, let them join, drain and go.
+// nodeCommands applies the commands that register, add, drain and remove nodes.
 type nodeCommands struct {
-	*table
+	*machineState
 }
 
-// registerNode records a start of a node. Once the voters of the metadata group are recorded, all others come
-// by joinNode: nobody becomes a member by claiming an id.
+// registerNode records that a node has started. Once the voters of the metadata group are recorded,
+// any other node must join through joinNode first, so it cannot become a member by claiming an ID.
 func (m *nodeCommands) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.Outcome {
 	n := c.GetNode()
 	if err := ValidateNode(n); err != nil {
@@ -28,10 +28,10 @@ func (m *nodeCommands) registerNode(c *metav1.RegisterNode, b *store.Batch) raft
 		return refused(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
-	if err := m.mayRegister(known, n, c.GetEarlierBootIds()); err != nil {
+	if err := m.validateRegistration(known, n, c.GetEarlierBootIds()); err != nil {
 		return refused(err)
 	}
-	if err := m.mayMeet(n); err != nil {
+	if err := m.checkNodeVersion(n); err != nil {
 		return refused(err)
 	}
 	if n.State = known.GetState(); ok && proto.Equal(known, n) {
@@ -41,8 +41,9 @@ func (m *nodeCommands) registerNode(c *metav1.RegisterNode, b *store.Batch) raft
 	return raftcore.Outcome{Value: n}
 }
 
-// mayRegister: known is nil for a new node.
-func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) error {
+// validateRegistration checks a node's registration against its existing record, known, which is
+// nil for a new node.
+func (m *nodeCommands) validateRegistration(known, n *metav1.Node, earlier [][]byte) error {
 	id := raftcore.NodeID(n.GetNodeId())
 	_, removed := m.state.Removed(id)
 	switch {
@@ -50,60 +51,64 @@ func (m *nodeCommands) mayRegister(known, n *metav1.Node, earlier [][]byte) erro
 		return fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
 	case known == nil && len(m.state.nodes) == NodesMax:
 		return &LimitError{"nodes", NodesMax}
-	case known == nil && m.state.voters != nil && !m.votes(n.GetNodeId()):
+	case known == nil && m.state.voters != nil && !m.isVoter(n.GetNodeId()):
 		return fmt.Errorf("%w: node %d has not joined the cluster", ErrUnknownNode, id)
 	case known == nil:
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
-		// The id recorded is not told: who knows it can register as this node.
+		// The error omits the recorded store ID, because knowing it is enough to register as this
+		// node.
 		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
 		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
-	case !startOf(n, earlier).Follows(startOf(known, nil)):
+	case !startHistoryOf(n, earlier).Follows(startHistoryOf(known, nil)):
 		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
 
-func startOf(n *metav1.Node, earlier [][]byte) lineage.Start {
+func startHistoryOf(n *metav1.Node, earlier [][]byte) lineage.Start {
 	return lineage.Start{Number: n.GetStartNumber(), ID: n.GetBootId(), Earlier: earlier}
 }
 
-// putNode stores a node. A new one is a learner of the metadata group, or one of its recorded voters.
+// putNode stores a node. A new node becomes a learner of the metadata group, unless it is a
+// recorded voter.
 func (m *nodeCommands) putNode(n *metav1.Node, b *store.Batch) {
 	_, known := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	m.state = withNode(m.state, n)
-	m.hosts.put(n)
-	m.giveOut(n.GetNodeId())
-	set(b, m.idKey(nodeSpace, n.GetNodeId()), n)
+	m.loads.put(n)
+	m.reserveNodeID(n.GetNodeId())
+	storeMessage(b, m.idKey(nodeSpace, n.GetNodeId()), n)
 	if !known && m.state.voters != nil {
 		m.putVoters(m.state.voters.GetNodeIds(), b)
 	}
 }
 
-// giveOut moves the allocator of node ids above id.
-func (m *nodeCommands) giveOut(id uint64) {
+// reserveNodeID advances the node ID allocator past id.
+func (m *nodeCommands) reserveNodeID(id uint64) {
 	if a := m.state.allocators; uint64(a.Node) <= id {
 		a.Node = raftcore.NodeID(id + 1)
 		m.state = withAllocators(m.state, a)
 	}
 }
 
-func (m *nodeCommands) votes(node uint64) bool {
+func (m *nodeCommands) isVoter(node uint64) bool {
 	return slices.Contains(m.state.voters.GetNodeIds(), node)
 }
 
-// putVoters stores the voters of the metadata group, or that its learners have changed.
+// putVoters stores the voters of the metadata group under a new target ID. It is also called when
+// only the learners have changed.
 func (m *nodeCommands) putVoters(nodes []uint64, b *store.Batch) {
 	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.voters.GetTargetId() + 1}
 	m.state = withVoters(m.state, v)
 	for _, n := range nodes {
-		m.giveOut(n)
+		m.reserveNodeID(n)
 	}
-	set(b, m.key(votersSpace, nil), v)
+	storeMessage(b, m.key(votersSpace, nil), v)
 }
 
-// joinNode makes a node a member under a new id; the same store gets the same one.
+// joinNode adds a node to the cluster under a new ID. A repeated request with the same store ID
+// returns the same node ID.
 func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 	if err := ValidateStore(n); err != nil {
 		return refused(err)
@@ -113,7 +118,7 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 			return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
 		}
 	}
-	for _, gone := range m.state.removed {
+	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
 			return refused(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again", ErrNodeRemoved, gone.GetNodeId()))
 		}
@@ -124,7 +129,7 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 	case len(m.state.nodes) == NodesMax:
 		return refused(&LimitError{"nodes", NodesMax})
 	}
-	if err := m.mayMeet(n); err != nil {
+	if err := m.checkNodeVersion(n); err != nil {
 		return refused(err)
 	}
 	n.NodeId, n.StartNumber, n.State = uint64(m.state.allocators.Node), 0, metav1.NodeState_NODE_STATE_UNSPECIFIED
@@ -149,7 +154,7 @@ func (m *nodeCommands) setNodeState(c *metav1.SetNodeState, b *store.Batch) raft
 	return raftcore.Outcome{Value: n}
 }
 
-// member returns a node that is in the cluster.
+// member returns the node with this ID, or an error if it is unknown or was removed.
 func (m *nodeCommands) member(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
@@ -160,7 +165,7 @@ func (m *nodeCommands) member(id uint64) (*metav1.Node, error) {
 	return nil, fmt.Errorf("%w: node %d", ErrUnknownNode, id)
 }
 
-// removeNode ends a membership for good. Its orders to delete replicas are forgotten with it.
+// removeNode permanently removes a node from the cluster and discards its pending replica removals.
 func (m *nodeCommands) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outcome {
 	id := c.GetNodeId()
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
@@ -168,7 +173,7 @@ func (m *nodeCommands) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore
 	}
 	_, err := m.member(id)
 	if err == nil {
-		err = m.mayRemove(c)
+		err = m.validateRemove(c)
 	}
 	if err != nil {
 		return refused(err)
@@ -177,7 +182,7 @@ func (m *nodeCommands) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore
 	return raftcore.Outcome{}
 }
 
-// remove ends the membership of a node that is one.
+// remove deletes a node's records and marks it as removed. The node must be a member.
 func (m *nodeCommands) remove(id uint64, b *store.Batch) {
 	known, _ := m.state.Node(raftcore.NodeID(id))
 	for _, r := range m.state.Removals(raftcore.NodeID(id)) {
@@ -185,33 +190,34 @@ func (m *nodeCommands) remove(id uint64, b *store.Batch) {
 	}
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
 	m.state = withoutNode(m.state, gone)
-	m.hosts.drop(id)
+	m.loads.drop(id)
 	b.Delete(m.idKey(nodeSpace, id))
-	set(b, m.idKey(removedSpace, id), gone)
-	if len(m.state.removed) > NodesRemovedMax {
-		m.forgetStore(b)
+	storeMessage(b, m.idKey(removedSpace, id), gone)
+	if len(m.state.removedNodes) > NodesRemovedMax {
+		m.expireOldestStoreID(b)
 	}
-	m.putVoters(without(m.state.voters.GetNodeIds(), id), b)
+	m.putVoters(withoutID(m.state.voters.GetNodeIds(), id), b)
 }
 
-// forgetStore forgets the store of the removed node with the lowest id. It does not forget that the id was removed: ids
-// ascend, so the next record can say it of all below. A node that has data speaks under its id and is refused by it. The store
-// id refuses only who asks to join, and a node does that only before it has an id, with nothing on its disk.
-func (m *nodeCommands) forgetStore(b *store.Batch) {
-	oldest, next := m.state.removed[0], proto.CloneOf(m.state.removed[1])
+// expireOldestStoreID deletes the record of the removed node with the lowest ID. The node ID stays
+// removed: IDs ascend, so the next record can mark all lower IDs as removed. Losing the store ID is
+// safe, because it is checked only on a join, and a node joins only while its disk is empty. A node
+// that has data uses its node ID and is rejected by that.
+func (m *nodeCommands) expireOldestStoreID(b *store.Batch) {
+	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true
-	m.state = withoutRemoved(m.state, next)
+	m.state = withoutOldestRemoved(m.state, next)
 	b.Delete(m.idKey(removedSpace, oldest.GetNodeId()))
-	set(b, m.idKey(removedSpace, next.GetNodeId()), next)
+	storeMessage(b, m.idKey(removedSpace, next.GetNodeId()), next)
 }
 
-func (m *nodeCommands) mayRemove(c *metav1.RemoveNode) error {
+func (m *nodeCommands) validateRemove(c *metav1.RemoveNode) error {
 	id := raftcore.NodeID(c.GetNodeId())
-	votes := m.votes(c.GetNodeId())
+	votes := m.isVoter(c.GetNodeId())
 	switch {
 	case m.state.voters == nil:
 		return ErrVotersUnknown
-	case len(m.state.removed) == NodesRemovedMax && !c.GetForget():
+	case len(m.state.removedNodes) == NodesRemovedMax && !c.GetForget():
 		return &LimitError{"removed nodes", NodesRemovedMax}
 	case votes && len(m.state.voters.GetNodeIds()) == 1:
 		return fmt.Errorf("%w: node %d is the only voter in the metadata Raft group", ErrNodeInUse, id)
@@ -221,17 +227,17 @@ func (m *nodeCommands) mayRemove(c *metav1.RemoveNode) error {
 	replicas := 0
 	for _, t := range m.state.topics {
 		for _, p := range t.GetPartitions() {
-			if slices.ContainsFunc(placed(p), func(r *metav1.Replica) bool { return r.GetNodeId() == uint64(id) }) {
+			if slices.ContainsFunc(placedReplicas(p), func(r *metav1.Replica) bool { return r.GetNodeId() == uint64(id) }) {
 				replicas++
 			}
 		}
 	}
-	if deleted, needed := m.state.needs(c.GetNodeId()); votes || replicas > 0 || needed {
+	if deleted, needed := m.state.deletedTopicNeeding(c.GetNodeId()); votes || replicas > 0 || needed {
 		return &NodeInUseError{Node: id, Replicas: replicas, Votes: votes, Deleted: deleted}
 	}
 	return nil
 }
 
-func without(ids []uint64, id uint64) []uint64 {
+func withoutID(ids []uint64, id uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(other uint64) bool { return other == id })
 }

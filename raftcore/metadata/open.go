@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Open loads the machine from what its Apply calls have stored under prefix.
+// Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*Machine, error) {
 	m := newMachine(prefix)
 	if err := errors.Join(m.loadVersion(v), m.loadAllocators(v)); err != nil {
@@ -27,8 +27,8 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 		{topicSpace, m.loadTopic}, {coordinatorSpace, m.loadCoordinators}, {partitionSpace, m.loadPartition}, {removalSpace, m.loadRemoval},
 		{deletedSpace, m.loadDeleted}, {settingsSpace, m.loadSettings}, {accessSpace, m.loadAccess}, {userSpace, m.loadUser}, {ruleSpace, m.loadRule},
 	} {
-		if part.space == partitionSpace { // they are found by their groups
-			if err := m.loadRuns(); err != nil {
+		if part.space == partitionSpace { // loadPartition needs the lookup by group ID
+			if err := m.loadGroupRanges(); err != nil {
 				return nil, err
 			}
 		}
@@ -36,7 +36,7 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 			return nil, err
 		}
 	}
-	m.loadedRules()
+	m.buildRules()
 	m.state.byName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
 		return compareName(a, b.GetName())
 	})
@@ -48,9 +48,9 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 	return m, m.countReplicas()
 }
 
-// loader makes a state of what is stored.
+// loader rebuilds the State from the stored records.
 type loader struct {
-	*table
+	*machineState
 	nodeCommands *nodeCommands
 }
 
@@ -74,7 +74,7 @@ func (m *loader) loadAllocators(v store.View) error {
 	return nil
 }
 
-// load calls add for each value of a space, with the ids in its key, in their order.
+// load calls add for each record in a key space, in key order, with the IDs encoded in its key.
 func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
 	var bad error
 	err := v.Scan(m.key(space, nil), m.key(space+1, nil), false, func(key, value []byte) bool {
@@ -98,7 +98,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 }
 
 func decode(value []byte, msg proto.Message) error {
-	if len(value) == 0 || value[0] != version {
+	if len(value) == 0 || value[0] != formatVersion {
 		return corrupt("a cluster metadata record on disk has an unknown format version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
@@ -114,10 +114,10 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
 		return corruptRecord("node", n.GetNodeId(), ids, err)
-	} // start number 0: joined, and not started since
+	} // Start number 0 is valid: the node has joined but not started since.
 	m.state.nodes = append(m.state.nodes, n)
-	m.hosts.put(n)
-	m.nodeCommands.giveOut(n.GetNodeId())
+	m.loads.put(n)
+	m.nodeCommands.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
@@ -132,8 +132,8 @@ func (m *loader) loadRemoved(ids []uint64, value []byte) error {
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
 		return corrupt("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
 	}
-	m.state.removed = append(m.state.removed, n)
-	m.nodeCommands.giveOut(n.GetNodeId())
+	m.state.removedNodes = append(m.state.removedNodes, n)
+	m.nodeCommands.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
@@ -149,12 +149,12 @@ func (m *loader) loadVoters(ids []uint64, value []byte) error {
 		return corrupt("the metadata Raft group has no voters")
 	}
 	for _, n := range m.state.voters.GetNodeIds() {
-		m.nodeCommands.giveOut(n)
+		m.nodeCommands.reserveNodeID(n)
 	}
 	return nil
 }
 
-// loadPartition puts a partition that has changed in the place of the one that was created.
+// loadPartition replaces a partition in its topic with the record stored after a move.
 func (m *loader) loadPartition(ids []uint64, value []byte) error {
 	p := new(metav1.Partition)
 	if err := decode(value, p); err != nil {
@@ -167,14 +167,14 @@ func (m *loader) loadPartition(ids []uint64, value []byte) error {
 	if created == nil || p.GetTargetId() == 0 {
 		return corrupt("a replica assignment is stored for Raft group %d, which does not exist", p.GetGroupId())
 	}
-	for _, r := range placed(p) {
+	for _, r := range placedReplicas(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
 			return corrupt("Raft group %d lists replica ID %d, which was never allocated", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
-	t.Partitions[n] = p // loaded just now: nobody else has it
-	m.state.moved = append(m.state.moved, raftcore.GroupID(p.GetGroupId()))
+	t.Partitions[n] = p // safe to modify: the topic is not shared yet
+	m.state.movedGroups = append(m.state.movedGroups, raftcore.GroupID(p.GetGroupId()))
 	return nil
 }
 
@@ -197,18 +197,19 @@ func (m *loader) loadRemoval(ids []uint64, value []byte) error {
 	return nil
 }
 
-// countReplicas counts what every node has, and checks that all of them were members once.
+// countReplicas computes each node's load, and checks that every replica is on a current or removed
+// node.
 func (m *loader) countReplicas() error {
 	for _, t := range slices.Concat(m.state.topics, []*metav1.Topic{m.state.coordinators}) {
 		for _, p := range t.GetPartitions() {
-			for _, r := range placed(p) {
+			for _, r := range placedReplicas(p) {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
 				if _, removed := m.state.Removed(id); !member && !removed {
 					return corrupt("Raft group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}
-			m.hosts.count(p, 1)
+			m.loads.addLoad(p, 1)
 		}
 	}
 	return nil
@@ -222,22 +223,22 @@ func (m *loader) loadTopic(ids []uint64, value []byte) error {
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
 		return corruptRecord("topic", t.GetTopicId(), ids, err)
 	}
-	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
+	if _, twice := m.topicByRequestID[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
 	}
-	if err := inRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
+	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
 		return corrupt("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
 	m.state.topics = append(m.state.topics, t)
-	m.state.groups += len(t.GetPartitions())
-	m.requests[string(t.GetRequestId())] = t.GetTopicId()
+	m.state.groupCount += len(t.GetPartitions())
+	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
 	return nil
 }
 
-// checkTopic checks that t may come after the topics loaded so far.
+// checkTopic checks that t is valid and that its IDs follow those of the topics loaded so far.
 func (m *loader) checkTopic(t *metav1.Topic) error {
 	lowest := firstIDs
 	if n := len(m.state.topics); n > 0 {
@@ -261,7 +262,8 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 	return nil
 }
 
-// checkReplicas checks that p has replicas, each on a node of its own.
+// checkReplicas checks that p has a valid number of replicas, with distinct IDs and on distinct
+// nodes.
 func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
 		return corrupt("Raft group %d has an invalid replica count of %d", p.GetGroupId(), n)

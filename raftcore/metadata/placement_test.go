@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-func TestPlacementTakesRacksThenLoadThenTheLowestIdAndLeadersTakeTurns(t *testing.T) {
+func TestPlacementByRackThenLoadThenID(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		racks      []string
@@ -26,14 +26,14 @@ func TestPlacementTakesRacksThenLoadThenTheLowestIdAndLeadersTakeTurns(t *testin
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := withNodes(t, c.racks...)
-			if got := layout(w.accepted(create(1, "t", c.partitions, c.replicas)).(*metav1.Topic)); !slices.Equal(got, c.want) {
+			if got := formatPlacement(w.mustAccept(createTopicCmd(1, "t", c.partitions, c.replicas)).(*metav1.Topic)); !slices.Equal(got, c.want) {
 				t.Fatalf("got %v, want %v", got, c.want)
 			}
 		})
 	}
 }
 
-func TestNodesThatAreAwayGetReplicasOnlyWhereOthersDoNotSuffice(t *testing.T) {
+func TestPlacementAvoidsUnreachableNodes(t *testing.T) {
 	for _, c := range []struct {
 		racks    []string
 		away     []uint64
@@ -46,7 +46,7 @@ func TestNodesThatAreAwayGetReplicasOnlyWhereOthersDoNotSuffice(t *testing.T) {
 		{[]string{"", ""}, []uint64{1, 2, 9}, 1, []string{"[1]", "[2]", "[1]"}},
 	} {
 		w := withNodes(t, c.racks...)
-		got := layout(w.accepted(encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+		got := formatPlacement(w.mustAccept(encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 3, Replicas: c.replicas, RequestId: make([]byte, RequestIDBytes), Away: c.away}}})).(*metav1.Topic))
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%d replicas on nodes in racks %q without %v: %v, want %v", c.replicas, c.racks, c.away, got, c.want)
@@ -54,16 +54,16 @@ func TestNodesThatAreAwayGetReplicasOnlyWhereOthersDoNotSuffice(t *testing.T) {
 	}
 }
 
-func TestANewNodeIsFilledFirst(t *testing.T) {
+func TestPlacementPrefersNewNode(t *testing.T) {
 	w := withNodes(t, "", "", "")
-	w.accepted(create(1, "old", 6, 3))
-	w.accepted(register(&metav1.Node{NodeId: 4, StoreId: "s", StartNumber: 1}))
-	if got := layout(w.accepted(create(2, "new", 3, 2)).(*metav1.Topic)); !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
+	w.mustAccept(createTopicCmd(1, "old", 6, 3))
+	w.mustAccept(registerCmd(&metav1.Node{NodeId: 4, StoreId: "s", StartNumber: 1}))
+	if got := formatPlacement(w.mustAccept(createTopicCmd(2, "new", 3, 2)).(*metav1.Topic)); !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
 		t.Fatalf("%v", got)
 	}
 }
 
-func TestAnyPlacementIsDistinctSpreadAndEven(t *testing.T) {
+func TestPlacementIsSpreadEvenly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		perRack, racks := rapid.IntRange(1, 3).Draw(t, "nodes per rack"), rapid.IntRange(1, 4).Draw(t, "racks")
 		var names []string
@@ -73,23 +73,24 @@ func TestAnyPlacementIsDistinctSpreadAndEven(t *testing.T) {
 		w := withNodes(t, names...)
 		replicas := rapid.IntRange(1, min(len(names), ReplicasMax)).Draw(t, "replicas")
 		for i := range rapid.IntRange(1, 4).Draw(t, "topics") {
-			topic := w.accepted(create(i, "t"+string(rune('a'+i)), rapid.Uint32Range(1, 20).Draw(t, "partitions"), uint32(replicas))).(*metav1.Topic)
+			topic := w.mustAccept(createTopicCmd(i, "t"+string(rune('a'+i)), rapid.Uint32Range(1, 20).Draw(t, "partitions"), uint32(replicas))).(*metav1.Topic)
 			for _, p := range topic.GetPartitions() {
 				checkSpread(t, p, names, racks, replicas)
 			}
 		}
-		least, most := w.m.hosts[0], w.m.hosts[0]
-		for _, h := range w.m.hosts {
+		least, most := w.m.loads[0], w.m.loads[0]
+		for _, h := range w.m.loads {
 			least.replicas, most.replicas = min(least.replicas, h.replicas), max(most.replicas, h.replicas)
-			least.preferred, most.preferred = min(least.preferred, h.preferred), max(most.preferred, h.preferred)
+			least.preferredLeaders, most.preferredLeaders = min(least.preferredLeaders, h.preferredLeaders), max(most.preferredLeaders, h.preferredLeaders)
 		}
-		if most.replicas-least.replicas > 1 || most.preferred-least.preferred > 2 {
-			t.Fatalf("load is uneven: %+v", w.m.hosts)
+		if most.replicas-least.replicas > 1 || most.preferredLeaders-least.preferredLeaders > 2 {
+			t.Fatalf("load is uneven: %+v", w.m.loads)
 		}
 	})
 }
 
-// checkSpread checks that replicas are on different nodes, and that no rack has two more than another.
+// checkSpread checks that the replicas are on distinct nodes and that no rack has more than its
+// share.
 func checkSpread(t *rapid.T, p *metav1.Partition, rackOf []string, racks, replicas int) {
 	nodes, inRack := map[uint64]bool{}, map[string]int{}
 	for _, r := range p.GetReplicas() {

@@ -9,13 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// firstProducerIDMax keeps producer ids below 2^53, up to which JSON numbers are exact.
+// firstProducerIDMax keeps producer IDs below 2^53, up to which JSON numbers are exact.
 const firstProducerIDMax = 1 << 52
 
-// AllocatingProducers returns the command that reserves count producer ids, for a node that may use
-// version v. From Version8 on, ids start at a number derived from the cluster's random id. A
-// producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is not
-// mistaken for one of its producers.
+// AllocatingProducers returns the command that reserves count producer IDs, for a node that may use
+// version v. From Version8 on, IDs start at a number derived from the cluster's random ID. A
+// producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is
+// not mistaken for one of its producers.
 func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
 	if v.Has(raftcore.FeatureClusterProducerIDs) {
@@ -24,12 +24,12 @@ func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *meta
 	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
 }
 
-func (m *Machine) allocateProducers(c *metav1.AllocateProducers, by raftcore.Version) raftcore.Outcome {
+func (m *Machine) allocateProducers(c *metav1.AllocateProducers, entryVersion raftcore.Version) raftcore.Outcome {
 	count, a := int64(c.GetCount()), m.state.allocators
 	if count < 1 || count > ProducersMax {
 		return refused(invalid("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
 	}
-	if by.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore the field
+	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore the field
 		if c.GetFirstId() > firstProducerIDMax {
 			return refused(invalid("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
 		}

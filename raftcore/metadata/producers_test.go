@@ -8,21 +8,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Two clusters give out different producer ids, from Version8 on.
+// From Version8 on, two clusters allocate different producer IDs.
 func TestProducerIDsDifferByCluster(t *testing.T) {
-	first := func(w *world, cluster string) int64 {
+	first := func(w *fixture, cluster string) int64 {
 		payload, err := proto.Marshal(AllocatingProducers(10, raftcore.Version8, cluster))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return w.accepted(payload).(*ProducerRange).First
+		return w.mustAccept(payload).(*ProducerRange).First
 	}
-	a, b := newWorld(t), newWorld(t)
-	a.by, b.by = raftcore.Version7, raftcore.Version8
+	a, b := newFixture(t), newFixture(t)
+	a.entryVersion, b.entryVersion = raftcore.Version7, raftcore.Version8
 	if id := first(a, "a"); id != 1 {
 		t.Errorf("an entry of version 7 starts at id %d; earlier builds start at 1", id)
 	}
-	a.by = raftcore.Version8
+	a.entryVersion = raftcore.Version8
 	inA, inB := first(a, "a"), first(b, "b")
 	a.reopen()
 	if next := first(a, "a"); max(inA, inB)-min(inA, inB) < 1<<32 || next != inA+10 {

@@ -8,18 +8,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recovered goes on from one replica of group 2, on node 1.
-func recovered(lost ...uint64) []byte {
+// recoverCmd returns a Recover command in which only the replica of group 2 on node 1 survives.
+func recoverCmd(lost ...uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_Recover{Recover: &metav1.Recover{Recovery: 9, Lost: lost, Voter: 1, Groups: []*metav1.Recovered{
 		{GroupId: 2, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}, Cut: &metav1.Cut{Recovery: 9, Sure: 5, End: 7, Proven: 12}}}}}})
 }
 
-func TestARecoveredGroupHasOneReplicaAndWantsAsManyAsItsTopic(t *testing.T) {
+func TestRecoverKeepsOneSurvivingReplica(t *testing.T) {
 	w := withGroup(t)
-	w.accepted(target(1, 1, 2, 3))
-	w.accepted(target(2, 1, 2, 4)) // under way when the disks were lost
-	w.by = raftcore.Version6
-	w.accepted(recovered(2, 3))
+	w.mustAccept(targetCmd(1, 1, 2, 3))
+	w.mustAccept(targetCmd(2, 1, 2, 4)) // this move is in progress when the disks are lost
+	w.entryVersion = raftcore.Version6
+	w.mustAccept(recoverCmd(2, 3))
 	for range 2 {
 		s, g := w.m.State(), w.group()
 		if g.Moving || !slices.Equal(g.Placed(), []Member{{1, 1}}) || g.Copies() != 3 {
@@ -41,22 +41,22 @@ func TestARecoveredGroupHasOneReplicaAndWantsAsManyAsItsTopic(t *testing.T) {
 		}
 		w.reopen()
 	}
-	w.accepted(target(2, 1, 5))
-	w.accepted(settled(2, w.group().Open.ID))
+	w.mustAccept(targetCmd(2, 1, 5))
+	w.mustAccept(settledCmd(2, w.group().Open.ID))
 	if len(w.m.State().Cuts(2)) != 1 {
 		t.Error("what was lost is forgotten with a move")
 	}
 }
 
-func TestARecoveryIsRefusedWholeOrNotAtAll(t *testing.T) {
+func TestRecoverIsAtomic(t *testing.T) {
 	w := withGroup(t)
-	w.accepted(target(1, 1, 2, 3))
-	isRefused(t, w.one(recovered(2, 3))) // in an entry of an earlier version
-	w.by = raftcore.Version6
+	w.mustAccept(targetCmd(1, 1, 2, 3))
+	mustRefuse(t, w.applyOne(recoverCmd(2, 3))) // the entry version is too old
+	w.entryVersion = raftcore.Version6
 	before := w.m.State()
-	isRefused(t, w.one(recovered(1, 2)))
+	mustRefuse(t, w.applyOne(recoverCmd(1, 2)))
 	unknown := &metav1.Recover{Recovery: 9, Lost: []uint64{2}, Voter: 1, Groups: []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}}}
-	isRefused(t, w.one(encode(&metav1.Command{Command: &metav1.Command_Recover{Recover: unknown}})))
+	mustRefuse(t, w.applyOne(encode(&metav1.Command{Command: &metav1.Command_Recover{Recover: unknown}})))
 	if w.m.State() != before {
 		t.Error("a refused recovery has changed something")
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Kafka's settings of topics are stored as text. What they mean, and which can be had, is decided before they get here, by rules
-// that may change: replicas of different builds would not agree. One rule is the machine's own, so that no order of commands breaks
-// it: where records are compacted nothing else deletes.
+// Kafka topic settings are stored as text. They are interpreted and validated before they are
+// proposed, because those checks may change between builds and replicas must agree. The machine
+// enforces only one invariant itself, so that no sequence of commands can break it: a compacted
+// topic has no retention limit.
 
-// Names of settings that mean something in more than one place.
+// Kafka setting names and values that several packages use.
 const (
 	CleanupPolicy   = "cleanup.policy"
 	CompactedPolicy = "compact"
@@ -21,7 +22,7 @@ const (
 	RetentionBytes  = "retention.bytes"
 )
 
-// SettingOf returns what a setting is set to.
+// SettingOf returns the value of a topic setting and whether it is set.
 func SettingOf(c *metav1.TopicConfig, name string) (value string, set bool) {
 	for _, s := range c.GetSettings() {
 		if s.GetName() == name {
@@ -31,7 +32,8 @@ func SettingOf(c *metav1.TopicConfig, name string) (value string, set bool) {
 	return "", false
 }
 
-// WithSettings returns the settings of a topic after some have changed, by name. Neither list is written to.
+// WithSettings returns settings with changes applied, sorted by name. A change without a value
+// deletes the setting. Neither argument is modified.
 func WithSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSetting {
 	next := slices.Clone(settings)
 	for _, c := range changes {
@@ -49,8 +51,9 @@ func WithSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSetti
 	return next
 }
 
-// followRetention has settings say how long records are kept, where somebody has set it there, whichever way that was changed since.
-func followRetention(c *metav1.TopicConfig) {
+// syncRetentionSettings updates retention.ms and retention.bytes, if they are set, to match the
+// retention fields of c, which can also be changed directly.
+func syncRetentionSettings(c *metav1.TopicConfig) {
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
 		switch s.GetName() {
@@ -60,7 +63,7 @@ func followRetention(c *metav1.TopicConfig) {
 		default:
 			continue
 		}
-		value := "-1" // no limit, in Kafka
+		value := "-1" // Kafka's value for no limit
 		if n > 0 {
 			value = strconv.FormatInt(n, 10)
 		}
@@ -68,10 +71,11 @@ func followRetention(c *metav1.TopicConfig) {
 	}
 }
 
-// maySet keeps settings out of entries that earlier builds read: they would pass over them.
-func maySet(settings []*metav1.TopicSetting, by raftcore.Version) error {
-	if len(settings) > 0 && !by.Has(raftcore.FeatureTopicSettings) {
-		return invalid("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", by)
+// checkSettingsSupported rejects settings in entries that older builds can read, because those
+// builds would ignore them.
+func checkSettingsSupported(settings []*metav1.TopicSetting, entryVersion raftcore.Version) error {
+	if len(settings) > 0 && !entryVersion.Has(raftcore.FeatureTopicSettings) {
+		return invalid("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return nil
 }

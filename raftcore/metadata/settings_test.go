@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// texts makes settings of name=value; name alone takes one back.
-func texts(list ...string) (all []*metav1.TopicSetting) {
+// parseSettings converts "name=value" strings to settings. A bare name deletes the setting.
+func parseSettings(list ...string) (all []*metav1.TopicSetting) {
 	for _, s := range list {
 		name, value, set := strings.Cut(s, "=")
 		all = append(all, &metav1.TopicSetting{Name: name})
@@ -23,61 +23,62 @@ func texts(list ...string) (all []*metav1.TopicSetting) {
 	return all
 }
 
-func altered(a *metav1.AlterTopic) []byte {
+func alterTopicCmd(a *metav1.AlterTopic) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: a}})
 }
 
-func TestSettingsOfATopicAreKeptUntilTheyAreTakenBack(t *testing.T) {
+func TestSettingsPersistUntilDeleted(t *testing.T) {
 	w := withNodes(t, "")
-	w.by = raftcore.Version4
-	w.accepted(create(1, "t", 1, 1))
+	w.entryVersion = raftcore.Version4
+	w.mustAccept(createTopicCmd(1, "t", 1, 1))
 	for _, x := range []struct{ change, want string }{
 		{"b=1 a=2", "a=2 b=1"},
 		{"b=3 c=", "a=2 b=3 c="},
 		{"a", "b=3 c="},
 		{"nobody", "b=3 c="},
 	} {
-		w.accepted(altered(&metav1.AlterTopic{TopicId: 1, Settings: texts(strings.Fields(x.change)...)}))
-		w.accepted(altered(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)})) // which leaves them alone
+		w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.change)...)}))
+		// Changing only the retention must not affect the settings.
+		w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)}))
 		w.reopen()
 		topic, _ := w.m.State().Topic(1)
-		if want := (&metav1.TopicConfig{RetentionMs: 5, Settings: texts(strings.Fields(x.want)...)}); !proto.Equal(topic.GetConfig(), want) {
+		if want := (&metav1.TopicConfig{RetentionMs: 5, Settings: parseSettings(strings.Fields(x.want)...)}); !proto.Equal(topic.GetConfig(), want) {
 			t.Errorf("after %s: %v, want %v", x.change, topic.GetConfig(), want)
 		}
 	}
 }
 
-func TestSettingsFollowTheRetentionHoweverItIsChanged(t *testing.T) {
+func TestSettingsTrackRetentionFields(t *testing.T) {
 	w := withNodes(t, "")
-	w.by = raftcore.Version4
-	w.accepted(create(1, "t", 1, 1))
-	w.accepted(altered(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: texts("retention.ms=5")}))
-	w.accepted(altered(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
-	if topic, _ := w.m.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: texts("retention.ms=7")}) {
+	w.entryVersion = raftcore.Version4
+	w.mustAccept(createTopicCmd(1, "t", 1, 1))
+	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: parseSettings("retention.ms=5")}))
+	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
+	if topic, _ := w.m.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
 		t.Errorf("%v", topic.GetConfig())
 	}
 }
 
-func TestSettingsThatNoReplicaMayKeepAreRefused(t *testing.T) {
+func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 	for _, x := range []struct {
-		name   string
-		by     raftcore.Version
-		before string
-		change *metav1.AlterTopic
+		name         string
+		entryVersion raftcore.Version
+		before       string
+		change       *metav1.AlterTopic
 	}{
-		{"in an entry that earlier builds read", raftcore.Version3, "", &metav1.AlterTopic{Settings: texts("a=1")}},
-		{"without a name", raftcore.Version4, "", &metav1.AlterTopic{Settings: texts("=1")}},
-		{"of a kilobyte", raftcore.Version4, "", &metav1.AlterTopic{Settings: texts("a=" + strings.Repeat("x", SettingBytesMax))}},
-		{"compacted with a retention", raftcore.Version4, "", &metav1.AlterTopic{RetentionMs: proto.Int64(1), Settings: texts("cleanup.policy=compact")}},
+		{"in an entry that earlier builds read", raftcore.Version3, "", &metav1.AlterTopic{Settings: parseSettings("a=1")}},
+		{"without a name", raftcore.Version4, "", &metav1.AlterTopic{Settings: parseSettings("=1")}},
+		{"of a kilobyte", raftcore.Version4, "", &metav1.AlterTopic{Settings: parseSettings("a=" + strings.Repeat("x", SettingBytesMax))}},
+		{"compacted with a retention", raftcore.Version4, "", &metav1.AlterTopic{RetentionMs: proto.Int64(1), Settings: parseSettings("cleanup.policy=compact")}},
 		{"a retention for what is compacted", raftcore.Version4, "cleanup.policy=compact", &metav1.AlterTopic{RetentionBytes: proto.Int64(1)}},
 	} {
 		w := withNodes(t, "")
-		w.by = raftcore.Version4
-		w.accepted(create(1, "t", 1, 1))
-		w.accepted(altered(&metav1.AlterTopic{TopicId: 1, Settings: texts(strings.Fields(x.before)...)}))
+		w.entryVersion = raftcore.Version4
+		w.mustAccept(createTopicCmd(1, "t", 1, 1))
+		w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.before)...)}))
 		before, _ := w.m.State().Topic(1)
-		w.by, x.change.TopicId = x.by, 1
-		o := w.one(altered(x.change))
+		w.entryVersion, x.change.TopicId = x.entryVersion, 1
+		o := w.applyOne(alterTopicCmd(x.change))
 		if err, ok := o.Value.(error); !ok || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: %v, %v", x.name, o.Verdict, o.Value)
 		}
@@ -87,21 +88,21 @@ func TestSettingsThatNoReplicaMayKeepAreRefused(t *testing.T) {
 	}
 }
 
-func TestATopicCanBeCreatedWithSettings(t *testing.T) {
+func TestCreateTopicWithSettings(t *testing.T) {
 	w := withNodes(t, "")
 	with := func(c *metav1.TopicConfig) []byte {
 		return encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, RequestIDBytes), Config: c}}})
 	}
-	w.by = raftcore.Version3
-	if o := w.one(with(&metav1.TopicConfig{Settings: texts("a=1")})); o.Verdict != raftcore.Refused {
+	w.entryVersion = raftcore.Version3
+	if o := w.applyOne(with(&metav1.TopicConfig{Settings: parseSettings("a=1")})); o.Verdict != raftcore.Refused {
 		t.Errorf("in an entry of version 3: %v", o.Verdict)
 	}
-	w.by = raftcore.Version4
-	for _, list := range [][]*metav1.TopicSetting{texts("b=1", "a=1"), texts("a=1", "a=2"), texts("a")} {
-		if o := w.one(with(&metav1.TopicConfig{Settings: list})); o.Verdict != raftcore.Refused {
+	w.entryVersion = raftcore.Version4
+	for _, list := range [][]*metav1.TopicSetting{parseSettings("b=1", "a=1"), parseSettings("a=1", "a=2"), parseSettings("a")} {
+		if o := w.applyOne(with(&metav1.TopicConfig{Settings: list})); o.Verdict != raftcore.Refused {
 			t.Errorf("%v: %v", list, o.Verdict)
 		}
 	}
-	w.accepted(with(&metav1.TopicConfig{Settings: texts("a=1", "b=1")}))
+	w.mustAccept(with(&metav1.TopicConfig{Settings: parseSettings("a=1", "b=1")}))
 }

@@ -9,45 +9,48 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Allocators are the next free ids.
+// Allocators holds the next unused ID of each kind.
 type Allocators struct {
 	Topic    uint64
 	Group    raftcore.GroupID
 	Producer int64
 	Node     raftcore.NodeID
-	Target   uint64 // of any partition, but for those that are reached or open; 0 = there was no recovery
+	// New partition targets get IDs above Target, which is 0 unless there has been a
+	// disaster recovery.
+	Target uint64
 }
 
 var firstIDs = Allocators{Topic: 1, Group: raftcore.MetadataGroup + 1, Producer: 1, Node: 1}
 
-// State is the machine's state at one applied index. It never changes: what it returns is shared and must
-// not be written to. A later state is a new State.
+// State is an immutable snapshot of the metadata at one applied index. The values that its methods
+// return are shared and must not be modified.
 type State struct {
-	nodes      []*metav1.Node  // by id
-	topics     []*metav1.Topic // by id; successive states share the array and see different lengths of it
-	byName     []*metav1.Topic
-	allocators Allocators
-	groups     int   // of all topics
-	runs       []run // of groups, ascending; shared as topics are
-	// coordinators are the groups that coordinate consumer groups, as a topic that has no id; nil = there are none yet.
+	nodes       []*metav1.Node  // sorted by ID
+	topics      []*metav1.Topic // sorted by ID; successive states share the backing array
+	byName      []*metav1.Topic
+	allocators  Allocators
+	groupCount  int          // number of partitions in all topics
+	groupRanges []groupRange // ascending; successive states share the backing array
+	// coordinators holds the consumer group coordinators as a topic with ID 0. It is nil until they
+	// are created.
 	coordinators *metav1.Topic
-	moved        []raftcore.GroupID            // that had a target once, ascending
-	voters       *metav1.MetadataVoters        // of the metadata group; nil = not recorded
-	removed      []*metav1.RemovedNode         // by id
-	removals     map[raftcore.NodeID][]Removal // ascending; successive states share what did not change
-	version      raftcore.Version              // 0 = it was never raised
+	movedGroups  []raftcore.GroupID            // groups that have had a target, ascending
+	voters       *metav1.MetadataVoters        // of the metadata group; nil until recorded
+	removedNodes []*metav1.RemovedNode         // sorted by ID
+	removals     map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
+	version      raftcore.Version              // cluster version; 0 if never raised
 	access       *Access
-	deleted      []*metav1.DeletedTopic  // that can be taken back, by id of the topic
-	settings     *metav1.ClusterSettings // nil = never set
+	deleted      []*metav1.DeletedTopic  // topics that can be undeleted, sorted by ID
+	settings     *metav1.ClusterSettings // nil if never set
 }
 
 // Empty returns the state before the first command.
-func Empty() *State { return &State{allocators: firstIDs, access: noAccess} }
+func Empty() *State { return &State{allocators: firstIDs, access: emptyAccess} }
 
-// Nodes returns all nodes, by id.
+// Nodes returns all nodes, sorted by ID.
 func (s *State) Nodes() []*metav1.Node { return s.nodes }
 
-// Node returns a node.
+// Node looks up a node by ID.
 func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	i, ok := slices.BinarySearchFunc(s.nodes, uint64(id), compareNode)
 	if !ok {
@@ -56,13 +59,14 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	return s.nodes[i], true
 }
 
-// Topics returns all topics, by id.
+// Topics returns all topics, sorted by ID.
 func (s *State) Topics() []*metav1.Topic { return s.topics }
 
-// TopicsByName returns all topics, by name.
+// TopicsByName returns all topics, sorted by name.
 func (s *State) TopicsByName() []*metav1.Topic { return s.byName }
 
-// TopicsAfter returns the topics with larger ids, which are those created later, by id.
+// TopicsAfter returns the topics with an ID greater than id, that is, those created later, sorted
+// by ID.
 func (s *State) TopicsAfter(id uint64) []*metav1.Topic {
 	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
 	if ok {
@@ -71,7 +75,7 @@ func (s *State) TopicsAfter(id uint64) []*metav1.Topic {
 	return s.topics[i:]
 }
 
-// Topic returns a topic.
+// Topic looks up a topic by ID.
 func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
 	if !ok {
@@ -80,7 +84,7 @@ func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 	return s.topics[i], true
 }
 
-// TopicByName returns a topic.
+// TopicByName looks up a topic by name.
 func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
 	i, ok := slices.BinarySearchFunc(s.byName, name, compareName)
 	if !ok {
@@ -89,51 +93,54 @@ func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
 	return s.byName[i], true
 }
 
-// Allocators returns the next free ids.
+// Allocators returns the next unused ID of each kind.
 func (s *State) Allocators() Allocators { return s.allocators }
 
-// Group returns a group with its topic; not the metadata group, which is not placed.
+// Group looks up a Raft group and its topic. It does not find the metadata group, which belongs to
+// no topic.
 func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 	t, partition, ok := s.Partition(id)
 	if !ok {
 		return Group{}, false
 	}
-	return s.placed(t, partition), true
+	return s.groupAt(t, partition), true
 }
 
-func (s *State) placed(t *metav1.Topic, partition uint32) Group {
+func (s *State) groupAt(t *metav1.Topic, partition uint32) Group {
 	g := GroupOf(t.GetPartitions()[partition])
 	if g.Topic, g.Partition = t, partition; t == s.coordinators {
-		g.copies = s.coordinatorCopies()
+		g.coordinatorReplicas = s.coordinatorReplicationFactor()
 	}
 	return g
 }
 
-// Partition returns which partition a group is, like Group but without allocating.
+// Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
+// allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	i, ok := slices.BinarySearchFunc(s.runs, id, func(r run, id raftcore.GroupID) int { return cmp.Compare(r.first, id) })
+	i, ok := slices.BinarySearchFunc(s.groupRanges, id, func(r groupRange, id raftcore.GroupID) int { return cmp.Compare(r.first, id) })
 	if !ok {
-		i-- // the last run that does not begin after it
+		i-- // the last range that starts before id
 	}
-	if i < 0 || id >= s.runs[i].end() {
+	if i < 0 || id >= s.groupRanges[i].end() {
 		return nil, 0, false
 	}
-	return s.topicOf(s.runs[i]), s.runs[i].partition + uint32(id-s.runs[i].first), true
+	return s.topicOf(s.groupRanges[i]), s.groupRanges[i].partition + uint32(id-s.groupRanges[i].first), true
 }
 
-// Groups calls f for the groups of all topics and the coordinators, by id, until f returns false.
+// Groups calls f for the Raft group of every partition and coordinator, in ID order, until f
+// returns false.
 func (s *State) Groups(f func(Group) bool) {
-	for _, r := range s.runs {
+	for _, r := range s.groupRanges {
 		t := s.topicOf(r)
-		for i := range uint32(r.groups) {
-			if !f(s.placed(t, r.partition+i)) {
+		for i := range uint32(r.count) {
+			if !f(s.groupAt(t, r.partition+i)) {
 				return
 			}
 		}
 	}
 }
 
-// partition returns a partition by its group; nil for none.
+// partition returns the partition of a Raft group, or nil if there is none.
 func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 	t, n, ok := s.Partition(id)
 	if !ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// dump writes a state out, bytes of messages and all.
+// dump serializes a state, including the bytes of its messages, for comparison.
 func dump(s *State) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%+v, version %d\n", s.allocators, s.version)
@@ -34,7 +34,7 @@ func dump(s *State) string {
 	for _, t := range s.TopicsByName() {
 		fmt.Fprintln(&b, t.GetName())
 	}
-	for _, n := range s.removed {
+	for _, n := range s.removedNodes {
 		add(n)
 	}
 	for _, d := range s.Deleted() {
@@ -47,25 +47,25 @@ func dump(s *State) string {
 		add(u)
 	}
 	fmt.Fprintln(&b, s.Access().Rules().List())
-	fmt.Fprintln(&b, s.runs)
+	fmt.Fprintln(&b, s.groupRanges)
 	t, ok := s.Target(raftcore.MetadataGroup)
-	fmt.Fprintln(&b, t, ok, s.moved, s.groups)
+	fmt.Fprintln(&b, t, ok, s.movedGroups, s.groupCount)
 	for _, n := range slices.Sorted(maps.Keys(s.removals)) {
 		fmt.Fprintln(&b, n, s.removals[n])
 	}
 	return b.String()
 }
 
-func TestAStateNeverChangesAndItsLookupsAgree(t *testing.T) {
+func TestStateIsImmutableAndConsistent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
-		w.by = raftcore.VersionKnown
+		w := newFixture(t)
+		w.entryVersion = raftcore.VersionKnown
 		var states []*State
 		var dumps []string
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			states = append(states, w.m.State())
 			dumps = append(dumps, dump(w.m.State()))
-			w.apply(anyCommands(t)...)
+			w.apply(drawCommands(t)...)
 		}
 		for i, s := range states {
 			if got := dump(s); got != dumps[i] {
@@ -99,7 +99,7 @@ func checkLookups(t failer, s *State) {
 		return true
 	})
 	next := s.Allocators().Group
-	if groups != s.groups+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
+	if groups != s.groupCount+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
 		t.Fatalf("%d groups, the last is %d, allocators %+v", groups, last, s.Allocators())
 	}
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {
@@ -114,8 +114,9 @@ func checkLookups(t failer, s *State) {
 	}
 }
 
-// checkGroup: at most one replica per node, none of them ordered deleted, each of them vouched for, and born
-// beyond the initial ones if it is wanted.
+// checkGroup checks that a group has at most one replica per node, that none is scheduled for
+// removal, that Vouches accepts each one, and that Births lists exactly the added replicas that are
+// not leaving.
 func checkGroup(t failer, s *State, g Group) {
 	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {
@@ -143,7 +144,7 @@ func checkGroup(t failer, s *State, g Group) {
 	}
 }
 
-func TestWhatIsNotThereIsNotFound(t *testing.T) {
+func TestEmptyStateLookupsFail(t *testing.T) {
 	s := Empty()
 	if _, ok := s.Node(1); ok {
 		t.Error("a node")
@@ -162,7 +163,7 @@ func TestWhatIsNotThereIsNotFound(t *testing.T) {
 	}
 }
 
-func TestAGroupTellsWhereItsReplicasAre(t *testing.T) {
+func TestGroupMapsReplicasToNodes(t *testing.T) {
 	g := GroupOf(&metav1.Partition{GroupId: 9, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 5}, {ReplicaId: 2, NodeId: 4}}})
 	if n, ok := g.Node(2); !ok || n != 4 {
 		t.Errorf("replica 2 is on %d", n)

@@ -9,30 +9,30 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func (m *topicCommands) createTopic(c *metav1.CreateTopic, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommands) createTopic(c *metav1.CreateTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if len(c.GetRequestId()) != RequestIDBytes {
 		return refused(invalid("request_id", "the request ID is %d bytes long, but must be %d bytes", len(c.GetRequestId()), RequestIDBytes))
 	}
-	if t, ok := m.requests[string(c.GetRequestId())]; ok {
+	if t, ok := m.topicByRequestID[string(c.GetRequestId())]; ok {
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := cmp.Or(maySet(c.GetConfig().GetSettings(), by), m.mayCreate(c), mayBegin(c, by)); err != nil {
+	if err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreate(c), validateCreateOffsets(c, entryVersion)); err != nil {
 		return refused(err)
 	}
 	t := &metav1.Topic{TopicId: m.state.allocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets()}
-	m.extend(t, c.GetPartitions(), c.GetAway())
+	m.placePartitions(t, c.GetPartitions(), c.GetAway())
 	a := m.state.allocators
 	a.Topic++
 	m.state = withTopic(m.state, t)
 	m.state = withAllocators(m.state, a)
-	m.requests[string(t.GetRequestId())] = t.GetTopicId()
-	set(b, m.idKey(topicSpace, t.GetTopicId()), t)
+	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
+	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), t)
 	return raftcore.Outcome{Value: t}
 }
 
-func (m *topicCommands) mayCreate(c *metav1.CreateTopic) error {
+func (m *topicCommands) validateCreate(c *metav1.CreateTopic) error {
 	if err := ValidateTopic(c.GetName(), c.GetPartitions(), c.GetReplicas()); err != nil {
 		return err
 	}
@@ -42,24 +42,24 @@ func (m *topicCommands) mayCreate(c *metav1.CreateTopic) error {
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.GetName())
 	}
-	if have, want := m.hosts.open(), int(c.GetReplicas()); have < want {
+	if have, want := m.loads.countAvailable(), int(c.GetReplicas()); have < want {
 		return &NotEnoughNodesError{have, want}
 	}
-	if m.state.groups+int(c.GetPartitions()) > GroupsMax {
+	if m.state.groupCount+int(c.GetPartitions()) > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
 }
 
-func (m *topicCommands) alterTopic(c *metav1.AlterTopic, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommands) alterTopic(c *metav1.AlterTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
 		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
-	if err := maySet(c.GetSettings(), by); err != nil {
+	if err := checkSettingsSupported(c.GetSettings(), entryVersion); err != nil {
 		return refused(err)
 	}
-	next := successorOf(t)
+	next := shallowCopyTopic(t)
 	next.Config = &metav1.TopicConfig{RetentionMs: t.GetConfig().GetRetentionMs(), RetentionBytes: t.GetConfig().GetRetentionBytes(),
 		Settings: WithSettings(t.GetConfig().GetSettings(), c.GetSettings())}
 	if c.RetentionMs != nil {
@@ -68,23 +68,23 @@ func (m *topicCommands) alterTopic(c *metav1.AlterTopic, by raftcore.Version, b 
 	if c.RetentionBytes != nil {
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
-	followRetention(next.Config)
+	syncRetentionSettings(next.Config)
 	if err := validateConfig(next.Config); err != nil {
 		return refused(err)
 	}
 	if c.Replicas != nil {
-		if err := m.mayHave(t, c.GetReplicas(), by); err != nil {
+		if err := m.validateReplicationChange(t, c.GetReplicas(), entryVersion); err != nil {
 			return refused(err)
 		}
 		next.Replicas, next.ReplicasWish = c.GetReplicas(), t.GetReplicasWish()+1
 	}
 	m.state = withTopicReplaced(m.state, next)
-	set(b, m.idKey(topicSpace, t.GetTopicId()), next)
+	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
 
-// addPartitions gives a topic more partitions. As many as it has are a repeated request.
-func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+// addPartitions raises a topic's partition count. Requesting the current count is a Duplicate.
+func (m *topicCommands) addPartitions(c *metav1.AddPartitions, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
 		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
@@ -92,21 +92,21 @@ func (m *topicCommands) addPartitions(c *metav1.AddPartitions, by raftcore.Versi
 	if len(t.GetPartitions()) == int(c.GetPartitions()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := m.mayExtend(t, c.GetPartitions(), by); err != nil {
+	if err := m.validateAddPartitions(t, c.GetPartitions(), entryVersion); err != nil {
 		return refused(err)
 	}
-	next := successorOf(t)
-	more := m.extend(next, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
+	next := shallowCopyTopic(t)
+	more := m.placePartitions(next, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
 	m.state = withTopicReplaced(m.state, next)
-	m.state = withRun(m.state, run{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
-	m.state.groups += len(more) // nobody else has this state yet
-	set(b, m.idKey(topicSpace, t.GetTopicId()), next)
+	m.state = withGroupRange(m.state, groupRange{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
+	m.state.groupCount += len(more) // safe to modify: the new state is not shared yet
+	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
 
-func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcore.Version) error {
-	if !by.Has(raftcore.FeatureAddPartitions) {
-		return invalid("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", by)
+func (m *topicCommands) validateAddPartitions(t *metav1.Topic, partitions uint32, entryVersion raftcore.Version) error {
+	if !entryVersion.Has(raftcore.FeatureAddPartitions) {
+		return invalid("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	have := len(t.GetPartitions())
 	if int(partitions) < have {
@@ -115,18 +115,19 @@ func (m *topicCommands) mayExtend(t *metav1.Topic, partitions uint32, by raftcor
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err
 	}
-	if open, want := m.hosts.open(), int(t.GetReplicas()); open < want {
+	if open, want := m.loads.countAvailable(), int(t.GetReplicas()); open < want {
 		return &NotEnoughNodesError{open, want}
 	}
-	if m.state.groups+int(partitions)-have > GroupsMax {
+	if m.state.groupCount+int(partitions)-have > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
 }
 
-// deleteTopic frees the name and orders every replica deleted that was ever placed and is not gone, unless the topic waits. The request
-// that created it is forgotten too: sent again, it creates another topic.
-func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+// deleteTopic deletes a topic and frees its name. Unless the topic is retained for undelete, all
+// its replicas are scheduled for removal. The ID of the request that created it is freed too, so
+// resending that request creates a new topic.
+func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	id := c.GetTopicId()
 	t, ok := m.state.Topic(id)
 	switch {
@@ -135,20 +136,20 @@ func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, by raftcore.Version, 
 	case !ok:
 		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
-	waits := c.GetWaits() && by.Has(raftcore.FeatureUndelete) && m.state.KeepDeletedMillis() > 0
+	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndelete) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
-		if m.hosts.count(p, -1); !waits {
-			m.placementCommands.orderDeleted(p, nil, b)
+		if m.loads.addLoad(p, -1); !retain {
+			m.placementCommands.scheduleRemovals(p, nil, b)
 		}
 		if p.GetTargetId() > 0 {
 			b.Delete(m.idKey(partitionSpace, p.GetGroupId()))
 		}
 	}
 	m.state = withoutTopic(m.state, t)
-	delete(m.requests, string(t.GetRequestId()))
+	delete(m.topicByRequestID, string(t.GetRequestId()))
 	b.Delete(m.idKey(topicSpace, id))
-	if waits {
-		m.letWait(t, c, b)
+	if retain {
+		m.retainDeleted(t, c, b)
 	}
 	return raftcore.Outcome{Value: t}
 }

@@ -12,45 +12,47 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// FirstTopicIDMax bounds where a cluster begins to count its topics: ids stay below 2^53, which is as far as numbers of JSON
-// are exact, however many topics there will be.
+// FirstTopicIDMax is the highest value at which a cluster's topic IDs may start. It keeps them
+// below 2^53, up to which JSON numbers are exact.
 const FirstTopicIDMax = 1 << 52
 
-// Version returns what the cluster may use. It never falls.
+// Version returns the cluster version, which decides the features that nodes may use. It never
+// decreases.
 func (s *State) Version() raftcore.Version { return max(raftcore.Version2, s.version) }
 
-// KnownByAll returns the latest version that all nodes know, and the nodes that know less than others, by id.
+// KnownByAll returns the highest version that all nodes support, and the IDs of the nodes that
+// support less than some other node, in ascending order.
 func (s *State) KnownByAll() (v raftcore.Version, behind []raftcore.NodeID) {
 	least, most := raftcore.Version(math.MaxUint32), raftcore.Version2
 	for _, n := range s.nodes {
-		least, most = min(least, knownBy(n)), max(most, knownBy(n))
+		least, most = min(least, supportedVersion(n)), max(most, supportedVersion(n))
 	}
 	for _, n := range s.nodes {
-		if knownBy(n) < most {
+		if supportedVersion(n) < most {
 			behind = append(behind, raftcore.NodeID(n.GetNodeId()))
 		}
 	}
 	return min(least, most), behind
 }
 
-func knownBy(n *metav1.Node) raftcore.Version {
+func supportedVersion(n *metav1.Node) raftcore.Version {
 	return max(raftcore.Version2, raftcore.Version(n.GetRules()))
 }
 
-// Raising returns the command that raises a cluster to a version. From there on it counts its topics from a number that its own
-// id decides.
+// Raising returns the command that raises the cluster version to v. From then on, topic IDs start
+// at a number derived from the cluster ID.
 func Raising(v raftcore.Version, cluster string) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{
 		Version: uint32(v), FirstTopicId: 1 + xxhash.Sum64String(cluster)%FirstTopicIDMax}}}
 }
 
-// raiseVersion is not refused for what nodes know: who proposes it has looked, and a build that does not know the version can't
-// read the entry that it stands in.
-func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *store.Batch) raftcore.Outcome {
+// raiseVersion does not check which versions the nodes support. The proposer has done that, and a
+// build that does not support the version cannot read the entry.
+func (m *Machine) raiseVersion(c *metav1.RaiseVersion, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	v := raftcore.Version(c.GetVersion())
 	switch {
-	case v > by:
-		return refused(invalid("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, by))
+	case v > entryVersion:
+		return refused(invalid("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, entryVersion))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
 		return refused(invalid("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():
@@ -60,13 +62,13 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, by raftcore.Version, b *s
 	a.Topic = max(a.Topic, c.GetFirstTopicId())
 	m.state = withAllocators(m.state, a)
 	m.state = withVersion(m.state, v)
-	set(b, m.key(versionSpace, nil), &metav1.ClusterVersion{Version: c.GetVersion()})
+	storeMessage(b, m.key(versionSpace, nil), &metav1.ClusterVersion{Version: c.GetVersion()})
 	return raftcore.Outcome{}
 }
 
-// mayMeet refuses a node whose build does not know what the cluster uses.
-func (t *table) mayMeet(n *metav1.Node) error {
-	if known := knownBy(n); known < t.state.Version() {
+// checkNodeVersion rejects a node whose build does not support the cluster version.
+func (t *machineState) checkNodeVersion(n *metav1.Node) error {
+	if known := supportedVersion(n); known < t.state.Version() {
 		return fmt.Errorf("%w: the cluster uses version %d, but node %d supports versions up to %d", ErrOldBuild, t.state.Version(), n.GetNodeId(), known)
 	}
 	return nil
@@ -91,7 +93,9 @@ func (m *Machine) loadVersion(v store.View) error {
 	return nil
 }
 
-// topicIDsFit says whether so many topics can have been created: each has a group at least, unless ids have begun anew.
-func (t *table) topicIDsFit(a Allocators) bool {
+// topicIDsFit reports whether the topic ID allocator is plausible. Every topic has at least one
+// group, so no more topic IDs than group IDs can be in use, unless RaiseVersion has moved the start
+// of topic IDs.
+func (t *machineState) topicIDsFit(a Allocators) bool {
 	return t.state.version.Has(raftcore.FeatureVersionedState) || a.Topic-firstIDs.Topic <= uint64(a.Group-firstIDs.Group)
 }

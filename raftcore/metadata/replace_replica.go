@@ -9,33 +9,34 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replaceReplica gives the node of a damaged replica another one, under a new id: the old one has acknowledged what is gone, and
-// must not vote. It is a target like any other, so that the old one stays a voter until the new one can take over. Meanwhile the
-// node has two replicas by these records, of which only the new one runs.
-func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, by raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !by.Has(raftcore.FeatureReplaceCorrupt) {
-		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", by))
+// replaceReplica replaces a corrupt replica with a new one on the same node. The new replica gets a
+// new ID, because the old one has acknowledged entries that are now lost and must not vote. The
+// replacement is an ordinary target, so the old replica remains a voter until the new one can take
+// over. Until then the metadata lists two replicas on the node, and only the new one runs.
+func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+	if !entryVersion.Has(raftcore.FeatureReplaceCorrupt) {
+		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
 		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	}
-	voters := slices.Clone(wanted(p))
+	voters := slices.Clone(desiredReplicas(p))
 	i := slices.IndexFunc(voters, func(r *metav1.Replica) bool { return r.GetReplicaId() == c.GetReplicaId() })
 	if i < 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	voters[i] = &metav1.Replica{NodeId: voters[i].GetNodeId()}
-	if err := m.mayTake(p, voters[i].GetNodeId()); err != nil {
+	if err := m.validateNewReplica(p, voters[i].GetNodeId()); err != nil {
 		return refused(err)
 	}
-	next := withTarget(m.renewed(p), voters)
+	next := withTarget(m.withFreshIDs(p), voters)
 	next.Target.Damage, next.ReplicasWish = c.GetDamage(), p.GetReplicasWish()
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: new(targetOf(next))}
 }
 
-// Replaces returns the node on which an open target replaces a damaged replica.
+// Replaces returns the node on which the open target replaces a corrupt replica.
 func (g *Group) Replaces() (n raftcore.NodeID, ok bool) {
 	if !g.Moving || g.Open.Damage == "" {
 		return 0, false

@@ -9,15 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func replace(group, replica uint64) []byte {
+func replaceReplicaCmd(group, replica uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_ReplaceReplica{
 		ReplaceReplica: &metav1.ReplaceReplica{GroupId: group, ReplicaId: replica, Damage: "000001.seg"}}})
 }
 
-func TestADamagedReplicaIsReplacedOnItsNodeUnderANewID(t *testing.T) {
+func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	w := withGroup(t)
-	w.by = raftcore.Version4
-	got := w.accepted(replace(2, 3)).(*Target)
+	w.entryVersion = raftcore.Version4
+	got := w.mustAccept(replaceReplicaCmd(2, 3)).(*Target)
 	if want := []Member{{1, 1}, {2, 2}, {4, 3}}; !slices.Equal(got.Voters, want) {
 		t.Fatalf("%+v", got)
 	}
@@ -30,15 +30,15 @@ func TestADamagedReplicaIsReplacedOnItsNodeUnderANewID(t *testing.T) {
 	if s.Removals(3) != nil || !s.Vouches(2, 3, 3) || !s.Vouches(2, 4, 3) {
 		t.Error("the damaged one is no member any more, before the new one is")
 	}
-	if o := w.one(replace(2, 3)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(replaceReplicaCmd(2, 3)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("the second time: %v", o.Verdict)
 	}
 
-	// Damaged as well, before it is a voter: another one takes its place too.
-	if got := w.accepted(replace(2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{5, 3}) {
+	// The replacement becomes corrupt before it is a voter, and is replaced too.
+	if got := w.mustAccept(replaceReplicaCmd(2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{5, 3}) {
 		t.Fatalf("%+v", got)
 	}
-	w.accepted(settled(2, 2))
+	w.mustAccept(settledCmd(2, 2))
 	w.reopen()
 	if got, want := w.m.State().Removals(3), []Removal{{2, 3}, {2, 4}}; !slices.Equal(got, want) {
 		t.Errorf("ordered deleted are %v, want %v", got, want)
@@ -46,33 +46,33 @@ func TestADamagedReplicaIsReplacedOnItsNodeUnderANewID(t *testing.T) {
 	if g := w.group(); !slices.Equal(g.Current, []Member{{1, 1}, {2, 2}, {5, 3}}) {
 		t.Errorf("%+v", g.Current)
 	}
-	if err := isRefused(t, w.one(replace(2, 5))); !errors.Is(err, ErrRemovalPending) {
+	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(2, 5))); !errors.Is(err, ErrRemovalPending) {
 		t.Errorf("while others are to be deleted: %v", err)
 	}
 }
 
-func TestAMoveKeepsTheReplicaThatReplacedADamagedOne(t *testing.T) {
+func TestMoveKeepsReplacementReplica(t *testing.T) {
 	w := withGroup(t)
-	w.by = raftcore.Version4
-	w.accepted(replace(2, 3))
-	got := w.accepted(encode(&metav1.Command{Command: &metav1.Command_SetTarget{
+	w.entryVersion = raftcore.Version4
+	w.mustAccept(replaceReplicaCmd(2, 3))
+	got := w.mustAccept(encode(&metav1.Command{Command: &metav1.Command_SetTarget{
 		SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{4, 2, 3}, Supersede: true}}})).(*Target)
 	if want := []Member{{5, 4}, {2, 2}, {4, 3}}; !slices.Equal(got.Voters, want) {
 		t.Errorf("%+v, want %v", got, want)
 	}
 }
 
-func TestReplacingADamagedReplicaIsRefused(t *testing.T) {
+func TestReplaceReplicaRejectsInvalidRequests(t *testing.T) {
 	w := withGroup(t)
-	if err := isRefused(t, w.one(replace(2, 3))); !errors.Is(err, ErrInvalid) {
+	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(2, 3))); !errors.Is(err, ErrInvalid) {
 		t.Errorf("by earlier rules: %v", err)
 	}
-	w.by = raftcore.Version4
-	if err := isRefused(t, w.one(replace(1, 3))); !errors.Is(err, ErrUnknownGroup) {
+	w.entryVersion = raftcore.Version4
+	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(1, 3))); !errors.Is(err, ErrUnknownGroup) {
 		t.Errorf("of the metadata group: %v", err)
 	}
-	w.accepted(drain(3, true))
-	if err := isRefused(t, w.one(replace(2, 3))); !errors.Is(err, ErrNodeDraining) {
+	w.mustAccept(drainCmd(3, true))
+	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(2, 3))); !errors.Is(err, ErrNodeDraining) {
 		t.Errorf("on a draining node: %v", err)
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// These functions make the next State of one. There is one writer, so that no two states extend the same array differently.
+// The functions in this file derive a new State from an existing one. Some append to a shared
+// backing array. That is safe because there is a single writer, which always extends the latest
+// State.
 
 func withAllocators(s *State, a Allocators) *State {
 	next := *s
@@ -29,7 +31,7 @@ func withAccess(s *State, a *Access) *State {
 	return &next
 }
 
-// withNode returns a state with n, new or in place of the one with its id.
+// withNode returns a state in which n is added, or replaces the node with the same ID.
 func withNode(s *State, n *metav1.Node) *State {
 	next := *s
 	i, ok := slices.BinarySearchFunc(s.nodes, n.GetNodeId(), compareNode)
@@ -41,22 +43,24 @@ func withNode(s *State, n *metav1.Node) *State {
 	return &next
 }
 
-// withoutNode returns a state in which a node is no member but a removed one, and has nothing to delete.
+// withoutNode returns a state in which the node is marked as removed and has no pending replica
+// removals.
 func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	next := *s
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
-	i, _ := slices.BinarySearchFunc(s.removed, n.GetNodeId(), compareRemoved)
-	next.removed = slices.Insert(slices.Clone(s.removed), i, n)
+	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemoved)
+	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
 	next.removals = maps.Clone(s.removals)
 	delete(next.removals, raftcore.NodeID(n.GetNodeId()))
 	return &next
 }
 
-// withoutRemoved returns a state without the first removed node; next, the one after it, stands for both.
-func withoutRemoved(s *State, next *metav1.RemovedNode) *State {
+// withoutOldestRemoved returns a state without the record of the first removed node. next replaces
+// the second record and covers both nodes.
+func withoutOldestRemoved(s *State, next *metav1.RemovedNode) *State {
 	after := *s
-	after.removed = slices.Clone(s.removed[1:])
-	after.removed[0] = next
+	after.removedNodes = slices.Clone(s.removedNodes[1:])
+	after.removedNodes[0] = next
 	return &after
 }
 
@@ -66,19 +70,20 @@ func withVoters(s *State, v *metav1.MetadataVoters) *State {
 	return &next
 }
 
-// withTopic returns a state with t, whose id is larger than all others.
+// withTopic returns a state with t added. The ID of t must be greater than all others.
 func withTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
-	next.groups += len(t.GetPartitions())
-	next.runs = append(s.runs, runsOf(t)...)
+	next.groupCount += len(t.GetPartitions())
+	next.groupRanges = append(s.groupRanges, groupRangesOf(t)...)
 	i, _ := slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
 	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
 	return &next
 }
 
-// successorOf returns another topic with all that t has, to be changed: what t holds is shared with it.
-func successorOf(t *metav1.Topic) *metav1.Topic {
+// shallowCopyTopic returns a copy of t whose fields the caller may reassign. Slices and messages
+// are shared with t.
+func shallowCopyTopic(t *metav1.Topic) *metav1.Topic {
 	return &metav1.Topic{TopicId: t.GetTopicId(), Name: t.GetName(), Partitions: t.GetPartitions(), Replicas: t.GetReplicas(),
 		RequestId: t.GetRequestId(), Config: t.GetConfig(), ReplicasWish: t.GetReplicasWish(), FirstOffsets: t.GetFirstOffsets(),
 		UndeletedMs: t.GetUndeletedMs()}
@@ -90,19 +95,20 @@ func withCoordinators(s *State, t *metav1.Topic) *State {
 	return &next
 }
 
-// withRun returns a state with r, whose groups have larger ids than all others. It goes on where the last one ends, or is another one.
-func withRun(s *State, r run) *State {
+// withGroupRange returns a state with r added. Its group IDs must be greater than all others. If r
+// continues the last range, the two are merged.
+func withGroupRange(s *State, r groupRange) *State {
 	next := *s
-	if n := len(s.runs); n > 0 && s.runs[n-1].topic == r.topic && s.runs[n-1].end() == r.first {
-		next.runs = slices.Clone(s.runs)
-		next.runs[n-1].groups += r.groups
+	if n := len(s.groupRanges); n > 0 && s.groupRanges[n-1].topic == r.topic && s.groupRanges[n-1].end() == r.first {
+		next.groupRanges = slices.Clone(s.groupRanges)
+		next.groupRanges[n-1].count += r.count
 	} else {
-		next.runs = append(s.runs, r)
+		next.groupRanges = append(s.groupRanges, r)
 	}
 	return &next
 }
 
-// withTopicReplaced returns a state with t in place of the one with its id, of the same name.
+// withTopicReplaced returns a state in which t replaces the topic with the same ID and name.
 func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	if t.GetTopicId() == 0 {
 		return withCoordinators(s, t)
@@ -116,37 +122,37 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	return &next
 }
 
-// withoutTopic returns a state without t.
 func withoutTopic(s *State, t *metav1.Topic) *State {
 	next := *s
-	isIt := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
-	next.topics = slices.DeleteFunc(slices.Clone(s.topics), isIt)
-	next.byName = slices.DeleteFunc(slices.Clone(s.byName), isIt)
-	next.groups -= len(t.GetPartitions())
-	gone := runsOf(t)
-	next.runs = slices.DeleteFunc(slices.Clone(s.runs), func(r run) bool { return r.topic == t.GetTopicId() })
-	next.moved = slices.DeleteFunc(slices.Clone(s.moved), func(g raftcore.GroupID) bool {
-		return slices.ContainsFunc(gone, func(r run) bool { return g >= r.first && g < r.end() })
+	sameID := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
+	next.topics = slices.DeleteFunc(slices.Clone(s.topics), sameID)
+	next.byName = slices.DeleteFunc(slices.Clone(s.byName), sameID)
+	next.groupCount -= len(t.GetPartitions())
+	gone := groupRangesOf(t)
+	next.groupRanges = slices.DeleteFunc(slices.Clone(s.groupRanges), func(r groupRange) bool { return r.topic == t.GetTopicId() })
+	next.movedGroups = slices.DeleteFunc(slices.Clone(s.movedGroups), func(g raftcore.GroupID) bool {
+		return slices.ContainsFunc(gone, func(r groupRange) bool { return g >= r.first && g < r.end() })
 	})
 	return &next
 }
 
-// withTopicAgain returns a state with t, which there was before: its id and its groups may be smaller than others'.
-func withTopicAgain(s *State, t *metav1.Topic) *State {
+// withUndeletedTopic returns a state with t added. Unlike withTopic, it accepts topic and group IDs
+// that are lower than existing ones.
+func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics = slices.Insert(slices.Clone(s.topics), i, t)
 	i, _ = slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
 	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
-	next.groups += len(t.GetPartitions())
-	next.runs, next.moved = append(slices.Clone(s.runs), runsOf(t)...), slices.Clone(s.moved)
-	slices.SortFunc(next.runs, func(a, b run) int { return cmp.Compare(a.first, b.first) })
+	next.groupCount += len(t.GetPartitions())
+	next.groupRanges, next.movedGroups = append(slices.Clone(s.groupRanges), groupRangesOf(t)...), slices.Clone(s.movedGroups)
+	slices.SortFunc(next.groupRanges, func(a, b groupRange) int { return cmp.Compare(a.first, b.first) })
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
-			next.moved = append(next.moved, raftcore.GroupID(p.GetGroupId()))
+			next.movedGroups = append(next.movedGroups, raftcore.GroupID(p.GetGroupId()))
 		}
 	}
-	slices.Sort(next.moved)
+	slices.Sort(next.movedGroups)
 	return &next
 }
 
@@ -169,21 +175,22 @@ func withSettings(s *State, c *metav1.ClusterSettings) *State {
 	return &next
 }
 
-// withPartition returns a state with p, which has had a target, in place of the one of its group.
+// withPartition returns a state in which p, which has had a target, replaces the partition with the
+// same group ID.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
-	changed := successorOf(t)
+	changed := shallowCopyTopic(t)
 	changed.Partitions = slices.Clone(t.GetPartitions())
 	changed.Partitions[n] = p
 	next := withTopicReplaced(s, changed)
-	if i, ok := slices.BinarySearch(s.moved, raftcore.GroupID(p.GetGroupId())); !ok {
-		next.moved = slices.Insert(slices.Clone(s.moved), i, raftcore.GroupID(p.GetGroupId()))
+	if i, ok := slices.BinarySearch(s.movedGroups, raftcore.GroupID(p.GetGroupId())); !ok {
+		next.movedGroups = slices.Insert(slices.Clone(s.movedGroups), i, raftcore.GroupID(p.GetGroupId()))
 	}
 	return next
 }
 
-// withRemovals returns a state in which these replicas are ordered deleted too.
-func withRemovals(s *State, replicas []ordered) *State {
+// withRemovals returns a state in which the given replicas are also scheduled for removal.
+func withRemovals(s *State, replicas []nodeRemoval) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	if next.removals == nil {
@@ -201,12 +208,13 @@ func withRemovals(s *State, replicas []ordered) *State {
 	return &next
 }
 
-// withoutRemoval returns a state in which the node has confirmed the removal.
-func withoutRemoval(s *State, o ordered) *State {
+// withoutRemoval returns a state in which the removal is no longer pending.
+func withoutRemoval(s *State, o nodeRemoval) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	left := s.removals[o.node]
-	if left[0] == o.Removal { // as most are: a copy for each of 100,000 would be work for a minute
+	// This is the common case. Copying the slice for each of 100,000 removals would take a minute.
+	if left[0] == o.Removal {
 		left = left[1:]
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
