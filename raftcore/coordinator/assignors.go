@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// assignors by the names that members call them, the default first.
+// assignors lists the server-side assignors by the names that clients use. The first is the
+// default.
 var assignors = []struct {
 	name   string
-	assign func(*plan)
-}{{"uniform", (*plan).uniform}, {"range", (*plan).spans}}
+	assign func(*assignmentPlan)
+}{{"uniform", (*assignmentPlan).assignUniform}, {"range", (*assignmentPlan).assignRange}}
 
-func assignorNamed(name string) int {
+func assignorIndex(name string) int {
 	for i, a := range assignors {
 		if a.name == name {
 			return i
@@ -20,119 +21,123 @@ func assignorNamed(name string) int {
 	return -1
 }
 
-// plan says who is to read what. Members are numbers here, in the order of their ids.
-type plan struct {
-	topics []planned
-	loads  []int // partitions of each member
+// assignmentPlan is a partition assignment being computed. Members are represented by their index
+// in member ID order.
+type assignmentPlan struct {
+	topics []plannedTopic
+	loads  []int // number of partitions per member
 }
 
-// planned is a topic that some members want.
-type planned struct {
+// plannedTopic is a topic in an assignmentPlan that at least one member subscribes to.
+type plannedTopic struct {
 	Topic
-	wanted  []int // by whom, ascending
-	readers []int // of each partition; nobody = none yet
+	subscribers []int // member indexes, ascending
+	owners      []int // member index per partition, or unassigned
 }
 
-const nobody = -1
+const unassigned = -1
 
-// planOf begins with what members have, as far as they still want it.
-func planOf(wants [][]Topic, has []partitions) *plan {
-	p := &plan{loads: make([]int, len(wants))}
+// newAssignmentPlan returns a plan that starts from the members' current assignments, keeping only
+// partitions of topics that they still subscribe to.
+func newAssignmentPlan(subscriptions [][]Topic, current []partitionSet) *assignmentPlan {
+	p := &assignmentPlan{loads: make([]int, len(subscriptions))}
 	at := map[uint64]int{}
-	for m, topics := range wants {
+	for m, topics := range subscriptions {
 		for _, t := range topics {
 			if _, ok := at[t.ID]; !ok {
 				at[t.ID] = len(p.topics)
-				p.topics = append(p.topics, planned{Topic: t, readers: slices.Repeat([]int{nobody}, t.Partitions)})
+				p.topics = append(p.topics, plannedTopic{Topic: t, owners: slices.Repeat([]int{unassigned}, t.Partitions)})
 			}
 			of := &p.topics[at[t.ID]]
-			of.wanted = append(of.wanted, m)
+			of.subscribers = append(of.subscribers, m)
 		}
 	}
-	for m, partitions := range has {
+	for m, partitions := range current {
 		for _, one := range partitions {
 			i, ok := at[one.Topic]
-			if ok && int(one.Number) < p.topics[i].Partitions && wantedBy(p.topics[i], m) {
-				p.give(i, int(one.Number), m)
+			if ok && int(one.Number) < p.topics[i].Partitions && isSubscriber(p.topics[i], m) {
+				p.assign(i, int(one.Number), m)
 			}
 		}
 	}
-	slices.SortFunc(p.topics, func(a, b planned) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(p.topics, func(a, b plannedTopic) int { return cmp.Compare(a.ID, b.ID) })
 	return p
 }
 
-func (p *plan) give(topic, partition, to int) {
-	from := &p.topics[topic].readers[partition]
-	if *from != nobody {
+func (p *assignmentPlan) assign(topic, partition, to int) {
+	from := &p.topics[topic].owners[partition]
+	if *from != unassigned {
 		p.loads[*from]--
 	}
 	p.loads[to]++
 	*from = to
 }
 
-// targets is what each member is to read.
-func (p *plan) targets() []partitions {
-	all := make([]partitions, len(p.loads))
+// targets returns each member's target assignment.
+func (p *assignmentPlan) targets() []partitionSet {
+	all := make([]partitionSet, len(p.loads))
 	for _, t := range p.topics {
-		for n, m := range t.readers {
+		for n, m := range t.owners {
 			all[m] = append(all[m], Partition{t.ID, uint32(n)})
 		}
 	}
 	return all
 }
 
-// spans gives each member neighbouring partitions of each topic that it wants.
-func (p *plan) spans() {
+// assignRange implements the range assignor: each subscriber gets a contiguous range of each
+// topic's partitions.
+func (p *assignmentPlan) assignRange() {
 	for i, t := range p.topics {
-		for n := range t.readers {
-			p.give(i, n, t.wanted[n*len(t.wanted)/t.Partitions])
+		for n := range t.owners {
+			p.assign(i, n, t.subscribers[n*len(t.subscribers)/t.Partitions])
 		}
 	}
 }
 
-// uniform gives all members the same number of partitions, or one more, as far as what they want allows it, and moves no more than
-// that needs.
-func (p *plan) uniform() {
+// assignUniform implements the uniform assignor. The members' partition counts differ by at most
+// one, as far as their subscriptions allow, and it moves no more partitions than that requires.
+func (p *assignmentPlan) assignUniform() {
 	for i, t := range p.topics {
-		for n, m := range t.readers {
-			if m == nobody {
-				p.give(i, n, p.lightest(t.wanted))
+		for n, m := range t.owners {
+			if m == unassigned {
+				p.assign(i, n, p.leastLoaded(t.subscribers))
 			}
 		}
 	}
 	for moved := true; moved; {
 		moved = false
 		for i := range p.topics {
-			for p.lighten(i) {
+			for p.moveToLeastLoaded(i) {
 				moved = true
 			}
 		}
 	}
 }
 
-// lighten moves a partition of a topic from who reads most to who reads least, if that makes them more alike: each move does, so they
-// come to an end.
-func (p *plan) lighten(topic int) bool {
+// moveToLeastLoaded moves one partition of a topic from its most loaded owner to its least loaded
+// subscriber, and reports whether it did. It moves a partition only if that improves the balance,
+// so repeated calls terminate.
+func (p *assignmentPlan) moveToLeastLoaded(topic int) bool {
 	t := p.topics[topic]
 	heaviest := 0
-	for n, m := range t.readers {
-		if p.loads[m] >= p.loads[t.readers[heaviest]] {
+	for n, m := range t.owners {
+		if p.loads[m] >= p.loads[t.owners[heaviest]] {
 			heaviest = n
 		}
 	}
-	to := p.lightest(t.wanted)
-	if len(t.readers) == 0 || p.loads[t.readers[heaviest]]-p.loads[to] < 2 {
+	to := p.leastLoaded(t.subscribers)
+	if len(t.owners) == 0 || p.loads[t.owners[heaviest]]-p.loads[to] < 2 {
 		return false
 	}
-	p.give(topic, heaviest, to)
+	p.assign(topic, heaviest, to)
 	return true
 }
 
-func (p *plan) lightest(of []int) int {
+func (p *assignmentPlan) leastLoaded(of []int) int {
 	return slices.MinFunc(of, func(a, b int) int { return cmp.Compare(p.loads[a], p.loads[b]) })
 }
 
-func wantedBy(t planned, m int) bool {
-	_, ok := slices.BinarySearch(t.wanted, m)
+func isSubscriber(t plannedTopic, m int) bool {
+	_, ok := slices.BinarySearch(t.subscribers, m)
 	return ok
 }

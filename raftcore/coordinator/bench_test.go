@@ -5,9 +5,10 @@ import (
 	"testing"
 )
 
-// crowded has a group with many members, each of which reads some partitions of ten topics.
-func crowded(b *testing.B, members int) (*rig, []Assigned) {
-	r := newRig(b)
+// newLargeGroup returns a group with many members, each of which reads some partitions of ten
+// topics.
+func newLargeGroup(b *testing.B, members int) (*fixture, []Assigned) {
+	r := newFixture(b)
 	topics := &testTopics{}
 	var names []string
 	for i := range 10 {
@@ -16,42 +17,42 @@ func crowded(b *testing.B, members int) (*rig, []Assigned) {
 	}
 	r.topics = func() Topics { return topics }
 	r.elect()
-	told := make([]Assigned, members)
-	for i := range told {
-		r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: fmt.Sprint(i), Topics: names, RebalanceMillis: 60_000, Owned: []Partition{}, Reply: func(a Assigned, _ error) { told[i] = a }})
+	assigned := make([]Assigned, members)
+	for i := range assigned {
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: fmt.Sprint(i), Topics: names, RebalanceMillis: 60_000, Owned: []Partition{}, Reply: func(a Assigned, _ error) { assigned[i] = a }})
 	}
-	r.store(nil)
-	for range 3 { // until all have let go of what others are to read, and these have got it
-		for i, a := range told {
-			r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: a.Member, Epoch: a.Epoch, Topics: names, RebalanceMillis: 60_000, Owned: append([]Partition{}, a.Reads...),
-				Reply: func(a Assigned, _ error) { told[i] = a }})
-			r.store(nil)
+	r.completeProposals(nil)
+	for range 3 { // repeat until all revoked partitions have reached their new owners
+		for i, a := range assigned {
+			r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: a.Member, Epoch: a.Epoch, Topics: names, RebalanceMillis: 60_000, Owned: append([]Partition{}, a.Reads...),
+				Reply: func(a Assigned, _ error) { assigned[i] = a }})
+			r.completeProposals(nil)
 		}
 	}
-	return r, told
+	return r, assigned
 }
 
-func BenchmarkHeartbeatOfAMemberThatReadsOn(b *testing.B) {
-	r, told := crowded(b, 1000)
+func BenchmarkSteadyStateHeartbeat(b *testing.B) {
+	r, assigned := newLargeGroup(b, 1000)
 	for i := 0; b.Loop(); i++ {
-		a := &told[i%len(told)]
-		r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: a.Member, Epoch: a.Epoch, Reply: func(now Assigned, err error) {
+		a := &assigned[i%len(assigned)]
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: a.Member, Epoch: a.Epoch, Reply: func(now Assigned, err error) {
 			if err != nil {
 				b.Fatal(err)
 			}
 			a.Epoch = now.Epoch
 		}})
-		r.store(nil)
+		r.completeProposals(nil)
 	}
 }
 
-func BenchmarkOneMoreMemberOfAThousand(b *testing.B) {
-	r, _ := crowded(b, 1000)
+func BenchmarkJoinAndLeaveLargeGroup(b *testing.B) {
+	r, _ := newLargeGroup(b, 1000)
 	for i := 0; b.Loop(); i++ {
 		id := fmt.Sprintf("more-%d", i)
-		r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: id, Topics: []string{"topic-1"}, RebalanceMillis: 60_000, Owned: []Partition{}, Reply: func(Assigned, error) {}})
-		r.store(nil)
-		r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: id, Epoch: EpochLeaves, Reply: func(Assigned, error) {}})
-		r.store(nil)
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: id, Topics: []string{"topic-1"}, RebalanceMillis: 60_000, Owned: []Partition{}, Reply: func(Assigned, error) {}})
+		r.completeProposals(nil)
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: id, Epoch: EpochLeaves, Reply: func(Assigned, error) {}})
+		r.completeProposals(nil)
 	}
 }

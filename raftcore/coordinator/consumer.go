@@ -9,111 +9,114 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// consumer is a member of a group to which the coordinator assigns.
+// consumer is a member of a serverAssignedGroup.
 type consumer struct {
-	*coordinatorv1.Consumer // what it says, and what was stored of the rest; never changed but as a whole
+	// Consumer holds the member's metadata and its last stored assignment. It is replaced, never
+	// modified.
+	*coordinatorv1.Consumer
 
-	epoch     int32      // grows whenever it joins, or is told to read something else
-	reads     partitions // nobody else does
-	revoked   partitions // it was told to let go of them, and has not said that it did
-	since     since      // of all that it holds
-	target    partitions // what it is to read in the end
-	expires   int64
-	releaseBy int64 // when it must have let go of what it was told to; 0 = of nothing
-	gone      bool
-	bytes     int // of what it says
+	epoch           int32            // increases whenever the member joins or its assignment changes
+	assigned        partitionSet     // the current assignment, exclusive to this member
+	revoked         partitionSet     // partitions that the member has yet to release
+	assignedIn      assignmentEpochs // covers both assigned and revoked partitions
+	target          partitionSet     // the assignment that the member is converging to
+	sessionDeadline int64
+	releaseDeadline int64 // deadline for releasing the revoked partitions; 0 if there is none
+	removed         bool
+	metadataBytes   int // encoded size of the member's metadata
 }
 
-func consumerOf(stored *coordinatorv1.Consumer) *consumer {
-	m := &consumer{Consumer: stored, epoch: stored.GetEpoch(), reads: loaded(stored.GetReads()), revoked: loaded(stored.GetRevoked()), target: loaded(stored.GetTarget()), since: since{}}
-	m.since.load(stored.GetReads())
-	m.since.load(stored.GetRevoked())
+func newConsumer(stored *coordinatorv1.Consumer) *consumer {
+	m := &consumer{Consumer: stored, epoch: stored.GetEpoch(), assigned: partitionSetFromProto(stored.GetReads()), revoked: partitionSetFromProto(stored.GetRevoked()), target: partitionSetFromProto(stored.GetTarget()), assignedIn: assignmentEpochs{}}
+	m.assignedIn.load(stored.GetReads())
+	m.assignedIn.load(stored.GetRevoked())
 	return m
 }
 
-// record is what is stored of m.
+// record returns the stored form of m.
 func (m *consumer) record() *coordinatorv1.Consumer {
 	r := proto.CloneOf(m.Consumer)
-	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.since.stored(m.reads), m.since.stored(m.revoked), m.target.stored()
+	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.assignedIn.toProto(m.assigned), m.assignedIn.toProto(m.revoked), m.target.toProto()
 	return r
 }
 
-// holds has what m reads, or may still be reading.
-func (m *consumer) holds() partitions { return m.reads.with(m.revoked) }
+// held returns the partitions that m may be reading: those assigned to it and those it has not
+// released yet.
+func (m *consumer) held() partitionSet { return m.assigned.union(m.revoked) }
 
-func (g *balanced) add(m *consumer) {
+func (g *serverAssignedGroup) add(m *consumer) {
 	g.members[m.GetId()] = m
-	for _, p := range m.holds() {
+	for _, p := range m.held() {
 		g.holders[p] = m
 	}
-	m.bytes = proto.Size(m.Consumer)
-	g.bytes += m.bytes
+	m.metadataBytes = proto.Size(m.Consumer)
+	g.metadataBytes += m.metadataBytes
 	g.c.members++
-	g.heard(m)
-	g.watch(m)
+	g.renewSession(m)
+	g.watchSession(m)
 	if len(m.revoked) > 0 {
 		g.expectRelease(m)
 	}
 }
 
-// remove takes m out, and what it has read goes to others: it reads no more, since it has said so, or has been silent for too long.
-func (g *balanced) remove(m *consumer) {
+// remove removes m from the group and frees its partitions. The member must have left or timed out.
+func (g *serverAssignedGroup) remove(m *consumer) {
 	delete(g.members, m.GetId())
-	for _, p := range m.holds() {
+	for _, p := range m.held() {
 		delete(g.holders, p)
 	}
-	g.bytes -= m.bytes
+	g.metadataBytes -= m.metadataBytes
 	g.c.members--
-	m.gone, g.stale, g.changed[m.GetId()] = true, true, true
+	m.removed, g.targetsStale, g.changed[m.GetId()] = true, true, true
 }
 
-// heard gives m its whole session timeout again.
-func (g *balanced) heard(m *consumer) {
-	m.expires = g.c.now + cmp.Or(m.GetClassic().GetSessionMs(), g.c.limits.SessionMillis)
+// renewSession restarts m's session timeout.
+func (g *serverAssignedGroup) renewSession(m *consumer) {
+	m.sessionDeadline = g.c.now + cmp.Or(m.GetClassic().GetSessionMs(), g.c.limits.SessionMillis)
 }
 
-// watch removes m when nothing has been heard of it for its session timeout.
-func (g *balanced) watch(m *consumer) {
-	g.c.in(m.expires-g.c.now, func() {
+// watchSession evicts m when its session expires.
+func (g *serverAssignedGroup) watchSession(m *consumer) {
+	g.c.after(m.sessionDeadline-g.c.now, func() {
 		switch {
-		case m.gone:
-		case m.expires > g.c.now:
-			g.watch(m)
+		case m.removed:
+		case m.sessionDeadline > g.c.now:
+			g.watchSession(m)
 		default:
-			g.drop(m)
+			g.evict(m)
 		}
 	})
 }
 
-// expectRelease removes m, which is being told to let go of something, unless it does within its rebalance timeout.
-func (g *balanced) expectRelease(m *consumer) {
-	m.releaseBy = g.c.now + m.GetRebalanceMs()
-	g.c.in(m.GetRebalanceMs(), func() {
-		if !m.gone && m.releaseBy > 0 && m.releaseBy <= g.c.now {
-			g.drop(m)
+// expectRelease evicts m unless it releases its revoked partitions within its rebalance timeout.
+func (g *serverAssignedGroup) expectRelease(m *consumer) {
+	m.releaseDeadline = g.c.now + m.GetRebalanceMs()
+	g.c.after(m.GetRebalanceMs(), func() {
+		if !m.removed && m.releaseDeadline > 0 && m.releaseDeadline <= g.c.now {
+			g.evict(m)
 		}
 	})
 }
 
-// drop removes a member without being asked to.
-func (g *balanced) drop(m *consumer) { g.visit(dropped{m}) }
+// evict queues the removal of a member that has timed out.
+func (g *serverAssignedGroup) evict(m *consumer) { g.enqueue(eviction{m}) }
 
-// dropped is the visit of a member that does not come.
-type dropped struct{ m *consumer }
+// eviction is the internal groupRequest that removes a timed-out member.
+type eviction struct{ m *consumer }
 
-func (d dropped) Refuse(error) {} // what was not stored is done again: see resume
+func (d eviction) Refuse(error) {} // a failed eviction is retried; see restore
 
-func (d dropped) come(g *balanced) (*consumer, error) {
-	if !d.m.gone {
+func (d eviction) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+	if !d.m.removed {
 		g.remove(d.m)
 	}
 	return nil, nil
 }
 
-func (d dropped) told(*balanced, *consumer) func() { return func() {} }
+func (d eviction) prepareReply(*serverAssignedGroup, *consumer) func() { return func() {} }
 
-func (g *balanced) instance(name string) *consumer {
-	for _, m := range g.members { // at most one has it: the order does not matter
+func (g *serverAssignedGroup) memberByInstance(name string) *consumer {
+	for _, m := range g.members { // at most one member matches, so order does not matter
 		if name != "" && m.GetInstance() == name {
 			return m
 		}
@@ -121,11 +124,12 @@ func (g *balanced) instance(name string) *consumer {
 	return nil
 }
 
-// known finds the member that a request is from.
-func (g *balanced) known(id, instance string) (*consumer, error) {
+// findMember returns the member that sent a request. It fences the request if its group.instance.id
+// belongs to another member.
+func (g *serverAssignedGroup) findMember(id, instance string) (*consumer, error) {
 	m := g.members[id]
 	if instance != "" {
-		if m = g.instance(instance); m != nil && m.GetId() != id {
+		if m = g.memberByInstance(instance); m != nil && m.GetId() != id {
 			return nil, ErrFencedInstance
 		}
 	}
@@ -135,43 +139,45 @@ func (g *balanced) known(id, instance string) (*consumer, error) {
 	return m, nil
 }
 
-// advance brings m as close to its target as others let it. released is what it has let go of.
-func (g *balanced) advance(m *consumer, released partitions) {
-	if m.epoch > 0 && len(released)+len(m.revoked) == 0 && slices.Equal(m.reads, m.target) {
-		m.releaseBy = 0
+// reconcile moves m as close to its target assignment as the partitions held by other members
+// allow. released lists the partitions that m has given up.
+func (g *serverAssignedGroup) reconcile(m *consumer, released partitionSet) {
+	if m.epoch > 0 && len(released)+len(m.revoked) == 0 && slices.Equal(m.assigned, m.target) {
+		m.releaseDeadline = 0
 		return
 	}
 	for _, p := range released {
 		delete(g.holders, p)
-		delete(m.since, p)
+		delete(m.assignedIn, p)
 	}
-	left, kept := m.revoked.without(released), m.reads.without(released)
-	reads := m.target.only(func(p Partition) bool { return g.holders[p] == nil || kept.has(p) })
-	revoked := left.with(kept.without(reads))
+	left, kept := m.revoked.without(released), m.assigned.without(released)
+	reads := m.target.filter(func(p Partition) bool { return g.holders[p] == nil || kept.has(p) })
+	revoked := left.union(kept.without(reads))
 	fresh := reads.without(kept)
 	if m.epoch == 0 {
 		fresh = reads
 	}
-	if m.epoch == 0 || len(fresh) > 0 || !slices.Equal(reads, m.reads) {
-		g.begin(m, fresh)
+	if m.epoch == 0 || len(fresh) > 0 || !slices.Equal(reads, m.assigned) {
+		g.bumpEpoch(m, fresh)
 	}
 	if !slices.Equal(revoked, m.revoked) {
 		g.changed[m.GetId()] = true
 		g.expectRelease(m)
 	}
 	if len(revoked) == 0 {
-		m.releaseBy = 0
+		m.releaseDeadline = 0
 	}
-	m.reads, m.revoked = reads, revoked
-	for _, p := range m.holds() {
+	m.assigned, m.revoked = reads, revoked
+	for _, p := range m.held() {
 		g.holders[p] = m
 	}
 }
 
-// begin gives m its next epoch, from which on it reads what is fresh.
-func (g *balanced) begin(m *consumer, fresh partitions) {
-	m.epoch = max(m.epoch+1, g.number)
-	g.number = m.epoch
+// bumpEpoch gives m a new member epoch and records it as the epoch in which the fresh partitions
+// were assigned.
+func (g *serverAssignedGroup) bumpEpoch(m *consumer, fresh partitionSet) {
+	m.epoch = max(m.epoch+1, g.epoch)
+	g.epoch = m.epoch
 	g.changed[m.GetId()] = true
-	m.since.set(fresh, m.epoch)
+	m.assignedIn.set(fresh, m.epoch)
 }

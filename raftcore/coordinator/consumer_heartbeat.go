@@ -9,40 +9,40 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// rebalanceMillis is for how long a member may take to let go of partitions that does not say so.
-const rebalanceMillis = 5 * 60_000
+// rebalanceMillisDefault is the rebalance timeout of a member that does not specify one.
+const rebalanceMillisDefault = 5 * 60_000
 
 func (r *ConsumerHeartbeat) serve(c *Coordinator) {
-	g := c.balanced[r.Group]
+	g := c.serverAssigned[r.Group]
 	switch {
 	case !validGroup(r.Group):
 		r.Refuse(ErrInvalidGroup)
-	case r.Assignor != "" && assignorNamed(r.Assignor) < 0:
+	case r.Assignor != "" && assignorIndex(r.Assignor) < 0:
 		r.Refuse(ErrAssignor)
 	case g != nil:
-		g.visit(r)
+		g.enqueue(r)
 	case r.Epoch != EpochJoins:
 		r.Refuse(ErrUnknownMember)
-	case len(c.groups)+len(c.balanced) >= c.limits.Groups:
+	case len(c.classicGroups)+len(c.serverAssigned) >= c.limits.Groups:
 		r.Refuse(ErrFull)
-	case c.groups[r.Group] != nil:
-		g, err := c.takeOver(c.groups[r.Group])
+	case c.classicGroups[r.Group] != nil:
+		g, err := c.convertToServerAssigned(c.classicGroups[r.Group])
 		if err != nil {
 			r.Refuse(err)
 			return
 		}
-		g.visit(r)
+		g.enqueue(r)
 	default:
-		c.balance(r.Group).visit(r)
+		c.openServerAssigned(r.Group).enqueue(r)
 	}
 }
 
-func (r *ConsumerHeartbeat) come(g *balanced) (*consumer, error) {
+func (r *ConsumerHeartbeat) updateMembers(g *serverAssignedGroup) (*consumer, error) {
 	r.Member = cmp.Or(r.Member, r.NewID)
 	if r.Epoch == EpochJoins {
 		return g.admit(r)
 	}
-	m, err := g.known(r.Member, r.Instance)
+	m, err := g.findMember(r.Member, r.Instance)
 	switch {
 	case err != nil:
 		return nil, err
@@ -52,60 +52,64 @@ func (r *ConsumerHeartbeat) come(g *balanced) (*consumer, error) {
 	case r.Epoch < 0:
 		g.remove(m)
 		return nil, nil
-	case m.GetAway() || r.Epoch > m.epoch || len(setOf(r.Owned).without(m.holds())) > 0:
+	case m.GetAway() || r.Epoch > m.epoch || len(newPartitionSet(r.Owned).without(m.held())) > 0:
 		return nil, ErrFencedEpoch
 	}
-	g.heard(m)
-	return m, g.listen(m, r)
+	g.renewSession(m)
+	return m, g.updateFromHeartbeat(m, r)
 }
 
-// pause keeps what m is to read for who comes with its instance's name.
-func (g *balanced) pause(m *consumer) {
-	for _, p := range m.holds().without(m.target) {
+// pause handles the temporary leave of a static member. Its target partitions stay reserved for the
+// next member with the same group.instance.id.
+func (g *serverAssignedGroup) pause(m *consumer) {
+	for _, p := range m.held().without(m.target) {
 		delete(g.holders, p)
 	}
-	m.Consumer, m.reads, m.revoked = proto.CloneOf(m.Consumer), m.holds().and(m.target), nil
-	m.Consumer.Away, m.releaseBy, g.changed[m.GetId()] = true, 0, true
+	m.Consumer, m.assigned, m.revoked = proto.CloneOf(m.Consumer), m.held().intersect(m.target), nil
+	m.Consumer.Away, m.releaseDeadline, g.changed[m.GetId()] = true, 0, true
 }
 
-// admit makes who joins a member, unless it is one: then it has not heard so, or gave up everything. It is told again, in another epoch:
-// what it committed in earlier ones may still be on its way, and is older than what it commits next.
-func (g *balanced) admit(r *ConsumerHeartbeat) (*consumer, error) {
-	before := g.instance(r.Instance)
+// admit handles a joining member. If it is already a member, it has either missed the response or
+// given up all its partitions. It then gets its assignment again in a new epoch, so that commits
+// from earlier epochs that are still in flight cannot overwrite newer ones.
+func (g *serverAssignedGroup) admit(r *ConsumerHeartbeat) (*consumer, error) {
+	before := g.memberByInstance(r.Instance)
 	m := g.members[r.Member]
 	switch {
 	case before != nil && !before.GetAway() && before.GetClassic() == nil && before != m:
 		return nil, ErrInstanceInUse
 	case m != nil && !m.GetAway():
-		g.heard(m)
+		g.renewSession(m)
 		if m.epoch > 0 {
-			g.begin(m, m.reads)
+			g.bumpEpoch(m, m.assigned)
 		}
-		return m, g.listen(m, r)
+		return m, g.updateFromHeartbeat(m, r)
 	case m != nil:
 		before = m
 	}
-	if err := g.mayAdmit(r.Member); err != nil {
+	if err := g.checkAdmission(r.Member); err != nil {
 		return nil, err
 	}
-	next := consumerOf(&coordinatorv1.Consumer{Id: r.Member, Instance: r.Instance, RebalanceMs: rebalanceMillis})
-	if err := g.listen(next, r); err != nil {
+	next := newConsumer(&coordinatorv1.Consumer{Id: r.Member, Instance: r.Instance, RebalanceMs: rebalanceMillisDefault})
+	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
-	if before != nil { // it has left for a while, or was started again: it reads nothing, and nobody else has got its partitions
-		next.reads, next.target = before.reads, before.target
-		g.number = max(g.number, before.epoch+1)
+	// A static member has returned or restarted. Its partitions were reserved for it.
+	if before != nil {
+		next.assigned, next.target = before.assigned, before.target
+		g.epoch = max(g.epoch, before.epoch+1)
 		g.remove(before)
 	}
 	g.add(next)
-	g.stale, g.changed[r.Member] = true, true
+	g.targetsStale, g.changed[r.Member] = true, true
 	return next, nil
 }
 
-// memberBytesMax bounds the ids that members make up for themselves: they are part of a key.
+// memberBytesMax limits the length of client-generated member IDs, which become part of a storage
+// key.
 const memberBytesMax = 1 << 16
 
-func (g *balanced) mayAdmit(id string) error {
+func (g *serverAssignedGroup) checkAdmission(id string) error {
 	switch {
 	case len(id) > memberBytesMax:
 		return ErrUnknownMember
@@ -115,8 +119,8 @@ func (g *balanced) mayAdmit(id string) error {
 	return nil
 }
 
-// listen notes what a member says of itself.
-func (g *balanced) listen(m *consumer, r *ConsumerHeartbeat) error {
+// updateFromHeartbeat copies the metadata and subscription in a heartbeat to the member.
+func (g *serverAssignedGroup) updateFromHeartbeat(m *consumer, r *ConsumerHeartbeat) error {
 	next := proto.CloneOf(m.Consumer)
 	next.Rack, next.Assignor = cmp.Or(r.Rack, next.Rack), cmp.Or(r.Assignor, next.Assignor)
 	next.ClientId, next.Host = cmp.Or(r.ClientID, next.ClientId), cmp.Or(r.Host, next.Host)
@@ -127,62 +131,64 @@ func (g *balanced) listen(m *consumer, r *ConsumerHeartbeat) error {
 		next.Topics = r.Topics
 	}
 	if r.Pattern != nil {
-		if _, err := compile(*r.Pattern); err != nil {
+		if _, err := compilePattern(*r.Pattern); err != nil {
 			return err
 		}
 		next.Pattern = *r.Pattern
 	}
 	next.Classic = nil
-	return g.says(m, next)
+	return g.setMetadata(m, next)
 }
 
-// says notes what m, which may be about to join, is from now on. What all say together has half of the room that a group has: what they
-// are told to read has the rest.
-func (g *balanced) says(m *consumer, next *coordinatorv1.Consumer) error {
+// setMetadata replaces the metadata of m, which need not be a member yet. The metadata of all
+// members may use half of Limits.GenerationBytes. The other half is reserved for assignments.
+func (g *serverAssignedGroup) setMetadata(m *consumer, next *coordinatorv1.Consumer) error {
 	if proto.Equal(next, m.Consumer) {
 		return nil
 	}
 	size := proto.Size(next)
-	if g.bytes-m.bytes+size > g.c.limits.GenerationBytes/2 {
+	if g.metadataBytes-m.metadataBytes+size > g.c.limits.GenerationBytes/2 {
 		return ErrFull
 	}
 	if g.members[m.GetId()] == m {
-		g.bytes += size - m.bytes
-		m.bytes = size
+		g.metadataBytes += size - m.metadataBytes
+		m.metadataBytes = size
 	}
-	g.stale = g.stale || !slices.Equal(next.Topics, m.GetTopics()) || next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
+	g.targetsStale = g.targetsStale || !slices.Equal(next.Topics, m.GetTopics()) || next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
 	m.Consumer, g.changed[m.GetId()] = next, true
 	return nil
 }
 
-func (r *ConsumerHeartbeat) told(g *balanced, m *consumer) func() {
+func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *consumer) func() {
 	if r.Epoch < 0 {
 		return func() { r.Reply(Assigned{Member: r.Member, Epoch: r.Epoch}, nil) }
 	}
 	before := m.epoch
-	if r.Epoch == m.epoch { // else it has not heard what it was told last
-		g.advance(m, r.released(m))
+	if r.Epoch == m.epoch { // otherwise the member has missed the last response
+		g.reconcile(m, r.released(m))
 	}
-	a := Assigned{Member: m.GetId(), Epoch: m.epoch, IntervalMillis: g.interval(m)}
-	if everything := r.RebalanceMillis > 0 && r.Owned != nil && (r.Topics != nil || r.Pattern != nil); everything || r.Epoch != m.epoch || before != m.epoch {
-		a.Reads = append([]Partition{}, m.reads...)
+	a := Assigned{Member: m.GetId(), Epoch: m.epoch, IntervalMillis: g.heartbeatInterval(m)}
+	if fullRequest := r.RebalanceMillis > 0 && r.Owned != nil && (r.Topics != nil || r.Pattern != nil); fullRequest || r.Epoch != m.epoch || before != m.epoch {
+		a.Reads = append([]Partition{}, m.assigned...)
 	}
 	return func() { r.Reply(a, nil) }
 }
 
-// released is what m has let go of. It says so only by saying what it reads.
-func (r *ConsumerHeartbeat) released(m *consumer) partitions {
+// released returns the revoked partitions that m has given up, that is, those missing from the
+// heartbeat's Owned list.
+func (r *ConsumerHeartbeat) released(m *consumer) partitionSet {
 	if r.Owned == nil {
 		return nil
 	}
-	return m.revoked.without(setOf(r.Owned))
+	return m.revoked.without(newPartitionSet(r.Owned))
 }
 
-// interval is when m should say something again: soon when it waits for others, else so that a coordinator hears one member in a
-// millisecond.
-func (g *balanced) interval(m *consumer) int64 {
+// heartbeatInterval returns the time until m's next heartbeat, in milliseconds. It grows with the
+// number of members, so that the coordinator receives about one heartbeat per millisecond, and is
+// shorter while m is reconciling.
+func (g *serverAssignedGroup) heartbeatInterval(m *consumer) int64 {
 	millis := min(max(intervalMillisMin, int64(g.c.members)), intervalMillisMax)
-	if !slices.Equal(m.reads, m.target) || len(m.revoked) > 0 {
+	if !slices.Equal(m.assigned, m.target) || len(m.revoked) > 0 {
 		return millis / 5
 	}
 	return millis

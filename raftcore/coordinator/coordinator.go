@@ -9,65 +9,69 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// Coordinator is what the leader of a coordinator's Raft group knows, for one term: who is in which group, who waits, and until
-// when. None of it is replicated, and it is gone with the term. The next leader goes on from the generations in the Machine.
+// Coordinator is the in-memory state of the leader of a coordinator Raft group, for one term: the
+// live members, the pending requests and their timers. None of it is replicated. The next leader
+// rebuilds it from the generations stored in the Machine.
 type Coordinator struct {
-	alarms
-	machine *Machine
-	term    uint64
-	limits  Limits
-	propose Propose
-	topics  func() Topics
-	seen    Topics            // when time last passed
-	groups  map[string]*group // that have members, or are about to
-	// balanced are those of them to which the coordinator assigns.
-	balanced map[string]*balanced
-	members  int // of all groups
-	// rebalances is how often the members of a group were agreed on anew.
+	timers
+	machine       *Machine
+	term          uint64
+	limits        Limits
+	propose       Propose
+	topics        func() Topics
+	lastTopics    Topics                   // the topic snapshot at the last call of Pass
+	classicGroups map[string]*classicGroup // groups that have members or pending joins
+	// serverAssigned holds the active groups that use server-side assignment (KIP-848).
+	serverAssigned map[string]*serverAssignedGroup
+	members        int // number of members in all groups
+	// rebalances counts the rebalances in this term.
 	rebalances int
 }
 
-// Propose replicates a command of the term in which the coordinator leads, and of no other one. then hears when it is applied, or
-// that it is not and may be later.
+// Propose replicates a command, but only within the coordinator's term. It calls then with nil once
+// the command is applied, or with an error, in which case the command may still be applied later.
 type Propose func(command []byte, then func(error))
 
-// Lead returns the coordinator of a term. Groups go on as they were: each member has a whole session timeout to be heard.
-// topics tells what there is to read; nil = nothing.
+// Lead returns the Coordinator for a new leader's term. Groups continue from their stored state,
+// and every member starts with a full session timeout. topics returns the current topics; nil means
+// that there are none.
 func Lead(m *Machine, term uint64, l Limits, topics func() Topics, propose Propose) *Coordinator {
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
 	}
-	c := &Coordinator{machine: m, term: term, limits: l.withDefaults(), propose: propose, topics: topics, groups: map[string]*group{}, balanced: map[string]*balanced{}}
+	c := &Coordinator{machine: m, term: term, limits: l.withDefaults(), propose: propose, topics: topics, classicGroups: map[string]*classicGroup{}, serverAssigned: map[string]*serverAssignedGroup{}}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		if s := m.groups[id]; len(s.consumers) > 0 {
-			c.balance(id)
+			c.openServerAssigned(id)
 		} else if len(s.generation.GetMembers()) > 0 {
-			c.open(id)
+			c.openClassic(id)
 		}
 	}
 	return c
 }
 
-// Serve takes a request.
+// Serve handles a request. The reply may be sent after Serve returns.
 func (c *Coordinator) Serve(r Request) { r.serve(c) }
 
-// Pass lets time pass.
+// Pass advances the coordinator's clock, runs the timers that are due, and reassigns partitions if
+// the topics have changed.
 func (c *Coordinator) Pass(millis int64) {
-	c.alarms.pass(millis)
-	if now := c.topics(); now != c.seen {
-		c.seen = now
-		for _, id := range slices.Sorted(maps.Keys(c.balanced)) {
-			c.balanced[id].turn()
+	c.timers.advance(millis)
+	if now := c.topics(); now != c.lastTopics {
+		c.lastTopics = now
+		for _, id := range slices.Sorted(maps.Keys(c.serverAssigned)) {
+			c.serverAssigned[id].serveQueued()
 		}
 	}
 }
 
-// Busy says whether time matters: there are members who must be heard of.
-func (c *Coordinator) Busy() bool { return len(c.groups)+len(c.balanced) > 0 }
+// Busy reports whether any group is active, in which case Pass must be called to expire sessions.
+func (c *Coordinator) Busy() bool { return len(c.classicGroups)+len(c.serverAssigned) > 0 }
 
-// Agreeing says whether there are members that only this leader knows: they have joined, and nobody has said yet what they are to read.
+// Agreeing reports whether a classic group is rebalancing. Such a group may have members that are
+// not stored yet and would be lost in a leader change.
 func (c *Coordinator) Agreeing() bool {
-	for _, g := range c.groups { // one is enough: the order does not matter
+	for _, g := range c.classicGroups { // any match is enough, so order does not matter
 		if g.state == Preparing || g.state == Completing {
 			return true
 		}
@@ -75,44 +79,46 @@ func (c *Coordinator) Agreeing() bool {
 	return false
 }
 
-// Counts returns how many groups there are, how many members these have in all, and how often members were agreed on anew in this term.
+// Counts returns the number of active groups, their total number of members, and the number of
+// rebalances in this term.
 func (c *Coordinator) Counts() (groups, members, rebalances int) {
-	return len(c.groups) + len(c.balanced), c.members, c.rebalances
+	return len(c.classicGroups) + len(c.serverAssigned), c.members, c.rebalances
 }
 
-// End answers everybody who waits for a group. Nothing follows it but the ends of what was proposed.
+// End ends the term and fails all waiting requests with err. Afterwards, only the callbacks of
+// pending proposals may run.
 func (c *Coordinator) End(err error) {
-	for _, id := range slices.Sorted(maps.Keys(c.groups)) {
-		g := c.groups[id]
-		g.step(Dead)
+	for _, id := range slices.Sorted(maps.Keys(c.classicGroups)) {
+		g := c.classicGroups[id]
+		g.transitionTo(Dead)
 		for _, m := range g.members {
-			m.end(err)
+			m.failPending(err)
 		}
 	}
-	clear(c.groups)
-	for _, id := range slices.Sorted(maps.Keys(c.balanced)) {
-		g := c.balanced[id]
-		delete(c.balanced, id)
-		g.end(err)
+	clear(c.classicGroups)
+	for _, id := range slices.Sorted(maps.Keys(c.serverAssigned)) {
+		g := c.serverAssigned[id]
+		delete(c.serverAssigned, id)
+		g.failQueued(err)
 	}
 }
 
-// open returns a group as it is stored, or a new one.
-func (c *Coordinator) open(id string) *group {
-	g := &group{c: c, id: id, promised: map[string]bool{}}
-	c.groups[id] = g
+// openClassic loads a classic group from the Machine, or creates an empty one.
+func (c *Coordinator) openClassic(id string) *classicGroup {
+	g := &classicGroup{c: c, id: id, pendingMembers: map[string]bool{}}
+	c.classicGroups[id] = g
 	var before *coordinatorv1.Generation
 	if s := c.machine.groups[id]; s != nil {
 		before = s.generation
 	}
-	g.resume(before)
+	g.restore(before)
 	return g
 }
 
-// put replicates a command.
-func (c *Coordinator) put(command *coordinatorv1.Command, then func(error)) {
+// replicate encodes and proposes a command.
+func (c *Coordinator) replicate(command *coordinatorv1.Command, then func(error)) {
 	payload, err := proto.Marshal(command)
-	if err != nil { // only for strings that are not UTF-8
+	if err != nil { // fails only for strings that are not UTF-8
 		then(ErrInvalidGroup)
 		return
 	}

@@ -10,10 +10,10 @@ import (
 func (r *Describe) serve(c *Coordinator) { r.Reply(c.describe(r.Group), nil) }
 
 func (c *Coordinator) describe(id string) Description {
-	g, s := c.groups[id], c.machine.groups[id]
+	g, s := c.classicGroups[id], c.machine.groups[id]
 	switch {
-	case c.balanced[id] != nil:
-		return c.balanced[id].describe()
+	case c.serverAssigned[id] != nil:
+		return c.serverAssigned[id].describe()
 	case g == nil && s == nil:
 		return Description{Group: id, State: Dead}
 	case g == nil:
@@ -21,13 +21,13 @@ func (c *Coordinator) describe(id string) Description {
 	}
 	d := Description{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
-		d.Members = append(d.Members, m.described(g.protocol))
+		d.Members = append(d.Members, m.describe(g.protocol))
 	}
 	return d
 }
 
-// describe returns what was stored of g: what is about to be may fail.
-func (g *balanced) describe() Description {
+// describe describes the stored state of g. It omits pending changes, which may still fail.
+func (g *serverAssignedGroup) describe() Description {
 	s := g.c.machine.groups[g.id]
 	if s == nil {
 		return Description{Group: g.id, State: Dead}
@@ -39,15 +39,16 @@ func (g *balanced) describe() Description {
 		if d.State == Empty {
 			d.State = Stable
 		}
-		if len(m.GetRevoked()) > 0 || !slices.Equal(loaded(m.GetReads()), loaded(m.GetTarget())) {
+		if len(m.GetRevoked()) > 0 || !slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
 	}
 	return d
 }
 
-// described is a member with what it says for the protocol in force, and for none while there is none.
-func (m *member) described(protocol string) *coordinatorv1.Member {
+// describe returns the member with only its metadata for the selected protocol, or without any if
+// no protocol is selected.
+func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
 	d := &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), Assignment: m.GetAssignment()}
 	for _, p := range m.GetProtocols() {
 		if p.GetName() == protocol {
@@ -59,10 +60,10 @@ func (m *member) described(protocol string) *coordinatorv1.Member {
 
 func (r *List) serve(c *Coordinator) {
 	ids := maps.Clone(c.machine.groups)
-	for id := range c.groups { // a set: the order does not matter
+	for id := range c.classicGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
-	for id := range c.balanced { // a set as well: the order does not matter
+	for id := range c.serverAssigned { // builds a set, so order does not matter
 		ids[id] = nil
 	}
 	all := make([]Description, 0, len(ids))
@@ -73,15 +74,15 @@ func (r *List) serve(c *Coordinator) {
 }
 
 func (r *Delete) serve(c *Coordinator) {
-	g := c.groups[r.Group]
+	g := c.classicGroups[r.Group]
 	switch {
 	case g == nil && c.machine.groups[r.Group] == nil:
 		r.Refuse(ErrUnknownGroup)
-	case c.balanced[r.Group] != nil:
+	case c.serverAssigned[r.Group] != nil:
 		r.Refuse(ErrNotEmpty)
-	case g != nil && len(g.members)+len(g.promised) > 0:
+	case g != nil && len(g.members)+len(g.pendingMembers) > 0:
 		r.Refuse(ErrNotEmpty)
 	default:
-		c.forgetAll(r.Group, r.Reply)
+		c.deleteGroup(r.Group, r.Reply)
 	}
 }

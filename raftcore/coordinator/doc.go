@@ -1,51 +1,67 @@
-// Package coordinator is the state machine of a coordinator of consumer groups, and what its leader knows beside it.
+// Package coordinator implements a consumer group coordinator: its replicated state machine and the
+// in-memory state of its Raft leader.
 //
-//	client --> Request --> Coordinator (the leader's, for one term) --> Propose --> Raft --> Machine (all replicas')
-//	                                                                      then <----------------+
+//	client --> Request --> Coordinator --> Propose --> Raft --> Machine
+//	                       (leader only)                        (all replicas)
+//	                            ^                                  |
+//	                            +------------ callback ------------+
 //
-// The Machine holds what must survive: how far each group has come in each partition, the latest generation of its members that was
-// complete, and of groups to which the coordinator assigns what each member was told. The Coordinator holds the rest: who waits for whom, and until when. It is gone with the term, and the next leader
-// goes on from the Machine: a stable group does not notice. A command belongs to the term in which it was checked: see Propose.
+// The Machine holds the durable state: committed offsets, the latest complete generation of each
+// classic group, and each member's assignment in server-assigned groups. The Coordinator holds the
+// rest, such as pending requests and timers. It lasts for one term, and the next leader rebuilds it
+// from the Machine without disturbing stable groups. A command can be applied only in the term in
+// which it was validated (see Propose).
 //
-// # Rebalance
+// # Classic protocol
 //
-// In Kafka's classic protocol the coordinator does not know what members read: one of them assigns it, the leader.
+// In Kafka's classic protocol, one member, the group leader, computes the assignment, which is
+// opaque to the coordinator. A group moves between these states:
 //
-//	Empty --first Join--> Preparing --all have joined, or time is up--> Completing --the leader's Sync is stored--> Stable
-//	  ^                     ^   |                                         |                                          |
-//	  +--nobody is left-----|---+                                         |                                          |
-//	                        +----- a member joins, leaves or is silent for its session timeout ----------------------+
+//	Empty               --> Preparing   the first member joins
+//	Preparing           --> Completing  all members have joined, or the rebalance times out
+//	Preparing           --> Empty       no member is left
+//	Completing          --> Stable      the leader's assignment (Sync) is stored
+//	Completing, Stable  --> Preparing   a member joins or leaves, or its session expires
 //
-// Members with an instance's name (group.instance.id) keep their place while they are away, for their session timeout, and who comes
-// with the same name gets it.
+// A static member (one with a group.instance.id) keeps its place until its session expires. A
+// member that joins with the same instance ID takes over that place.
 //
-// Offsets belong to a topic's id: a topic that is created again under its name begins anew. They are stored before a commit is
-// answered. Those of a group without members go after OffsetMillisMax.
+// # Offsets
 //
-// # Where the coordinator assigns
+// Offsets are keyed by topic ID, so a topic that is recreated under the same name has none. They
+// are stored before the commit is acknowledged. The offsets of an empty group expire after
+// OffsetMillisMax.
 //
-// In the consumer protocol (KIP-848) members say in heartbeats what they want and what they read, and the answer tells them what to
-// read. Each is led to its target by itself, and the others go on:
+// # Server-side assignment
 //
-//	target = what the assignor gives it, of all partitions that there are
-//	reads  = what it was told to read: of its target all that nobody else holds
-//	revoked = what it was told to let go of. It holds that until it says what it reads, and this is missing
+// In the consumer protocol (KIP-848), members send their subscription and their owned partitions in
+// heartbeats, and the response carries their assignment. Each member converges to its target
+// independently while the others keep consuming. A member has three sets of partitions:
 //
-// No partition has two holders, and what a member is told is stored before, with all that it holds. So requests of a group that come
-// while something is being stored wait, and are then served together; a command names the revision of the group that it follows, and
-// does nothing at another one.
+//   - The target is the assignor's result for the member.
+//   - The assigned partitions are those of its target that no other member holds.
+//   - The revoked partitions must be released. The member holds them until a heartbeat no longer
+//     lists them as owned.
 //
-// Some of Kafka's rules are simpler here, and its clients can't tell. A member's epoch grows when it is told to read something else, or
-// joins again, and only then: the others need not be stored. What it says in an earlier epoch, or when it joins again, lets go of nothing,
-// and it is told everything once more: neither a lost answer nor a request that comes late does harm. A member commits in an earlier
-// epoch, too, for what it has held since then: so a commit that comes late never undoes a later one. Nobody commits for what another one
-// holds.
+// No partition has two holders, and an assignment is stored before it is sent. Requests that arrive
+// while a group's write is in flight are therefore queued and served together. Each command names
+// the group revision that it is based on and has no effect at any other revision.
 //
-// Members of both protocols may be in a group, while it is rolled over from one to the other (classic.go). The coordinator assigns as
-// long as there is one that wants it to.
+// Some rules are simpler than Kafka's, in ways that clients cannot observe:
 //
-// # What it does not do
+//   - A member's epoch increases only when its own assignment changes or it rejoins, so the other
+//     members' records need not be rewritten.
+//   - A heartbeat with an old epoch, or a rejoin, releases no partitions and gets the full
+//     assignment again. Lost responses and delayed requests are therefore harmless.
+//   - A member may commit with an old epoch, but only for partitions that it has held since that
+//     epoch, so a delayed commit never overwrites a newer one. No member can commit for a partition
+//     that another member holds.
 //
-// It has no clock: the replica tells how much time has passed. It does not know nodes or Kafka's requests, and draws no ids: requests
-// bring them along. What topics there are it is told.
+// A group can have members of both protocols while it migrates from one to the other (see
+// migration.go). The coordinator assigns as long as at least one member uses KIP-848.
+//
+// # Out of scope
+//
+// The package has no clock; the replica reports elapsed time through Pass. It knows nothing about
+// nodes or Kafka's wire format. The caller supplies new member IDs and the list of topics.
 package coordinator

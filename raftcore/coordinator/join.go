@@ -8,27 +8,28 @@ import (
 )
 
 func (r *Join) serve(c *Coordinator) {
-	if err := c.mayJoin(r); err != nil {
+	if err := c.validateJoin(r); err != nil {
 		r.Refuse(err)
 		return
 	}
-	if b := c.balanced[r.Group]; b != nil {
-		if r.Member == "" && r.Instance == "" && r.AsksTwice { // any id will do when it comes again
+	if b := c.serverAssigned[r.Group]; b != nil {
+		// The ID need not be remembered, because a server-assigned group accepts any member ID.
+		if r.Member == "" && r.Instance == "" && r.AsksTwice {
 			r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
 			return
 		}
-		b.visit(r)
+		b.enqueue(r)
 		return
 	}
-	g := c.groups[r.Group]
+	g := c.classicGroups[r.Group]
 	if g == nil {
-		g = c.open(r.Group)
+		g = c.openClassic(r.Group)
 	}
 	g.join(r)
-	g.close() // nobody has joined: it was only looked for
+	g.unloadIfEmpty() // a refused join must not leave an empty group in memory
 }
 
-func (c *Coordinator) mayJoin(r *Join) error {
+func (c *Coordinator) validateJoin(r *Join) error {
 	size := 0
 	for _, p := range r.Protocols {
 		size += len(p.GetMetadata())
@@ -42,28 +43,28 @@ func (c *Coordinator) mayJoin(r *Join) error {
 		return ErrProtocol
 	case size > c.limits.GenerationBytes:
 		return ErrFull
-	case r.Member == "" && (c.members >= c.limits.Members || c.groups[r.Group] == nil && len(c.groups) >= c.limits.Groups):
+	case r.Member == "" && (c.members >= c.limits.Members || c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
 		return ErrFull
 	}
 	return nil
 }
 
-func (g *group) join(r *Join) {
-	same := g.instance(r.Instance)
+func (g *classicGroup) join(r *Join) {
+	same := g.memberByInstance(r.Instance)
 	switch {
-	case !g.speaks(r):
+	case !g.hasCommonProtocol(r):
 		r.Refuse(ErrProtocol)
 	case r.Member == "" && same != nil:
-		g.replace(same, r)
+		g.replaceStatic(same, r)
 	case r.Member == "" && r.Instance == "" && r.AsksTwice:
-		g.promise(r)
+		g.issueMemberID(r)
 	case r.Member == "":
 		g.admit(r, r.NewID)
-	case g.promised[r.Member]:
-		delete(g.promised, r.Member)
+	case g.pendingMembers[r.Member]:
+		delete(g.pendingMembers, r.Member)
 		g.admit(r, r.Member)
 	default:
-		m, err := g.known(r.Member, r.Instance)
+		m, err := g.findMember(r.Member, r.Instance)
 		if err != nil {
 			r.Refuse(err)
 			return
@@ -72,87 +73,92 @@ func (g *group) join(r *Join) {
 	}
 }
 
-// speaks says whether a member has a way of assigning in common with all others.
-func (g *group) speaks(r *Join) bool {
+// hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
+// members.
+func (g *classicGroup) hasCommonProtocol(r *Join) bool {
 	return len(g.members) == 0 || r.ProtocolType == g.protocolType &&
-		slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool { return g.allKnow(p.GetName()) })
+		slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool { return g.allSupport(p.GetName()) })
 }
 
-func (g *group) allKnow(protocol string) bool {
-	return !slices.ContainsFunc(g.members, func(m *member) bool { return !m.knows(protocol) })
+func (g *classicGroup) allSupport(protocol string) bool {
+	return !slices.ContainsFunc(g.members, func(m *classicMember) bool { return !m.supports(protocol) })
 }
 
-// promise gives out an id, with which the member has to come within its session timeout.
-func (g *group) promise(r *Join) {
-	g.promised[r.NewID] = true
-	g.c.in(r.SessionMillis, func() {
-		if g.promised[r.NewID] {
-			delete(g.promised, r.NewID)
-			g.proceed()
-			g.close()
+// issueMemberID replies with a new member ID. The client must join with it within its session
+// timeout.
+func (g *classicGroup) issueMemberID(r *Join) {
+	g.pendingMembers[r.NewID] = true
+	g.c.after(r.SessionMillis, func() {
+		if g.pendingMembers[r.NewID] {
+			delete(g.pendingMembers, r.NewID)
+			g.maybeCompleteJoin()
+			g.unloadIfEmpty()
 		}
 	})
 	r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
 }
 
-func (g *group) admit(r *Join, id string) {
-	g.protocolType, g.cameAt = r.ProtocolType, g.c.now
-	g.add(&member{Member: r.as(id, nil), joining: r.Reply})
+func (g *classicGroup) admit(r *Join, id string) {
+	g.protocolType, g.lastJoinAt = r.ProtocolType, g.c.now
+	g.add(&classicMember{Member: r.toMember(id, nil), pendingJoin: r.Reply})
 	g.rebalance()
 }
 
-// as is the member that r speaks for.
-func (r *Join) as(id string, assignment []byte) *coordinatorv1.Member {
+// toMember returns the member record for this request, with the given ID and assignment.
+func (r *Join) toMember(id string, assignment []byte) *coordinatorv1.Member {
 	return &coordinatorv1.Member{
 		Id: id, Instance: r.Instance, ClientId: r.ClientID, Host: r.Host, SessionMs: r.SessionMillis,
 		RebalanceMs: min(RebalanceMillisMax, max(0, cmp.Or(r.RebalanceMillis, r.SessionMillis))), Protocols: r.Protocols, Assignment: assignment,
 	}
 }
 
-// rejoin takes a member that comes again: for a rebalance, since it has not heard the answer, or because it wants another one.
-func (g *group) rejoin(m *member, r *Join) {
+// rejoin handles a join from an existing member, which is taking part in a rebalance, has missed
+// the previous response, or is requesting a rebalance.
+func (g *classicGroup) rejoin(m *classicMember, r *Join) {
 	leads := m.GetId() == g.leader
-	if m.says(r.Protocols) && (g.state == Completing || g.state == Stable && !leads) {
-		g.heard(m)
-		r.Reply(g.joined(m), nil)
+	if m.hasSameProtocols(r.Protocols) && (g.state == Completing || g.state == Stable && !leads) {
+		g.renewSession(m)
+		r.Reply(g.joinResponse(m), nil)
 		return
 	}
-	m.end(ErrRebalancing)
-	m.Member, m.joining = r.as(m.GetId(), m.GetAssignment()), r.Reply
+	m.failPending(ErrRebalancing)
+	m.Member, m.pendingJoin = r.toMember(m.GetId(), m.GetAssignment()), r.Reply
 	g.rebalance()
 }
 
-// replace gives the place of a member to another one with its name, as when a program is started again. If the others need not care
-// the group goes on.
-func (g *group) replace(m *member, r *Join) {
-	m.end(ErrFencedInstance)
+// replaceStatic gives a static member's place to a new member with the same group.instance.id, as
+// after a restart. A stable group does not rebalance unless the selected protocol changes.
+func (g *classicGroup) replaceStatic(m *classicMember, r *Join) {
+	m.failPending(ErrFencedInstance)
 	if g.leader == m.GetId() {
 		g.leader = r.NewID
 	}
-	m.Member = r.as(r.NewID, m.GetAssignment())
-	g.heard(m)
-	if g.state != Stable || g.elect() != g.protocol {
-		m.joining = r.Reply
+	m.Member = r.toMember(r.NewID, m.GetAssignment())
+	g.renewSession(m)
+	if g.state != Stable || g.selectProtocol() != g.protocol {
+		m.pendingJoin = r.Reply
 		g.rebalance()
 		return
 	}
-	m.joining = r.Reply
-	round := g.round
-	g.c.put(generationCommand(g.record()), func(err error) {
+	m.pendingJoin = r.Reply
+	seq := g.stateSeq
+	g.c.replicate(generationCommand(g.record()), func(err error) {
 		switch {
-		case m.gone || g.round != round: // it waits for the rebalance that has begun meanwhile
+		// The member is gone, or a newer rebalance will answer its join.
+		case m.removed || g.stateSeq != seq:
 		case err != nil:
 			g.rebalance()
 		default:
-			m.answerJoin(g.returned(m, r), nil)
+			m.answerJoin(g.staticJoinResponse(m, r), nil)
 		}
 	})
 }
 
-// returned is for a member that has come back to a group which goes on. A leader that can't skip the assignment must not take itself
-// for one: it would assign anew.
-func (g *group) returned(m *member, r *Join) Joined {
-	j := g.joined(m)
+// staticJoinResponse builds the join response for a static member that rejoined without a
+// rebalance. A group leader that does not support SkipAssignment is not named as leader, because it
+// would compute a new assignment.
+func (g *classicGroup) staticJoinResponse(m *classicMember, r *Join) Joined {
+	j := g.joinResponse(m)
 	if j.Leader != j.Member {
 		return j
 	}
@@ -162,30 +168,30 @@ func (g *group) returned(m *member, r *Join) Joined {
 	return j
 }
 
-// joined is the present generation, as m is told of it.
-func (g *group) joined(m *member) Joined {
+// joinResponse builds m's join response for the current generation.
+func (g *classicGroup) joinResponse(m *classicMember) Joined {
 	j := Joined{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader, Member: m.GetId()}
 	if j.Leader != j.Member {
 		return j
 	}
 	for _, other := range g.members {
-		j.Members = append(j.Members, other.under(g.protocol))
+		j.Members = append(j.Members, other.leaderView(g.protocol))
 	}
 	return j
 }
 
-// under is a member as the leader sees it.
-func (m *member) under(protocol string) *coordinatorv1.Member {
+// leaderView returns the member as it appears in the group leader's join response.
+func (m *classicMember) leaderView(protocol string) *coordinatorv1.Member {
 	i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return p.GetName() == protocol })
 	return &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), Protocols: m.GetProtocols()[i : i+1]}
 }
 
-// elect returns the protocol that most members like best, of those that all know; of several the one that the first member names
-// first.
-func (g *group) elect() string {
-	votes := map[string]int{} // looked up, never ranged over
+// selectProtocol returns the protocol that most members prefer, among those that all support. A tie
+// is broken by the first member's order of preference.
+func (g *classicGroup) selectProtocol() string {
+	votes := map[string]int{} // never iterated, so the result is deterministic
 	for _, m := range g.members {
-		i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return g.allKnow(p.GetName()) })
+		i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return g.allSupport(p.GetName()) })
 		if i >= 0 {
 			votes[m.GetProtocols()[i].GetName()]++
 		}

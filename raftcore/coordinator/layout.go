@@ -12,38 +12,40 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// The key spaces under the machine's prefix: others than a partition's, so that neither machine takes the other's state for its
-// own. Values are a version byte and a message.
+// Key spaces under the machine's prefix. They differ from a partition's, so neither machine can
+// mistake the other's state for its own. Each value is a format version byte followed by a protobuf
+// message.
 const (
-	markSpace     = 64 // says that this is a coordinator, from before its first entry on
-	groupSpace    = 65 // group id: its latest generation
-	offsetSpace   = 66 // length of the group id, the id, topic, partition
-	consumerSpace = 67 // length of the group id, the id, the member's id
+	markerSpace   = 64 // marks the Raft group as a coordinator; written at creation
+	groupSpace    = 65 // key: group ID; value: the latest generation
+	offsetSpace   = 66 // key: group ID length, group ID, topic ID, partition
+	consumerSpace = 67 // key: group ID length, group ID, member ID
 
-	version = 1
+	formatVersion = 1
 
 	partitionBytes = 8 + 4
 )
 
-// PutBirth adds to the first batch of a group that it is a coordinator.
-func PutBirth(b *store.Batch, prefix []byte) { b.Set(markKey(prefix), []byte{version}) }
+// PutBirth adds the coordinator marker to the batch that creates a Raft group's initial state.
+func PutBirth(b *store.Batch, prefix []byte) { b.Set(markerKey(prefix), []byte{formatVersion}) }
 
-// Is says whether a group is a coordinator. A replica that is still to be filled by a snapshot is none yet.
+// Is reports whether a Raft group is a coordinator. It returns false for a replica that has not
+// received its first snapshot yet.
 func Is(v store.View, prefix []byte) (bool, error) {
-	_, err := v.Get(markKey(prefix))
+	_, err := v.Get(markerKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// Open loads the machine from what its Apply calls have stored under prefix.
+// Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*Machine, error) {
-	m := &Machine{prefix: slices.Clone(prefix), groups: map[string]*stored{}}
+	m := &Machine{prefix: slices.Clone(prefix), groups: map[string]*storedGroup{}}
 	return m, errors.Join(m.load(v, groupSpace, m.loadGroup), m.load(v, consumerSpace, m.loadConsumer), m.load(v, offsetSpace, m.loadOffset))
 }
 
-// load calls add for each value of a space, with the rest of its key.
+// load calls add for each record in a key space, with the part of the key after the space byte.
 func (m *Machine) load(v store.View, space byte, add func(key, value []byte) error) error {
 	var bad error
 	lo, hi := append(slices.Clone(m.prefix), space), append(slices.Clone(m.prefix), space+1)
@@ -64,7 +66,7 @@ func (m *Machine) loadGroup(key, value []byte) error {
 	if g.GetGroup() != string(key) || !validGroup(g.GetGroup()) {
 		return fmt.Errorf("%w: the stored record of consumer group %q has an invalid group ID or is stored under the wrong key", ErrCorrupt, g.GetGroup())
 	}
-	m.group(g.GetGroup()).generation = g
+	m.getOrCreateGroup(g.GetGroup()).generation = g
 	return nil
 }
 
@@ -80,7 +82,7 @@ func (m *Machine) loadOffset(key, value []byte) error {
 	if !validGroup(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
 		return fmt.Errorf("%w: committed offset %v is stored under an invalid key", ErrCorrupt, o)
 	}
-	m.put(group, o)
+	m.putOffset(group, o)
 	return nil
 }
 
@@ -101,7 +103,7 @@ func (m *Machine) loadConsumer(key, value []byte) error {
 }
 
 func decode(value []byte, msg proto.Message) error {
-	if len(value) == 0 || value[0] != version {
+	if len(value) == 0 || value[0] != formatVersion {
 		return fmt.Errorf("%w: a consumer group record on disk has an unknown format version", ErrCorrupt)
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
@@ -110,16 +112,17 @@ func decode(value []byte, msg proto.Message) error {
 	return nil
 }
 
-// set stores a message that came out of a command, so that it can be encoded.
-func set(b *store.Batch, key []byte, msg proto.Message) {
-	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{version}, msg)
+// storeMessage adds a write of msg to b. Marshalling cannot fail, because msg comes from a decoded
+// command.
+func storeMessage(b *store.Batch, key []byte, msg proto.Message) {
+	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{formatVersion}, msg)
 	if err != nil {
 		panic(fmt.Sprintf("coordinator: state cannot be encoded: %v", err))
 	}
 	b.Set(key, value)
 }
 
-func markKey(prefix []byte) []byte { return append(slices.Clone(prefix), markSpace) }
+func markerKey(prefix []byte) []byte { return append(slices.Clone(prefix), markerSpace) }
 
 func (m *Machine) groupKey(id string) []byte {
 	return append(append(slices.Clone(m.prefix), groupSpace), id...)
@@ -142,8 +145,8 @@ func consumerKey(prefix []byte, group, member string) []byte {
 	return append(append(binary.BigEndian.AppendUint16(key, uint16(len(group))), group...), member...)
 }
 
-// offsetsOf returns the keys between which all offsets of a group are.
-func (m *Machine) offsetsOf(group string) (lo, hi []byte) {
+// offsetKeyRange returns the key range that contains all offsets of a group.
+func (m *Machine) offsetKeyRange(group string) (lo, hi []byte) {
 	lo = m.offsetKey(group, Partition{})
 	hi = append(slices.Clone(lo[:len(lo)-partitionBytes]), slices.Repeat([]byte{0xff}, partitionBytes+1)...)
 	return lo[:len(lo)-partitionBytes], hi

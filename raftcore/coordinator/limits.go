@@ -2,31 +2,34 @@ package coordinator
 
 import "cmp"
 
-// Limits of what clients say. Kafka's, where it has one.
+// Limits on client requests. They match Kafka's where Kafka has one.
 const (
 	GroupBytesMax    = 1024
 	NoteBytesMax     = 4096
 	SessionMillisMin = 6_000
 	SessionMillisMax = 30 * 60_000
-	// RebalanceMillisMax bounds for how long a group waits for a member. Kafka has no bound; Java asks for 5 minutes.
+	// RebalanceMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java client
+	// requests 5 minutes.
 	RebalanceMillisMax = 60 * 60_000
-	// OffsetMillisMax is for how long offsets of a group without members are kept.
+	// OffsetMillisMax is how long the offsets of an empty group are retained.
 	OffsetMillisMax = 7 * 24 * 60 * 60_000
 )
 
-// Members to which the coordinator assigns say something every so often.
+// Bounds of the heartbeat interval in server-assigned groups.
 const intervalMillisMin, intervalMillisMax = 1000, 5000
 
-// Limits of one coordinator. Zero = the default.
+// Limits configures one coordinator. A zero field selects its default.
 type Limits struct {
-	// Members, Groups and Offsets are how many a coordinator has of each; 0 = 50,000, 100,000 and 2,000,000.
+	// Members, Groups and Offsets are the maximum counts per coordinator. The defaults are 50,000,
+	// 100,000 and 2,000,000.
 	Members, Groups, Offsets int
-	// GatherMillis is for how long the first members of a group wait for others, from the last one on, and GatherMillisMax in
-	// all. Else the first one would get all partitions, and lose most of them at once. 0 = 300 and 3000.
+	// GatherMillis is how long a new group delays its first rebalance after each join, and
+	// GatherMillisMax caps the total delay. Without the delay, the first member would get all
+	// partitions and immediately lose most of them. The defaults are 300 and 3000.
 	GatherMillis, GatherMillisMax int64
-	// SessionMillis is for how long a member may be silent to which the coordinator assigns; 0 = 45,000.
+	// SessionMillis is the session timeout of KIP-848 members. The default is 45,000.
 	SessionMillis int64
-	// GenerationBytes bounds what is stored of a group's membership; 0 = 4 MiB.
+	// GenerationBytes limits the stored size of a group's membership. The default is 4 MiB.
 	GenerationBytes int
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestThePageOnLimitsSaysWhatACoordinatorKeeps(t *testing.T) {
+func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
 	page, err := os.ReadFile("../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
@@ -31,8 +31,8 @@ func TestThePageOnLimitsSaysWhatACoordinatorKeeps(t *testing.T) {
 	}
 }
 
-func TestWhatACoordinatorHasNoRoomForIsRefusedAtOnce(t *testing.T) {
-	r := newRig(t)
+func TestLimitsRejectCommitsAndJoins(t *testing.T) {
+	r := newFixture(t)
 	r.limits = Limits{Members: 2, Groups: 2, Offsets: 3, GenerationBytes: 1000}
 	r.elect()
 	commit := func(group string, partitions ...uint32) (got error) {
@@ -40,12 +40,12 @@ func TestWhatACoordinatorHasNoRoomForIsRefusedAtOnce(t *testing.T) {
 		for _, p := range partitions {
 			c.Offsets = append(c.Offsets, offset(p))
 		}
-		r.lead.Serve(c)
-		r.store(nil)
+		r.leader.Serve(c)
+		r.completeProposals(nil)
 		return got
 	}
 	join := func(group string, metadata int) (got error) {
-		r.lead.Serve(&Join{Group: group, NewID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocols(metadata),
+		r.leader.Serve(&Join{Group: group, NewID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocols(metadata),
 			Reply: func(_ Joined, err error) { got = err }})
 		return got
 	}
@@ -60,18 +60,18 @@ func TestWhatACoordinatorHasNoRoomForIsRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestAGroupToWhichTheCoordinatorAssignsHasNoRoomWithoutEnd(t *testing.T) {
-	r := newRig(t)
+func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
+	r := newFixture(t)
 	r.limits, r.topics = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}, func() Topics { return oneTopic }
 	r.elect()
 	join := func(group, member string, topics ...string) (got error) {
-		r.lead.Serve(&ConsumerHeartbeat{Group: group, Member: member, Topics: append([]string{"t"}, topics...), Reply: func(_ Assigned, err error) { got = err }})
-		r.store(nil)
+		r.leader.Serve(&ConsumerHeartbeat{Group: group, Member: member, Topics: append([]string{"t"}, topics...), Reply: func(_ Assigned, err error) { got = err }})
+		r.completeProposals(nil)
 		return got
 	}
 	classic := func(member string) (got error) {
-		r.lead.Serve(&Join{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerType, Protocols: protocols(0), Reply: func(_ Joined, err error) { got = err }})
-		r.store(nil)
+		r.leader.Serve(&Join{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerType, Protocols: protocols(0), Reply: func(_ Joined, err error) { got = err }})
+		r.completeProposals(nil)
 		return got
 	}
 	for i, got := range []struct{ err, want error }{

@@ -11,22 +11,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Machine is what all replicas of a coordinator know: how far groups have come, and the latest generation of each that was
-// complete.
+// Machine is the replicated state of a coordinator: each consumer group's committed offsets and its
+// latest complete generation.
 type Machine struct {
 	prefix  []byte
-	groups  map[string]*stored
-	offsets int // of all groups
+	groups  map[string]*storedGroup
+	offsets int // number of offsets in all groups
 }
 
-// stored is what is known of a group. Its messages are shared, and never changed.
-type stored struct {
-	generation *coordinatorv1.Generation          // nil = nobody has ever joined
-	consumers  map[string]*coordinatorv1.Consumer // by their ids, if the coordinator assigns
+// storedGroup is the replicated state of one consumer group. Its messages are shared and must not
+// be modified.
+type storedGroup struct {
+	generation *coordinatorv1.Generation          // nil if no member has ever joined
+	consumers  map[string]*coordinatorv1.Consumer // by member ID; server-assigned groups only
 	offsets    map[Partition]*coordinatorv1.Committed
 }
 
-// Partition names a partition of a topic.
+// Partition identifies a partition by topic ID and partition number.
 type Partition struct {
 	Topic  uint64
 	Number uint32
@@ -36,10 +37,10 @@ func partitionOf(o *coordinatorv1.Committed) Partition {
 	return Partition{o.GetTopicId(), o.GetPartition()}
 }
 
-// Bounds returns 0, 0: there are no records.
+// Bounds returns 0, 0, because a coordinator stores no topic records.
 func (m *Machine) Bounds() (logStart, highWatermark raftcore.Offset) { return 0, 0 }
 
-// Apply executes the commands of a committed entry in order and adds to b what must be stored.
+// Apply executes the commands of a committed entry in order and adds the resulting writes to b.
 func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
@@ -57,61 +58,61 @@ func (m *Machine) execute(payload []byte, term uint64, now int64, b *store.Batch
 	}
 	switch c := c.GetCommand().(type) {
 	case *coordinatorv1.Command_Commit:
-		return m.commit(c.Commit, now, b)
+		return m.applyCommit(c.Commit, now, b)
 	case *coordinatorv1.Command_Generation:
-		return m.begin(c.Generation, term, now, b)
+		return m.applyGeneration(c.Generation, term, now, b)
 	case *coordinatorv1.Command_Forget:
-		return m.forget(c.Forget, b)
+		return m.applyForget(c.Forget, b)
 	case *coordinatorv1.Command_Consumers:
-		return m.change(c.Consumers, term, now, b)
+		return m.applyConsumers(c.Consumers, term, now, b)
 	}
 	return false
 }
 
 func validGroup(id string) bool { return id != "" && len(id) <= GroupBytesMax && utf8.ValidString(id) }
 
-func (m *Machine) commit(c *coordinatorv1.Commit, now int64, b *store.Batch) bool {
+func (m *Machine) applyCommit(c *coordinatorv1.Commit, now int64, b *store.Batch) bool {
 	if !validGroup(c.GetGroup()) {
 		return false
 	}
 	for _, o := range c.GetOffsets() {
 		o.TimeMs = now
-		m.put(c.GetGroup(), o)
-		set(b, m.offsetKey(c.GetGroup(), partitionOf(o)), o)
+		m.putOffset(c.GetGroup(), o)
+		storeMessage(b, m.offsetKey(c.GetGroup(), partitionOf(o)), o)
 	}
 	return true
 }
 
-// group returns a group, which there is from then on.
-func (m *Machine) group(id string) *stored {
+// getOrCreateGroup returns the group with this ID, creating it if necessary.
+func (m *Machine) getOrCreateGroup(id string) *storedGroup {
 	g := m.groups[id]
 	if g == nil {
-		g = &stored{consumers: map[string]*coordinatorv1.Consumer{}, offsets: map[Partition]*coordinatorv1.Committed{}}
+		g = &storedGroup{consumers: map[string]*coordinatorv1.Consumer{}, offsets: map[Partition]*coordinatorv1.Committed{}}
 		m.groups[id] = g
 	}
 	return g
 }
 
-func (m *Machine) put(group string, o *coordinatorv1.Committed) {
-	g, p := m.group(group), partitionOf(o)
+func (m *Machine) putOffset(group string, o *coordinatorv1.Committed) {
+	g, p := m.getOrCreateGroup(group), partitionOf(o)
 	if g.offsets[p] == nil {
 		m.offsets++
 	}
 	g.offsets[p] = o
 }
 
-func (m *Machine) begin(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
+func (m *Machine) applyGeneration(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
 	id := next.GetGroup()
 	if g := m.groups[id]; !validGroup(id) || g != nil && len(g.consumers) > 0 {
 		return false
 	}
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, m.revision(id)+1, false
-	m.group(id).generation = next
-	set(b, m.groupKey(id), next)
+	m.getOrCreateGroup(id).generation = next
+	storeMessage(b, m.groupKey(id), next)
 	return true
 }
 
-// revision is how often a group's membership was stored.
+// revision returns how many times a group's membership has been stored.
 func (m *Machine) revision(group string) uint64 {
 	if g := m.groups[group]; g != nil {
 		return g.generation.GetRevision()
@@ -119,17 +120,17 @@ func (m *Machine) revision(group string) uint64 {
 	return 0
 }
 
-// change stores members of a group to which the coordinator assigns, unless it has gone on since that was worked out: then it might
-// give a partition to somebody that another one reads.
-func (m *Machine) change(c *coordinatorv1.Consumers, term uint64, now int64, b *store.Batch) bool {
+// applyConsumers stores the changed members of a server-assigned group. It rejects a command that
+// is based on another revision, which might assign a partition that another member is reading.
+func (m *Machine) applyConsumers(c *coordinatorv1.Consumers, term uint64, now int64, b *store.Batch) bool {
 	next := c.GetGeneration()
 	id := next.GetGroup()
 	nameless := func(m *coordinatorv1.Consumer) bool { return m.GetId() == "" }
 	if !validGroup(id) || c.GetFollows() != m.revision(id) || slices.ContainsFunc(c.GetChanged(), nameless) {
 		return false
 	}
-	g := m.group(id)
-	if len(next.GetMembers()) > 0 && !replaces(c, g.consumers) {
+	g := m.getOrCreateGroup(id)
+	if len(next.GetMembers()) > 0 && !removesAllConsumers(c, g.consumers) {
 		return false
 	}
 	for _, gone := range c.GetGone() {
@@ -138,17 +139,17 @@ func (m *Machine) change(c *coordinatorv1.Consumers, term uint64, now int64, b *
 	}
 	for _, one := range c.GetChanged() {
 		g.consumers[one.GetId()] = one
-		set(b, m.consumerKey(id, one.GetId()), one)
+		storeMessage(b, m.consumerKey(id, one.GetId()), one)
 	}
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, c.GetFollows()+1, len(next.GetMembers()) == 0
 	g.generation = next
-	set(b, m.groupKey(id), next)
+	storeMessage(b, m.groupKey(id), next)
 	return true
 }
 
-// replaces says that no consumer stays.
-func replaces(c *coordinatorv1.Consumers, all map[string]*coordinatorv1.Consumer) bool {
-	for id := range all { // none may stay: the order does not matter
+// removesAllConsumers reports whether c leaves the group without any consumer.
+func removesAllConsumers(c *coordinatorv1.Consumers, all map[string]*coordinatorv1.Consumer) bool {
+	for id := range all { // checks all members, so order does not matter
 		if !slices.Contains(c.GetGone(), id) {
 			return false
 		}
@@ -156,8 +157,9 @@ func replaces(c *coordinatorv1.Consumers, all map[string]*coordinatorv1.Consumer
 	return len(c.GetChanged()) == 0
 }
 
-// forget drops what the leader names: replicas decide nothing about time.
-func (m *Machine) forget(c *coordinatorv1.Forget, b *store.Batch) bool {
+// applyForget deletes the group or the offsets named in c. Only the leader decides what has
+// expired, so replicas do not depend on their clocks.
+func (m *Machine) applyForget(c *coordinatorv1.Forget, b *store.Batch) bool {
 	g := m.groups[c.GetGroup()]
 	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers) > 0 {
 		return false
@@ -166,7 +168,7 @@ func (m *Machine) forget(c *coordinatorv1.Forget, b *store.Batch) bool {
 		m.offsets -= len(g.offsets)
 		delete(m.groups, c.GetGroup())
 		b.Delete(m.groupKey(c.GetGroup()))
-		b.DeleteRange(m.offsetsOf(c.GetGroup()))
+		b.DeleteRange(m.offsetKeyRange(c.GetGroup()))
 		return true
 	}
 	for _, o := range c.GetOffsets() {

@@ -31,8 +31,8 @@ func encode(t testing.TB, c *coordinatorv1.Command) []byte {
 	return b
 }
 
-func TestAGroupWithMembersIsNotForgottenAsAWhole(t *testing.T) {
-	r := newRig(t)
+func TestMachineKeepsNonEmptyGroup(t *testing.T) {
+	r := newFixture(t)
 	generation := encode(t, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, Members: []*coordinatorv1.Member{{Id: "a"}}}))
 	forget := encode(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
 	if o := r.apply(generation, forget, []byte("nonsense"), nil); o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid || o[3].Verdict != raftcore.Invalid {
@@ -43,16 +43,17 @@ func TestAGroupWithMembersIsNotForgottenAsAWhole(t *testing.T) {
 	}
 }
 
-// FuzzApply has a replica that restarts after each entry make the same of any commands as one that does not.
+// FuzzApply checks that a replica that restarts after each entry reaches the same state as one that
+// does not.
 func FuzzApply(f *testing.F) {
 	f.Add(encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{offset(1)}}}}),
 		encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{offset(1)}}}}))
 	f.Add(encode(f, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1})), encode(f, generationCommand(&coordinatorv1.Generation{Group: "h", Number: 1})))
-	join := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 1}, Changed: []*coordinatorv1.Consumer{{Id: "a", Reads: partitions{{1, 2}}.stored()}}}
+	join := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 1}, Changed: []*coordinatorv1.Consumer{{Id: "a", Reads: partitionSet{{1, 2}}.toProto()}}}
 	leave := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 2}, Follows: 1, Gone: []string{"a"}}
 	f.Add(encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}), encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		steady, restarting := newRig(t), newRig(t)
+		steady, restarting := newFixture(t), newFixture(t)
 		for _, command := range [][]byte{first, second, first} {
 			steady.apply(command)
 			restarting.apply(command)
@@ -61,7 +62,8 @@ func FuzzApply(f *testing.F) {
 		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) || a.offsets != b.offsets {
 			t.Fatalf("%d groups and %d offsets, after restarts %d and %d", len(a.groups), a.offsets, len(b.groups), b.offsets)
 		}
-		for id, g := range steady.machine.groups { // each by itself: the order does not matter
+		// Groups are independent, so order does not matter.
+		for id, g := range steady.machine.groups {
 			other := restarting.machine.groups[id]
 			same := func(a, b *coordinatorv1.Consumer) bool { return proto.Equal(a, b) }
 			if !proto.Equal(g.generation, other.generation) || len(g.offsets) != len(other.offsets) || !maps.EqualFunc(g.consumers, other.consumers, same) {
@@ -71,12 +73,13 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// FuzzOpen has any stored value refused as corrupt, or opened, in memory bounded by its size.
+// FuzzOpen checks that Open either succeeds or returns ErrCorrupt for any stored record, with
+// memory use bounded by the record's size.
 func FuzzOpen(f *testing.F) {
-	f.Add([]byte{groupSpace, 'g'}, []byte{version, 10, 1, 'g'})
-	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{version, 8, 1, 16, 2})
+	f.Add([]byte{groupSpace, 'g'}, []byte{formatVersion, 10, 1, 'g'})
+	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{formatVersion, 8, 1, 16, 2})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
-		r := newRig(t)
+		r := newFixture(t)
 		var b store.Batch
 		b.Set(append(store.MachinePrefix(7, 1), key...), value)
 		r.commit(&b)
@@ -90,24 +93,24 @@ func FuzzOpen(f *testing.F) {
 
 const openAllocPerByte = 300
 
-// FuzzClassic has a group with any member of the classic protocol, who reads anything, taken over or left as it is; and any member of that
-// protocol admitted then, or refused.
+// FuzzClassic checks that, for any classic subscription and assignment, a KIP-848 heartbeat and a
+// following classic join each get a reply, and that the stored state still opens.
 func FuzzClassic(f *testing.F) {
 	reads := []consumerprotocol.Partitions{{Topic: "t", Partitions: []uint32{0, 1}}}
 	f.Add(consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t"}, Owned: reads}), consumerprotocol.AppendAssignment(nil, reads))
 	f.Fuzz(func(t *testing.T, metadata, assignment []byte) {
-		r := newRig(t)
+		r := newFixture(t)
 		r.topics = func() Topics { return oneTopic }
 		protocols := []*coordinatorv1.Protocol{{Name: "range", Metadata: metadata}}
 		r.apply(encode(t, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, ProtocolType: consumerType, Protocol: "range", Leader: "a",
 			Members: []*coordinatorv1.Member{{Id: "a", SessionMs: 10_000, RebalanceMs: 10_000, Protocols: protocols, Assignment: assignment}}})))
 		r.elect()
 		answers := 0
-		r.lead.Serve(&ConsumerHeartbeat{Group: "g", Member: "b", Topics: []string{"t"}, Owned: []Partition{}, Reply: func(Assigned, error) { answers++ }})
-		r.store(nil)
-		r.lead.Serve(&Join{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerType, Protocols: protocols, Reply: func(Joined, error) { answers++ }})
-		r.store(nil)
-		r.lead.End(ErrNotStored)
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: "b", Topics: []string{"t"}, Owned: []Partition{}, Reply: func(Assigned, error) { answers++ }})
+		r.completeProposals(nil)
+		r.leader.Serve(&Join{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerType, Protocols: protocols, Reply: func(Joined, error) { answers++ }})
+		r.completeProposals(nil)
+		r.leader.End(ErrNotStored)
 		if answers != 2 {
 			t.Errorf("%d answers to 2 requests", answers)
 		}
@@ -117,14 +120,14 @@ func FuzzClassic(f *testing.F) {
 
 var oneTopic = &testTopics{all: []Topic{{1, "t", 4}}}
 
-// FuzzPattern has what clients look for topics with refused, or made into something whose size is bounded.
+// FuzzPattern checks that any subscription pattern is rejected or compiled within bounded memory.
 func FuzzPattern(f *testing.F) {
 	for _, pattern := range []string{".*(?:(?:orders)|(?:bills)).*", "((a{100}){100}){100}", `\pL{1000}`, "a)(b", "(?i)[^a-z]*$"} {
 		f.Add(pattern)
 	}
 	f.Fuzz(func(t *testing.T, pattern string) {
 		decodetest.Bounded(t, patternStepsMax, patternAllocPerStep, func() {
-			if re, err := compile(pattern); err == nil {
+			if re, err := compilePattern(pattern); err == nil {
 				re.MatchString("orders-eu")
 			}
 		})

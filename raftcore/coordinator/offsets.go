@@ -9,14 +9,14 @@ import (
 )
 
 func (r *Commit) serve(c *Coordinator) {
-	if err := c.mayCommit(r); err != nil {
+	if err := c.validateCommit(r); err != nil {
 		r.Refuse(err)
 		return
 	}
-	c.put(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: r.Group, Offsets: r.Offsets}}}, r.Reply)
+	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: r.Group, Offsets: r.Offsets}}}, r.Reply)
 }
 
-func (c *Coordinator) mayCommit(r *Commit) error {
+func (c *Coordinator) validateCommit(r *Commit) error {
 	tooLong := func(o *coordinatorv1.Committed) bool { return len(o.GetMetadata()) > NoteBytesMax }
 	switch {
 	case !validGroup(r.Group):
@@ -26,56 +26,58 @@ func (c *Coordinator) mayCommit(r *Commit) error {
 	case c.machine.offsets+len(r.Offsets) > c.limits.Offsets || c.machine.groups[r.Group] == nil && len(c.machine.groups) >= c.limits.Groups:
 		return ErrFull
 	}
-	return c.mayCommitAs(r)
+	return c.validateCommitter(r)
 }
 
-// mayCommitAs says whether who commits may speak for the group. Who is no member may as long as there are none.
-func (c *Coordinator) mayCommitAs(r *Commit) error {
-	if b := c.balanced[r.Group]; b != nil {
-		return b.mayCommit(r)
+// validateCommitter checks that the sender may commit for the group. A non-member may commit only
+// while the group is empty.
+func (c *Coordinator) validateCommitter(r *Commit) error {
+	if b := c.serverAssigned[r.Group]; b != nil {
+		return b.validateCommitter(r)
 	}
-	g := c.groups[r.Group]
-	nobody := r.Generation < 0 && r.Member == "" && r.Instance == ""
+	g := c.classicGroups[r.Group]
+	nonMember := r.Generation < 0 && r.Member == "" && r.Instance == ""
 	switch {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
 		return nil
 	case g == nil:
 		return ErrOldGeneration
-	case nobody:
+	case nonMember:
 		return ErrUnknownMember
 	}
-	_, m, err := c.inGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	_, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
 	if err != nil {
 		return err
 	}
-	if g.heard(m); g.state == Completing { // it reads something else from now on, and does not know yet what
+	if g.renewSession(m); g.state == Completing { // the member has not received its new assignment yet
 		return ErrRebalancing
 	}
 	return nil
 }
 
-// mayCommit is mayCommitAs where the coordinator assigns. A member commits for what is its own, also if it has not heard yet what it
-// was told last, and else for what nobody is to read: a commit that comes late does not undo those of the next reader, or later ones of
-// its own.
-func (g *balanced) mayCommit(r *Commit) error {
+// validateCommitter checks that the sender may commit for a server-assigned group. A member may
+// commit for partitions that it holds, even with an older epoch, and for partitions that no member
+// holds or has in its target. A delayed commit thus cannot overwrite a commit of the next owner or
+// a later one of its own.
+func (g *serverAssignedGroup) validateCommitter(r *Commit) error {
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
 	}
-	m, err := g.known(r.Member, r.Instance)
+	m, err := g.findMember(r.Member, r.Instance)
 	if err != nil {
 		return err
 	}
-	notIts := func(o *coordinatorv1.Committed) bool {
+	notOwned := func(o *coordinatorv1.Committed) bool {
 		p := partitionOf(o)
 		if holder := g.holders[p]; holder != m {
-			return holder != nil || r.Generation < m.epoch || g.wants(p)
+			return holder != nil || r.Generation < m.epoch || g.isTargeted(p)
 		}
-		return r.Generation < m.since[p]
+		return r.Generation < m.assignedIn[p]
 	}
 	if m.GetClassic() != nil {
-		g.heard(m)
+		g.renewSession(m)
 	}
-	if r.Generation <= 0 || r.Generation > m.epoch || slices.ContainsFunc(r.Offsets, notIts) {
+	if r.Generation <= 0 || r.Generation > m.epoch || slices.ContainsFunc(r.Offsets, notOwned) {
 		if m.GetClassic() != nil {
 			return ErrOldGeneration
 		}
@@ -84,9 +86,9 @@ func (g *balanced) mayCommit(r *Commit) error {
 	return nil
 }
 
-// wants says that somebody is to read p.
-func (g *balanced) wants(p Partition) bool {
-	for _, m := range g.members { // at most one is: the order does not matter
+// isTargeted reports whether p is in any member's target assignment.
+func (g *serverAssignedGroup) isTargeted(p Partition) bool {
+	for _, m := range g.members { // at most one member matches, so order does not matter
 		if m.target.has(p) {
 			return true
 		}
@@ -95,8 +97,8 @@ func (g *balanced) wants(p Partition) bool {
 }
 
 func (r *Fetch) serve(c *Coordinator) {
-	if g := c.balanced[r.Group]; g != nil && r.Member != "" {
-		m, err := g.known(r.Member, "")
+	if g := c.serverAssigned[r.Group]; g != nil && r.Member != "" {
+		m, err := g.findMember(r.Member, "")
 		if err == nil && r.Epoch > m.epoch {
 			err = ErrStaleEpoch
 		}
@@ -108,7 +110,7 @@ func (r *Fetch) serve(c *Coordinator) {
 	r.Reply(c.machine.committed(r.Group, r.Partitions), nil)
 }
 
-// Committed calls f for all that groups have committed, by group and partition.
+// Committed calls f for every committed offset, sorted by group and partition.
 func (m *Machine) Committed(f func(group string, o *coordinatorv1.Committed)) {
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		for _, o := range m.committed(id, nil) {
@@ -117,8 +119,8 @@ func (m *Machine) Committed(f func(group string, o *coordinatorv1.Committed)) {
 	}
 }
 
-// committed returns what a group has committed, in the order of the partitions asked for, or in theirs. Of those without an offset it
-// says nothing.
+// committed returns a group's committed offsets for the wanted partitions, in that order, or all of
+// them sorted if wanted is nil. Partitions without an offset are omitted.
 func (m *Machine) committed(group string, wanted []Partition) (found []*coordinatorv1.Committed) {
 	g := m.groups[group]
 	if g == nil {
@@ -140,49 +142,52 @@ func (r *DeleteOffsets) serve(c *Coordinator) {
 		r.Refuse(ErrUnknownGroup)
 		return
 	}
-	c.forget(r.Group, r.Partitions, r.Reply)
+	c.deleteOffsets(r.Group, r.Partitions, r.Reply)
 }
 
-func (c *Coordinator) forget(group string, partitions []Partition, then func(error)) {
+func (c *Coordinator) deleteOffsets(group string, partitions []Partition, then func(error)) {
 	f := &coordinatorv1.Forget{Group: group}
 	for _, p := range partitions {
 		f.Offsets = append(f.Offsets, &coordinatorv1.Committed{TopicId: p.Topic, Partition: p.Number})
 	}
-	c.put(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: f}}, then)
+	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: f}}, then)
 }
 
-func (c *Coordinator) forgetAll(group string, then func(error)) {
-	c.put(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: group, Whole: true}}}, then)
+func (c *Coordinator) deleteGroup(group string, then func(error)) {
+	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: group, Whole: true}}}, then)
 }
 
-// expiredMax bounds how many groups one call of Expire proposes to change. The next one goes on.
+// expiredMax limits how many groups one call of Expire changes. The next call handles the rest.
 const expiredMax = 1000
 
-// Expire drops offsets of topics that were deleted, and groups that have had no members for OffsetMillisMax, by the time that it
-// is for most replicas. missedTo says until when nobody could read a topic, which was deleted and taken back: a group is as good as used
-// until then.
-func (c *Coordinator) Expire(nowMillis int64, deleted func(topic uint64) bool, missedTo func(topic uint64) int64) {
-	later := func(error) {} // what is not dropped now is the next time
+// Expire deletes the offsets of deleted topics, and the groups that have been unused for
+// OffsetMillisMax. nowMillis is the time according to a majority of the replicas. undeletedAt
+// returns when a topic was last undeleted, or math.MaxInt64 while it is deleted but can still be
+// undeleted. The topic cannot be read before then, so a group with offsets in it counts as used
+// until that time.
+func (c *Coordinator) Expire(nowMillis int64, deleted func(topic uint64) bool, undeletedAt func(topic uint64) int64) {
+	ignoreResult := func(error) {} // the next call retries failed deletions
 	proposed := 0
 	for _, id := range slices.Sorted(maps.Keys(c.machine.groups)) {
 		s := c.machine.groups[id]
 		if proposed == expiredMax {
 			return
 		}
-		if c.groups[id] == nil && c.balanced[id] == nil && s.unusedSince(missedTo) < nowMillis-OffsetMillisMax {
-			c.forgetAll(id, later)
+		if c.classicGroups[id] == nil && c.serverAssigned[id] == nil && s.lastUsed(undeletedAt) < nowMillis-OffsetMillisMax {
+			c.deleteGroup(id, ignoreResult)
 			proposed++
-		} else if gone := s.ofTopics(deleted); len(gone) > 0 {
-			c.forget(id, gone, later)
+		} else if gone := s.partitionsOfTopics(deleted); len(gone) > 0 {
+			c.deleteOffsets(id, gone, ignoreResult)
 			proposed++
 		}
 	}
 }
 
-// ofTopics returns the partitions of some topics for which there are offsets.
-func (s *stored) ofTopics(some func(topic uint64) bool) (found []Partition) {
-	for p := range s.offsets { // sorted below: the order of the map must not show
-		if some(p.Topic) {
+// partitionsOfTopics returns the sorted partitions that have a committed offset and whose topic
+// matches.
+func (s *storedGroup) partitionsOfTopics(match func(topic uint64) bool) (found []Partition) {
+	for p := range s.offsets { // sorted below, so map order does not matter
+		if match(p.Topic) {
 			found = append(found, p)
 		}
 	}
@@ -194,11 +199,12 @@ func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
 }
 
-// unusedSince is when a group was last known to be used, or would have been.
-func (s *stored) unusedSince(missedTo func(topic uint64) int64) int64 {
+// lastUsed returns when the group last changed its membership or committed, or when one of its
+// topics was last undeleted, whichever is latest.
+func (s *storedGroup) lastUsed(undeletedAt func(topic uint64) int64) int64 {
 	last := s.generation.GetTimeMs()
-	for _, o := range s.offsets { // the latest: the order does not matter
-		last = max(last, o.GetTimeMs(), missedTo(o.GetTopicId()))
+	for _, o := range s.offsets { // takes the maximum, so order does not matter
+		last = max(last, o.GetTimeMs(), undeletedAt(o.GetTopicId()))
 	}
 	return last
 }

@@ -6,41 +6,41 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// partitions are a set, in order.
-type partitions []Partition
+// partitionSet is a sorted set of partitions.
+type partitionSet []Partition
 
-func setOf(some []Partition) partitions {
+func newPartitionSet(some []Partition) partitionSet {
 	all := slices.Clone(some)
 	slices.SortFunc(all, comparePartitions)
 	return slices.Compact(all)
 }
 
-func (s partitions) has(p Partition) bool {
+func (s partitionSet) has(p Partition) bool {
 	_, ok := slices.BinarySearchFunc(s, p, comparePartitions)
 	return ok
 }
 
-func (s partitions) only(those func(Partition) bool) (some partitions) {
+func (s partitionSet) filter(keep func(Partition) bool) (some partitionSet) {
 	for _, p := range s {
-		if those(p) {
+		if keep(p) {
 			some = append(some, p)
 		}
 	}
 	return some
 }
 
-func (s partitions) and(other partitions) partitions { return s.only(other.has) }
+func (s partitionSet) intersect(other partitionSet) partitionSet { return s.filter(other.has) }
 
-func (s partitions) without(other partitions) partitions {
-	return s.only(func(p Partition) bool { return !other.has(p) })
+func (s partitionSet) without(other partitionSet) partitionSet {
+	return s.filter(func(p Partition) bool { return !other.has(p) })
 }
 
-func (s partitions) with(other partitions) partitions {
-	return setOf(append(slices.Clone(s), other...))
+func (s partitionSet) union(other partitionSet) partitionSet {
+	return newPartitionSet(append(slices.Clone(s), other...))
 }
 
-// stored is the set as messages have it.
-func (s partitions) stored() (all []*coordinatorv1.Assigned) {
+// toProto converts the set to its protobuf form, grouped by topic.
+func (s partitionSet) toProto() (all []*coordinatorv1.Assigned) {
 	for _, p := range s {
 		if len(all) == 0 || all[len(all)-1].TopicId != p.Topic {
 			all = append(all, &coordinatorv1.Assigned{TopicId: p.Topic})
@@ -51,30 +51,31 @@ func (s partitions) stored() (all []*coordinatorv1.Assigned) {
 	return all
 }
 
-// loaded is the way back.
-func loaded(all []*coordinatorv1.Assigned) partitions {
-	var s partitions
+// partitionSetFromProto is the inverse of partitionSet.toProto.
+func partitionSetFromProto(all []*coordinatorv1.Assigned) partitionSet {
+	var s partitionSet
 	for _, of := range all {
 		for _, p := range of.GetPartitions() {
 			s = append(s, Partition{of.GetTopicId(), p})
 		}
 	}
-	return setOf(s)
+	return newPartitionSet(s)
 }
 
-// since has the epoch of a member in which it was told to read a partition. What it commits in an earlier one is from before: it began
-// again, or another one read there meanwhile.
-type since map[Partition]int32
+// assignmentEpochs maps each of a member's partitions to the member epoch in which it was assigned.
+// A commit with an earlier epoch is stale: since then the member has rejoined, or another member
+// has owned the partition.
+type assignmentEpochs map[Partition]int32
 
-func (s since) set(all partitions, epoch int32) {
+func (s assignmentEpochs) set(all partitionSet, epoch int32) {
 	for _, p := range all {
 		s[p] = epoch
 	}
 }
 
-// stored is partitions.stored, with the epochs.
-func (s since) stored(some partitions) []*coordinatorv1.Assigned {
-	all := some.stored()
+// toProto is like partitionSet.toProto, but includes the assignment epochs.
+func (s assignmentEpochs) toProto(some partitionSet) []*coordinatorv1.Assigned {
+	all := some.toProto()
 	for _, of := range all {
 		for _, p := range of.GetPartitions() {
 			of.Since = append(of.Since, s[Partition{of.GetTopicId(), p}])
@@ -83,8 +84,8 @@ func (s since) stored(some partitions) []*coordinatorv1.Assigned {
 	return all
 }
 
-// load is the way back.
-func (s since) load(all []*coordinatorv1.Assigned) {
+// load adds the epochs from the protobuf form to s.
+func (s assignmentEpochs) load(all []*coordinatorv1.Assigned) {
 	for _, of := range all {
 		for i, epoch := range of.GetSince() {
 			s[Partition{of.GetTopicId(), of.GetPartitions()[i]}] = epoch

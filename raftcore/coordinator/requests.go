@@ -2,22 +2,25 @@ package coordinator
 
 import coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 
-// Request is a client's question about a consumer group. It is answered exactly once, by its Reply, which must not block.
+// Request is a client request about a consumer group. Its Reply function is called exactly once and
+// must not block.
 type Request interface {
-	// Refuse answers that it can't be served here.
+	// Refuse replies with an error.
 	Refuse(error)
 	serve(*Coordinator)
 }
 
-// Join asks for a place in a group, and is answered when all members have come.
+// Join is Kafka's JoinGroup request. It is answered once all members have joined.
 type Join struct {
 	Group            string
-	Member, Instance string // "" = it has none
-	// NewID is for a member that has none. With AsksTwice it only hears of it (ErrMemberIDRequired), and comes again: a client
-	// that gave up meanwhile leaves nobody behind for whom the others wait.
+	Member, Instance string // empty if the client has none
+	// NewID is the ID for a member that has none. If AsksTwice is set, the coordinator only returns
+	// the ID with ErrMemberIDRequired, and the client joins again. A client that gives up in
+	// between then leaves no member for the others to wait for.
 	NewID     string
 	AsksTwice bool
-	// SkipsAssignment says that a leader which comes back is told that there is nothing to assign.
+	// SkipsAssignment is true if the client supports Joined.SkipAssignment, with which a returning
+	// static group leader skips the assignment.
 	SkipsAssignment                bool
 	ClientID, Host                 string
 	SessionMillis, RebalanceMillis int64
@@ -26,33 +29,36 @@ type Join struct {
 	Reply                          func(Joined, error)
 }
 
-// Joined is the generation that a member belongs to. With ErrMemberIDRequired only Member is set.
+// Joined is the response to Join. With ErrMemberIDRequired, only Member is set.
 type Joined struct {
 	Generation             int32
 	ProtocolType, Protocol string
 	Leader, Member         string
-	// Members are for the leader, who assigns: they have only what the protocol needs.
+	// Members is set only for the group leader, and holds only what it needs to compute the
+	// assignment.
 	Members        []*coordinatorv1.Member
 	SkipAssignment bool
 }
 
-// Sync asks what a member is to read. The group's leader brings all assignments with it.
+// Sync is Kafka's SyncGroup request, which fetches a member's assignment. The group leader's
+// request carries the assignments of all members.
 type Sync struct {
 	Group                  string
 	Generation             int32
 	Member, Instance       string
-	ProtocolType, Protocol string // "" = it does not say
+	ProtocolType, Protocol string // not checked if empty
 	Assignments            map[string][]byte
 	Reply                  func(Synced, error)
 }
 
-// Synced is what a member is to read.
+// Synced is the response to Sync, with the member's assignment.
 type Synced struct {
 	ProtocolType, Protocol string
 	Assignment             []byte
 }
 
-// Heartbeat says that a member is alive, and asks whether it has to join anew.
+// Heartbeat keeps a classic member's session alive. The reply is ErrRebalancing if the member must
+// rejoin.
 type Heartbeat struct {
 	Group            string
 	Generation       int32
@@ -60,60 +66,66 @@ type Heartbeat struct {
 	Reply            func(error)
 }
 
-// Epochs of a ConsumerHeartbeat that no member has.
+// Special values of ConsumerHeartbeat.Epoch.
 const (
 	EpochJoins = 0
-	// EpochLeaves takes the member out of the group.
+	// EpochLeaves removes the member from the group.
 	EpochLeaves = -1
-	// EpochPauses lets a member with an instance's name leave for a while: who comes with that name takes its place.
+	// EpochPauses is a static member's temporary leave. A member that joins with the same
+	// group.instance.id takes its place.
 	EpochPauses = -2
 )
 
-// ConsumerHeartbeat is all that a member says to a group to which the coordinator assigns (KIP-848): that it joins, is alive, has let
-// go of partitions, or leaves.
+// ConsumerHeartbeat is Kafka's ConsumerGroupHeartbeat request (KIP-848). A member uses it to join,
+// keep its session alive, confirm released partitions and leave.
 type ConsumerHeartbeat struct {
 	Group string
-	// Member is an id that the member has made up for itself; "" = it is NewID from now on.
+	// Member is the client-generated member ID. If it is empty, NewID is used.
 	Member, NewID, Instance string
-	// Epoch is the one that the member was told last, or one of the above. Who joins reads nothing. A member that was told something
-	// else meanwhile, and has not heard it, is told again.
+	// Epoch is the last member epoch that the client received, or EpochJoins, EpochLeaves or
+	// EpochPauses. A joining member owns no partitions. A member with an outdated epoch gets its
+	// assignment again.
 	Epoch                int32
 	ClientID, Host, Rack string
-	// RebalanceMillis is for how long the member may take to let go of partitions; 0 = as before.
+	// RebalanceMillis is how long the member may take to release partitions; 0 means unchanged.
 	RebalanceMillis int64
-	// Topics are names of the topics that it wants; nil = as before.
+	// Topics lists the subscribed topic names; nil means unchanged.
 	Topics []string
-	// Pattern is a regular expression (RE2) for the whole names of further ones; nil = as before, "" = none.
+	// Pattern subscribes to the topics whose whole name matches this RE2 expression; nil means
+	// unchanged and "" means none.
 	Pattern *string
-	// Assignor is "uniform" or "range"; "" = as before. What most members say is done.
+	// Assignor is "uniform" or "range"; "" means unchanged. The group uses the one that most
+	// members request.
 	Assignor string
-	// Owned is what it reads; nil = as before. What it was told to let go of goes to others when it is missing here.
+	// Owned lists the partitions that the member reads; nil means unchanged. A revoked partition is
+	// released once it is missing from this list.
 	Owned []Partition
 	Reply func(Assigned, error)
 }
 
-// Assigned is what a member is told by a coordinator that assigns.
+// Assigned is the response to ConsumerHeartbeat.
 type Assigned struct {
 	Member string
 	Epoch  int32
-	// IntervalMillis is when it should say something again.
+	// IntervalMillis is the time until the member's next heartbeat.
 	IntervalMillis int64
-	// Reads is what it is to read, and nothing else; nil = as before.
+	// Reads is the member's complete assignment; nil means unchanged.
 	Reads []Partition
 }
 
-// Identity names a member. One with an instance's name may go without an id.
+// Identity identifies a member. A static member may be identified by Instance alone.
 type Identity struct{ Member, Instance string }
 
-// Leave takes members out of a group. Each has an error of its own.
+// Leave removes members from a group. The reply has one error per member.
 type Leave struct {
 	Group   string
 	Members []Identity
 	Reply   func([]error, error)
-	errs    []error // until all is stored
+	errs    []error // per-member results, held until the change is stored
 }
 
-// Commit says how far a group has come. Generation -1 comes from who is no member: then there must be none.
+// Commit stores a group's offsets. A non-member sends Generation -1, which is accepted only if the
+// group is empty.
 type Commit struct {
 	Group            string
 	Generation       int32
@@ -122,81 +134,83 @@ type Commit struct {
 	Reply            func(error)
 }
 
-// Fetch asks how far a group has come, in some partitions or, without any, in all.
+// Fetch requests a group's committed offsets for the given partitions, or for all if Partitions is
+// nil.
 type Fetch struct {
 	Group string
-	// Member and Epoch are given by members of groups to which the coordinator assigns; "" = it does not matter who asks.
+	// Member and Epoch identify a member of a server-assigned group. They are not checked if Member
+	// is empty.
 	Member     string
 	Epoch      int32
 	Partitions []Partition
 	Reply      func([]*coordinatorv1.Committed, error)
 }
 
-// Describe asks for the state of a group.
+// Describe requests the state and members of a group.
 type Describe struct {
 	Group string
 	Reply func(Description, error)
 }
 
-// Description is a group, with its members in the order in which they joined.
+// Description is the state of a group. Members are listed in join order.
 type Description struct {
 	Group                  string
 	State                  State
 	ProtocolType, Protocol string
 	Members                []*coordinatorv1.Member
-	// Balanced says that the coordinator assigns: the group has Consumers then, by their ids, and Protocol is the assignor. Epoch is
-	// the latest that any of them was told.
+	// Balanced is true if the group uses server-side assignment (KIP-848). In that case Consumers
+	// lists the members, sorted by ID, Protocol is the assignor, and Epoch is the group epoch.
 	Balanced  bool
 	Epoch     int32
 	Consumers []*coordinatorv1.Consumer
 }
 
-// List asks for all groups, by their ids.
+// List requests the descriptions of all groups, sorted by ID.
 type List struct{ Reply func([]Description, error) }
 
-// Delete removes a group without members, and its offsets.
+// Delete deletes an empty group and its offsets.
 type Delete struct {
 	Group string
 	Reply func(error)
 }
 
-// DeleteOffsets removes what a group has committed for some partitions. Whether its members still read them is for the caller to
-// find out.
+// DeleteOffsets deletes a group's committed offsets for some partitions. The caller must check
+// whether members still read them.
 type DeleteOffsets struct {
 	Group      string
 	Partitions []Partition
 	Reply      func(error)
 }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Join) Refuse(err error) { r.Reply(Joined{}, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Sync) Refuse(err error) { r.Reply(Synced{}, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Heartbeat) Refuse(err error) { r.Reply(err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *ConsumerHeartbeat) Refuse(err error) { r.Reply(Assigned{}, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Leave) Refuse(err error) { r.Reply(nil, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Commit) Refuse(err error) { r.Reply(err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Fetch) Refuse(err error) { r.Reply(nil, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Describe) Refuse(err error) { r.Reply(Description{}, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *List) Refuse(err error) { r.Reply(nil, err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *Delete) Refuse(err error) { r.Reply(err) }
 
-// Refuse is part of Request.
+// Refuse implements Request.
 func (r *DeleteOffsets) Refuse(err error) { r.Reply(err) }

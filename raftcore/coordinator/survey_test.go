@@ -7,21 +7,21 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func TestASurveyHasGroupsWithMembersFirstAndSaysHowManyItLeavesOut(t *testing.T) {
-	r := newRig(t)
+func TestSurveyOrdersAndTruncatesGroups(t *testing.T) {
+	r := newFixture(t)
 	for _, id := range []string{"b", "a", "c"} {
-		r.lead.Serve(&Commit{Group: id, Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 7}, {TopicId: 1, Partition: 1, Offset: 8}},
+		r.leader.Serve(&Commit{Group: id, Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 7}, {TopicId: 1, Partition: 1, Offset: 8}},
 			Reply: func(err error) {
 				if err != nil {
 					t.Error(err)
 				}
 			}})
 	}
-	r.store(nil)
-	r.lead.Serve(&Join{Group: "c", NewID: "m", SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+	r.completeProposals(nil)
+	r.leader.Serve(&Join{Group: "c", NewID: "m", SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(Joined, error) {}})
 	for most, want := range map[int]string{6: "[c 2 a 2 b 2] 0", 5: "[c 2 a 2] 1", 1: "[] 3"} {
-		r.lead.Serve(&Survey{Most: most, Reply: func(s Surveyed, err error) {
+		r.leader.Serve(&Survey{Most: most, Reply: func(s Surveyed, err error) {
 			var all []any
 			for _, g := range s.Groups {
 				all = append(all, g.Group, len(g.Committed))

@@ -7,11 +7,11 @@ import (
 )
 
 func (r *Sync) serve(c *Coordinator) {
-	if b := c.balanced[r.Group]; b != nil {
-		b.visit(r)
+	if b := c.serverAssigned[r.Group]; b != nil {
+		b.enqueue(r)
 		return
 	}
-	g, m, err := c.inGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
 	switch {
 	case err != nil:
 	case r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol:
@@ -19,62 +19,63 @@ func (r *Sync) serve(c *Coordinator) {
 	case g.state == Preparing:
 		err = ErrRebalancing
 	case g.state == Stable:
-		g.heard(m)
-		r.Reply(g.synced(m), nil)
+		g.renewSession(m)
+		r.Reply(g.syncResponse(m), nil)
 		return
 	}
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
-	m.answerSync(Synced{}, ErrRebalancing) // it has asked before, and is not there any more to hear it
-	m.syncing, m.owes = r.Reply, false
-	if m.GetId() == g.leader && !g.storing {
-		g.assign(r.Assignments)
+	m.answerSync(Synced{}, ErrRebalancing) // a retry supersedes the member's earlier Sync
+	m.pendingSync, m.mustSync = r.Reply, false
+	if m.GetId() == g.leader && !g.storingAssignment {
+		g.storeAssignment(r.Assignments)
 	}
 }
 
-func (g *group) synced(m *member) Synced {
+func (g *classicGroup) syncResponse(m *classicMember) Synced {
 	return Synced{g.protocolType, g.protocol, m.GetAssignment()}
 }
 
-// assign stores who is to read what, before anybody hears of it: another leader of this group has to know it as well.
-func (g *group) assign(all map[string][]byte) {
+// storeAssignment stores the group leader's assignment before any member receives it, so that it
+// survives a change of Raft leader.
+func (g *classicGroup) storeAssignment(all map[string][]byte) {
 	next := g.record()
 	for i, m := range g.members {
 		next.Members[i] = proto.CloneOf(m.Member)
 		next.Members[i].Assignment = all[m.GetId()]
 	}
 	if proto.Size(next) > g.c.limits.GenerationBytes {
-		g.endSyncs(ErrFull)
+		g.failSyncs(ErrFull)
 		return
 	}
-	g.storing = true
-	round := g.round
-	g.c.put(generationCommand(next), func(err error) {
-		g.storing = false
+	g.storingAssignment = true
+	seq := g.stateSeq
+	g.c.replicate(generationCommand(next), func(err error) {
+		g.storingAssignment = false
 		switch {
-		case g.round != round: // they have been told to join anew
+		case g.stateSeq != seq: // a newer rebalance has already failed the pending Syncs
 		case err != nil:
-			g.endSyncs(ErrNotStored)
+			g.failSyncs(ErrNotStored)
 			g.rebalance()
 		default:
-			g.settle(next.GetMembers())
+			g.completeSync(next.GetMembers())
 		}
 	})
 }
 
-// settle answers all who wait for the leader.
-func (g *group) settle(members []*coordinatorv1.Member) {
-	g.step(Stable)
+// completeSync makes the group stable and answers all pending Sync requests.
+func (g *classicGroup) completeSync(members []*coordinatorv1.Member) {
+	g.transitionTo(Stable)
 	for i, m := range g.members {
 		m.Member = members[i]
-		g.heard(m)
-		m.answerSync(g.synced(m), nil)
+		g.renewSession(m)
+		m.answerSync(g.syncResponse(m), nil)
 	}
 }
 
-func (g *group) endSyncs(err error) {
+func (g *classicGroup) failSyncs(err error) {
 	for _, m := range g.members {
 		m.answerSync(Synced{}, err)
 	}

@@ -7,41 +7,43 @@ import (
 	"slices"
 )
 
-// Topics is what there is to read, at one moment: it never changes, and is equal to itself only.
+// Topics is an immutable snapshot of the cluster's topics. The coordinator detects changes with ==,
+// so different snapshots must compare unequal.
 type Topics interface {
 	ByName(name string) (Topic, bool)
 	ByID(id uint64) (Topic, bool)
 	All() iter.Seq[Topic]
 }
 
-// Topic is a topic that there is.
+// Topic describes an existing topic.
 type Topic struct {
 	ID         uint64
 	Name       string
 	Partitions int
 }
 
-// noTopics is for a coordinator that nobody tells of any.
+// noTopics is the empty Topics, used if Lead is given none.
 type noTopics struct{}
 
 func (noTopics) ByName(string) (Topic, bool) { return Topic{}, false }
 func (noTopics) ByID(uint64) (Topic, bool)   { return Topic{}, false }
 func (noTopics) All() iter.Seq[Topic]        { return func(func(Topic) bool) {} }
 
-// A pattern is matched against the names of all topics in the replica's turn, so its length is bounded, and what it unfolds to:
-// "((a{100}){100})" is a program of 10,000 steps.
+// A subscription pattern is matched against all topic names inside the replica's actor loop, so
+// both its length and its compiled size are limited. For example, "((a{100}){100})" compiles to
+// 10,000 instructions.
 const (
 	patternBytesMax = 8192
 	patternStepsMax = 8192
 )
 
-// compile reads a regular expression, as RE2 has them, that is for whole names.
-func compile(pattern string) (*regexp.Regexp, error) {
+// compilePattern compiles an RE2 subscription pattern so that it matches whole topic names.
+func compilePattern(pattern string) (*regexp.Regexp, error) {
 	if len(pattern) > patternBytesMax {
 		return nil, ErrPattern
 	}
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
-	if err != nil || steps(parsed) > patternStepsMax {
+	if err != nil || estimateSteps(parsed) > patternStepsMax {
 		return nil, ErrPattern
 	}
 	re, err := regexp.Compile(`\A(?:` + pattern + `)\z`)
@@ -51,11 +53,12 @@ func compile(pattern string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-// steps is about how long the program of a regular expression is, or more than there may be.
-func steps(re *syntax.Regexp) int {
+// estimateSteps estimates the number of instructions in the compiled expression. The result is
+// capped at patternStepsMax+1.
+func estimateSteps(re *syntax.Regexp) int {
 	n := 1 + len(re.Rune)/2
 	for _, sub := range re.Sub {
-		n += steps(sub)
+		n += estimateSteps(sub)
 	}
 	if re.Op == syntax.OpRepeat {
 		n *= max(1, re.Min, re.Max)
@@ -63,9 +66,10 @@ func steps(re *syntax.Regexp) int {
 	return min(n, patternStepsMax+1)
 }
 
-// matches has the topics whose names a pattern is for. One that can't be read is for none: it was checked when it came.
-func matches(pattern string, topics Topics) (all []Topic) {
-	re, err := compile(pattern)
+// matchingTopics returns the topics whose names match pattern. Patterns are validated on arrival,
+// so an invalid one simply matches nothing.
+func matchingTopics(pattern string, topics Topics) (all []Topic) {
+	re, err := compilePattern(pattern)
 	if err != nil {
 		return nil
 	}
@@ -77,13 +81,13 @@ func matches(pattern string, topics Topics) (all []Topic) {
 	return all
 }
 
-// wishes finds the topics that members want, of those that there are.
-type wishes struct {
+// subscriptionResolver resolves members' subscriptions to existing topics.
+type subscriptionResolver struct {
 	topics  Topics
-	matched map[string][]Topic // by pattern: many members have the same
+	matched map[string][]Topic // cached by pattern, because many members use the same one
 }
 
-func (w *wishes) of(names []string, pattern string) (all []Topic) {
+func (w *subscriptionResolver) resolve(names []string, pattern string) (all []Topic) {
 	for _, name := range names {
 		if t, ok := w.topics.ByName(name); ok {
 			all = append(all, t)
@@ -91,7 +95,7 @@ func (w *wishes) of(names []string, pattern string) (all []Topic) {
 	}
 	if pattern != "" {
 		if _, ok := w.matched[pattern]; !ok {
-			w.matched[pattern] = matches(pattern, w.topics)
+			w.matched[pattern] = matchingTopics(pattern, w.topics)
 		}
 		all = append(all, w.matched[pattern]...)
 	}

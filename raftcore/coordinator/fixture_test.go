@@ -9,18 +9,18 @@ import (
 
 var testPrefix = store.MachinePrefix(7, 1)
 
-// rig is a machine over a store, and who leads it.
-type rig struct {
+// fixture is a Machine on an in-memory store, with the Coordinator of the current term.
+type fixture struct {
 	t       testing.TB
 	kv      *store.MemKV
 	machine *Machine
-	lead    *Coordinator
+	leader  *Coordinator
 	now     int64
 	term    uint64
 	index   raftcore.Index
 	limits  Limits
 
-	held     bool // proposals wait for store
+	held     bool // if set, scripts leave proposals pending until their "store" command
 	proposed []proposal
 	topics   func() Topics
 }
@@ -30,8 +30,8 @@ type proposal struct {
 	then    func(error)
 }
 
-func newRig(t testing.TB) *rig {
-	r := &rig{t: t, kv: store.NewMem(), now: 1_000_000, index: 1}
+func newFixture(t testing.TB) *fixture {
+	r := &fixture{t: t, kv: store.NewMem(), now: 1_000_000, index: 1}
 	var b store.Batch
 	PutBirth(&b, testPrefix)
 	r.commit(&b)
@@ -40,14 +40,14 @@ func newRig(t testing.TB) *rig {
 	return r
 }
 
-func (r *rig) commit(b *store.Batch) {
+func (r *fixture) commit(b *store.Batch) {
 	r.t.Helper()
 	if err := r.kv.Commit(b, true); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) open() (*Machine, error) {
+func (r *fixture) open() (*Machine, error) {
 	r.t.Helper()
 	v, err := r.kv.View()
 	if err != nil {
@@ -64,7 +64,7 @@ func (r *rig) open() (*Machine, error) {
 	return Open(v, testPrefix)
 }
 
-func (r *rig) reopen() {
+func (r *fixture) reopen() {
 	r.t.Helper()
 	m, err := r.open()
 	if err != nil {
@@ -73,16 +73,17 @@ func (r *rig) reopen() {
 	r.machine = m
 }
 
-// elect begins a term: what was proposed in the one before is lost.
-func (r *rig) elect() {
+// elect starts a new term and discards the pending proposals of the previous one.
+func (r *fixture) elect() {
 	r.proposed = nil
 	r.term++
-	r.lead = Lead(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) { r.proposed = append(r.proposed, proposal{command, then}) })
+	r.leader = Lead(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) { r.proposed = append(r.proposed, proposal{command, then}) })
 }
 
-// store ends what was proposed, and all that follows from that. Who proposed something that the machine refuses hears so, as of a
-// replica.
-func (r *rig) store(err error) {
+// completeProposals completes all pending proposals, including those that they trigger. It applies
+// them if err is nil and fails them with err otherwise. As on a real replica, a command that the
+// machine rejects fails with ErrNotStored.
+func (r *fixture) completeProposals(err error) {
 	r.t.Helper()
 	for len(r.proposed) > 0 {
 		p := r.proposed[0]
@@ -95,7 +96,7 @@ func (r *rig) store(err error) {
 	}
 }
 
-func (r *rig) apply(commands ...[]byte) []raftcore.Outcome {
+func (r *fixture) apply(commands ...[]byte) []raftcore.Outcome {
 	r.t.Helper()
 	r.index++
 	r.now++

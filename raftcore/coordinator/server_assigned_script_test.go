@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 )
 
-// testTopics are the topics of a test.
+// testTopics implements Topics with a fixed list.
 type testTopics struct{ all []Topic }
 
 func (t *testTopics) ByName(name string) (Topic, bool) {
@@ -32,8 +32,8 @@ func (t *testTopics) find(which func(Topic) bool) (Topic, bool) {
 	return Topic{}, false
 }
 
-// setTopics makes others of the topics, of which each keeps its id.
-func (c *conversation) setTopics(d *datadriven.TestData) {
+// setTopics replaces the list of topics. A name that was used before keeps its topic ID.
+func (c *scriptRunner) setTopics(d *datadriven.TestData) {
 	next := &testTopics{}
 	for _, a := range d.CmdArgs {
 		t := Topic{Name: a.Key}
@@ -44,22 +44,22 @@ func (c *conversation) setTopics(d *datadriven.TestData) {
 		t.ID = c.topicIDs[a.Key]
 		next.all = append(next.all, t)
 	}
-	c.rig.topics = func() Topics { return next }
-	c.lead.topics = c.rig.topics
+	c.fixture.topics = func() Topics { return next }
+	c.leader.topics = c.fixture.topics
 }
 
-// consume has a client speak to a group to which the coordinator assigns.
-func (c *conversation) consume(t *testing.T, who string, d *datadriven.TestData) {
+// consumerHeartbeat sends a KIP-848 heartbeat for the named client.
+func (c *scriptRunner) consumerHeartbeat(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	r := &ConsumerHeartbeat{Group: "g", Member: cmp.Or(x.id, who), Instance: x.instance, Epoch: max(0, x.generation), Topics: strings.Split(scanned(t, d, "topics"), "+")}
+	r := &ConsumerHeartbeat{Group: "g", Member: cmp.Or(x.id, who), Instance: x.instance, Epoch: max(0, x.generation), Topics: strings.Split(stringArg(t, d, "topics"), "+")}
 	if !d.HasArg("topics") {
 		r.Topics = nil
 	}
 	if d.HasArg("pattern") {
-		pattern := scanned(t, d, "pattern")
+		pattern := stringArg(t, d, "pattern")
 		r.Pattern = &pattern
 	}
-	r.Assignor, r.Instance = scanned(t, d, "assignor"), cmp.Or(scanned(t, d, "instance"), x.instance)
+	r.Assignor, r.Instance = stringArg(t, d, "assignor"), cmp.Or(stringArg(t, d, "instance"), x.instance)
 	d.MaybeScanArgs(t, "rebalance", &r.RebalanceMillis)
 	if d.HasArg("epoch") {
 		epoch := 0
@@ -67,59 +67,61 @@ func (c *conversation) consume(t *testing.T, who string, d *datadriven.TestData)
 		r.Epoch = int32(epoch)
 	}
 	if d.HasArg("owns") {
-		r.Owned = append([]Partition{}, x.reads...)
+		r.Owned = append([]Partition{}, x.assigned...)
 	}
-	for word, epoch := range map[string]int32{"joins": EpochJoins, "leaves": EpochLeaves, "pauses": EpochPauses} { // one of them: the order does not matter
+	// At most one is set, so order does not matter.
+	for word, epoch := range map[string]int32{"joins": EpochJoins, "leaves": EpochLeaves, "pauses": EpochPauses} {
 		if d.HasArg(word) {
 			r.Epoch = epoch
 		}
 	}
 	r.Reply = func(a Assigned, err error) {
 		if err != nil {
-			c.say("%s: %v", who, err)
+			c.printf("%s: %v", who, err)
 			return
 		}
 		x := c.clients[who]
 		x.id, x.instance, x.generation = a.Member, r.Instance, a.Epoch
 		if a.Reads == nil {
-			c.say("%s: epoch %d, again in %d ms", who, a.Epoch, a.IntervalMillis)
+			c.printf("%s: epoch %d, again in %d ms", who, a.Epoch, a.IntervalMillis)
 			return
 		}
-		x.reads = a.Reads
-		c.say("%s: epoch %d, again in %d ms, reads%s", who, a.Epoch, a.IntervalMillis, c.named(a.Reads))
+		x.assigned = a.Reads
+		c.printf("%s: epoch %d, again in %d ms, reads%s", who, a.Epoch, a.IntervalMillis, c.formatPartitions(a.Reads))
 	}
-	c.lead.Serve(r)
+	c.leader.Serve(r)
 }
 
-func scanned(t *testing.T, d *datadriven.TestData, key string) (value string) {
+func stringArg(t *testing.T, d *datadriven.TestData, key string) (value string) {
 	d.MaybeScanArgs(t, key, &value)
 	return value
 }
 
-func (c *conversation) named(some []Partition) (all string) {
+func (c *scriptRunner) formatPartitions(some []Partition) (all string) {
 	for _, p := range some {
 		all += fmt.Sprintf(" %d/%d", p.Topic, p.Number)
 	}
 	return cmp.Or(all, " nothing")
 }
 
-// subscription is what a member of the classic protocol says of itself.
-func (c *conversation) subscription(x *client, keeps bool) []byte {
-	s := consumerprotocol.Subscription{Topics: []string{x.wants}}
-	for _, p := range x.reads {
-		if t, ok := c.rig.topics().ByID(p.Topic); ok && keeps {
+// subscription encodes the subscription of a classic protocol member.
+func (c *scriptRunner) subscription(x *client, keeps bool) []byte {
+	s := consumerprotocol.Subscription{Topics: []string{x.topic}}
+	for _, p := range x.assigned {
+		if t, ok := c.fixture.topics().ByID(p.Topic); ok && keeps {
 			s.Owned = append(s.Owned, consumerprotocol.Partitions{Topic: t.Name, Partitions: []uint32{p.Number}})
 		}
 	}
 	return consumerprotocol.AppendSubscription(nil, s)
 }
 
-// assignment is what a leader writes for a member: "0.2" are partitions of the topic that it wants.
-func (c *conversation) assignment(x *client, what string) []byte {
-	if x.wants == "" {
+// assignment encodes the assignment that the group leader sends for a member. For example, "0.2"
+// means partitions 0 and 2 of the member's topic.
+func (c *scriptRunner) assignment(x *client, what string) []byte {
+	if x.topic == "" {
 		return []byte(what)
 	}
-	p := consumerprotocol.Partitions{Topic: x.wants}
+	p := consumerprotocol.Partitions{Topic: x.topic}
 	for _, n := range strings.Split(what, ".") {
 		number, err := strconv.ParseUint(n, 10, 32)
 		if err != nil {

@@ -1,0 +1,172 @@
+package coordinator
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// classicMember is a member of a classicGroup. The embedded Member is shared with the stored
+// generation, so it is replaced, never modified.
+type classicMember struct {
+	*coordinatorv1.Member
+
+	pendingJoin     func(Joined, error) // set while its Join waits for the other members
+	pendingSync     func(Synced, error) // set while its Sync waits for the group leader
+	mustSync        bool                // joined this generation and has not sent Sync yet
+	sessionDeadline int64
+	removed         bool
+}
+
+func (m *classicMember) answerJoin(j Joined, err error) {
+	if reply := m.pendingJoin; reply != nil {
+		m.pendingJoin = nil
+		reply(j, err)
+	}
+}
+
+func (m *classicMember) answerSync(s Synced, err error) {
+	if reply := m.pendingSync; reply != nil {
+		m.pendingSync = nil
+		reply(s, err)
+	}
+}
+
+func (m *classicMember) failPending(err error) {
+	m.answerJoin(Joined{}, err)
+	m.answerSync(Synced{}, err)
+}
+
+// hasSameProtocols reports whether m joined with exactly these protocols and metadata.
+func (m *classicMember) hasSameProtocols(protocols []*coordinatorv1.Protocol) bool {
+	return slices.EqualFunc(m.GetProtocols(), protocols, func(a, b *coordinatorv1.Protocol) bool {
+		return a.GetName() == b.GetName() && bytes.Equal(a.GetMetadata(), b.GetMetadata())
+	})
+}
+
+func (m *classicMember) supports(protocol string) bool {
+	return slices.ContainsFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return p.GetName() == protocol })
+}
+
+func (g *classicGroup) memberByID(id string) *classicMember {
+	i := slices.IndexFunc(g.members, func(m *classicMember) bool { return m.GetId() == id })
+	if i < 0 {
+		return nil
+	}
+	return g.members[i]
+}
+
+func (g *classicGroup) memberByInstance(name string) *classicMember {
+	i := slices.IndexFunc(g.members, func(m *classicMember) bool { return name != "" && m.GetInstance() == name })
+	if i < 0 {
+		return nil
+	}
+	return g.members[i]
+}
+
+// findMember returns the member that sent a request. It fences the request if its group.instance.id
+// belongs to another member.
+func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
+	if instance != "" {
+		m := g.memberByInstance(instance)
+		switch {
+		case m == nil:
+			return nil, ErrUnknownMember
+		case m.GetId() != id:
+			return nil, ErrFencedInstance
+		}
+		return m, nil
+	}
+	if m := g.memberByID(id); m != nil {
+		return m, nil
+	}
+	return nil, ErrUnknownMember
+}
+
+// memberInGeneration returns the classic group and member that sent a request, after checking the
+// request's generation.
+func (c *Coordinator) memberInGeneration(group string, generation int32, id, instance string) (*classicGroup, *classicMember, error) {
+	g := c.classicGroups[group]
+	if g == nil {
+		return nil, nil, ErrUnknownMember
+	}
+	m, err := g.findMember(id, instance)
+	if err == nil && generation != cmp.Or(m.GetGeneration(), g.generation) {
+		err = ErrOldGeneration
+	}
+	return g, m, err
+}
+
+// renewSession restarts m's session timeout.
+func (g *classicGroup) renewSession(m *classicMember) { m.sessionDeadline = g.c.now + m.GetSessionMs() }
+
+// watchSession removes m when its session expires. A member that is waiting for a Join or Sync
+// response does not expire.
+func (g *classicGroup) watchSession(m *classicMember) {
+	g.c.after(m.sessionDeadline-g.c.now, func() {
+		if m.removed {
+			return
+		}
+		if m.pendingJoin != nil || m.pendingSync != nil {
+			g.renewSession(m)
+		}
+		if m.sessionDeadline > g.c.now {
+			g.watchSession(m)
+			return
+		}
+		g.remove(m)
+		g.rebalance()
+	})
+}
+
+func (r *Heartbeat) serve(c *Coordinator) {
+	if b := c.serverAssigned[r.Group]; b != nil {
+		b.enqueue(r)
+		return
+	}
+	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	if err == nil {
+		if g.renewSession(m); g.state == Preparing {
+			err = ErrRebalancing
+		}
+	}
+	r.Reply(err)
+}
+
+func (r *Leave) serve(c *Coordinator) {
+	if b := c.serverAssigned[r.Group]; b != nil {
+		b.enqueue(r)
+		return
+	}
+	g := c.classicGroups[r.Group]
+	if g == nil {
+		r.Reply(nil, ErrUnknownMember)
+		return
+	}
+	errs := make([]error, len(r.Members))
+	for i, identity := range r.Members {
+		errs[i] = g.leave(identity)
+	}
+	r.Reply(errs, nil)
+}
+
+func (g *classicGroup) leave(identity Identity) error {
+	if g.pendingMembers[identity.Member] {
+		delete(g.pendingMembers, identity.Member)
+		g.maybeCompleteJoin()
+		g.unloadIfEmpty()
+		return nil
+	}
+	m := g.memberByInstance(identity.Instance)
+	if m == nil || identity.Member != "" {
+		var err error
+		if m, err = g.findMember(identity.Member, identity.Instance); err != nil {
+			return err
+		}
+	}
+	g.remove(m)
+	g.rebalance()
+	return nil
+}

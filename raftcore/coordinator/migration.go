@@ -1,0 +1,262 @@
+package coordinator
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// While a group migrates between the classic and the KIP-848 protocol, it has members of both and
+// the coordinator assigns the partitions. Classic members receive their assignment as if a group
+// leader had computed it. Their member epoch serves as the generation, and a heartbeat asks them to
+// rejoin when they must release or can acquire a partition.
+
+// convertToServerAssigned converts a classic group to server-side assignment. The members keep
+// their current partitions.
+func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedGroup, error) {
+	b := &serverAssignedGroup{c: c, id: g.id}
+	b.restore(nil)
+	b.epoch = max(b.epoch, g.generation)
+	var all []*consumer
+	for _, m := range g.members {
+		subscription, err := subscriptionOf(m.GetProtocols())
+		reads, readable := c.parseAssignment(m.Member)
+		if err != nil || !readable || g.protocolType != consumerType {
+			return nil, ErrOtherProtocol
+		}
+		next := newConsumer(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
+			Topics: subscription.Topics, Classic: &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()}})
+		next.epoch, next.assigned, next.target = cmp.Or(m.GetGeneration(), g.generation), reads, reads
+		next.assignedIn.set(reads, next.epoch)
+		all = append(all, next)
+	}
+	held := map[Partition]bool{}
+	for _, m := range all {
+		for _, p := range m.assigned {
+			if held[p] { // the group leader assigned this partition to several members
+				return nil, ErrOtherProtocol
+			}
+			held[p] = true
+		}
+	}
+	g.transitionTo(Dead)
+	for _, m := range slices.Clone(g.members) {
+		m.failPending(ErrRebalancing)
+		m.removed = true
+	}
+	c.members -= len(g.members)
+	delete(c.classicGroups, g.id)
+	c.serverAssigned[g.id] = b
+	for _, m := range all {
+		b.add(m)
+		b.changed[m.GetId()] = true
+	}
+	return b, nil
+}
+
+// embeddedBytesMax limits the size of the classic subscriptions and assignments that the
+// coordinator parses, because they decode to many times their size.
+const embeddedBytesMax = 256 << 10
+
+// subscriptionOf parses a classic member's subscription. It is the same in all of the member's
+// protocols, so the first one is used.
+func subscriptionOf(protocols []*coordinatorv1.Protocol) (consumerprotocol.Subscription, error) {
+	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > embeddedBytesMax {
+		return consumerprotocol.Subscription{}, ErrProtocol
+	}
+	return consumerprotocol.ParseSubscription(protocols[0].GetMetadata())
+}
+
+func (c *Coordinator) parseAssignment(m *coordinatorv1.Member) (partitionSet, bool) {
+	if len(m.GetAssignment()) > embeddedBytesMax {
+		return nil, false
+	}
+	all, err := consumerprotocol.ParseAssignment(m.GetAssignment())
+	return c.resolvePartitions(all), err == nil
+}
+
+// resolvePartitions converts partitions given by topic name to partitions by topic ID. It skips
+// unknown topics.
+func (c *Coordinator) resolvePartitions(all []consumerprotocol.Partitions) partitionSet {
+	var found []Partition
+	for _, of := range all {
+		if t, ok := c.topics().ByName(of.Topic); ok {
+			for _, p := range of.Partitions {
+				found = append(found, Partition{t.ID, p})
+			}
+		}
+	}
+	return newPartitionSet(found)
+}
+
+// encodeAssignment encodes partitions as a classic protocol assignment, with topic names.
+func (c *Coordinator) encodeAssignment(reads partitionSet) []byte {
+	var all []consumerprotocol.Partitions
+	for _, of := range reads.toProto() {
+		if t, ok := c.topics().ByID(of.GetTopicId()); ok {
+			all = append(all, consumerprotocol.Partitions{Topic: t.Name, Partitions: of.GetPartitions()})
+		}
+	}
+	return consumerprotocol.AppendAssignment(nil, all)
+}
+
+// maybeConvertToClassic converts g back to a classic group if all its members use the classic
+// protocol.
+func (g *serverAssignedGroup) maybeConvertToClassic() {
+	for _, m := range g.members { // checks all members, so order does not matter
+		if m.GetClassic() == nil {
+			return
+		}
+	}
+	next := &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerType, Provisional: true}
+	ids := slices.Sorted(maps.Keys(g.members))
+	for _, id := range ids {
+		m := g.members[id]
+		next.Members = append(next.Members, &coordinatorv1.Member{
+			Id: id, Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), SessionMs: m.GetClassic().GetSessionMs(), RebalanceMs: m.GetRebalanceMs(),
+			Protocols: m.GetClassic().GetProtocols(), Assignment: g.c.encodeAssignment(m.held()), Generation: m.epoch,
+		})
+	}
+	next.Leader = ids[0]
+	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.c.machine.revision(g.id), Gone: ids}, func(err error) {
+		if err == nil && g.isActive() { // on failure, the next request retries
+			g.discardMembers()
+			g.reopenAsClassic()
+		}
+	})
+}
+
+// reopenAsClassic replaces g with the stored classic group and serves the queued requests again.
+func (g *serverAssignedGroup) reopenAsClassic() {
+	waiting := g.queue
+	g.queue = nil
+	delete(g.c.serverAssigned, g.id)
+	g.c.openClassic(g.id)
+	for _, r := range waiting {
+		if r, ok := r.(Request); ok {
+			g.c.Serve(r)
+		}
+	}
+}
+
+func (r *Join) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+	subscription, err := subscriptionOf(r.Protocols)
+	if err != nil || r.ProtocolType != consumerType || !g.hasCommonProtocol(r) {
+		return nil, ErrProtocol
+	}
+	id := cmp.Or(r.Member, r.NewID)
+	before, m := g.memberByInstance(r.Instance), g.members[id]
+	if before != nil && before != m && r.Member != "" {
+		return nil, ErrFencedInstance
+	}
+	isNew := m == nil
+	if isNew {
+		if err := g.checkAdmission(id); err != nil {
+			return nil, err
+		}
+		m = newConsumer(&coordinatorv1.Consumer{Id: id})
+	}
+	next := proto.CloneOf(m.Consumer)
+	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.Instance, r.ClientID, r.Host, r.toMember("", nil).GetRebalanceMs()
+	next.Topics, next.Classic = subscription.Topics, &coordinatorv1.Classic{SessionMs: r.SessionMillis, Protocols: r.Protocols}
+	if err := g.setMetadata(m, next); err != nil {
+		return nil, err
+	}
+	if isNew {
+		if before != nil { // a static member has restarted
+			m.assigned, m.target = before.held(), before.target
+			g.remove(before)
+		}
+		g.add(m)
+		g.targetsStale = true
+	}
+	g.renewSession(m)
+	return m, nil
+}
+
+// hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
+// classic members. They need one if the group returns to the classic protocol.
+func (g *serverAssignedGroup) hasCommonProtocol(r *Join) bool {
+	return slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool {
+		for id, m := range g.members { // checks all members, so order does not matter
+			same := func(o *coordinatorv1.Protocol) bool { return o.GetName() == p.GetName() }
+			if m.GetClassic() != nil && id != r.Member && !slices.ContainsFunc(m.GetClassic().GetProtocols(), same) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// prepareReply treats every partition that the join does not list as owned as released, because a
+// classic member stops reading those before it joins.
+func (r *Join) prepareReply(g *serverAssignedGroup, m *consumer) func() {
+	subscription, _ := subscriptionOf(r.Protocols) // validated in updateMembers
+	g.reconcile(m, m.held().without(g.c.resolvePartitions(subscription.Owned)))
+	j := Joined{Generation: m.epoch, ProtocolType: consumerType, Protocol: r.Protocols[0].GetName(), Member: m.GetId()}
+	return func() { r.Reply(j, nil) }
+}
+
+// memberInGeneration returns the classic member that sent a request, after checking its generation.
+func (g *serverAssignedGroup) memberInGeneration(generation int32, id, instance string) (*consumer, error) {
+	m, err := g.findMember(id, instance)
+	switch {
+	case err != nil:
+		return nil, err
+	case m.GetClassic() == nil:
+		return nil, ErrUnknownMember
+	case generation != m.epoch:
+		return nil, ErrOldGeneration
+	}
+	g.renewSession(m)
+	return m, nil
+}
+
+func (r *Sync) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
+}
+
+func (r *Sync) prepareReply(g *serverAssignedGroup, m *consumer) func() {
+	s := Synced{consumerType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.c.encodeAssignment(m.assigned)}
+	return func() { r.Reply(s, nil) }
+}
+
+func (r *Heartbeat) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
+}
+
+func (r *Heartbeat) prepareReply(g *serverAssignedGroup, m *consumer) func() {
+	free := func(p Partition) bool { return g.holders[p] == nil }
+	mustRelease := len(m.held().without(m.target)) > 0 // it holds partitions outside its target
+	if mustRelease && m.releaseDeadline == 0 {
+		g.expectRelease(m)
+	}
+	var err error
+	if mustRelease || len(m.revoked) > 0 || len(m.target.filter(free)) > 0 {
+		err = ErrRebalancing
+	}
+	return func() { r.Reply(err) }
+}
+
+func (r *Leave) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+	r.errs = make([]error, len(r.Members))
+	for i, identity := range r.Members {
+		m := g.memberByInstance(identity.Instance)
+		if m == nil || identity.Member != "" {
+			m, r.errs[i] = g.findMember(identity.Member, identity.Instance)
+		}
+		if r.errs[i] == nil {
+			g.remove(m)
+		}
+	}
+	return nil, nil
+}
+
+func (r *Leave) prepareReply(*serverAssignedGroup, *consumer) func() {
+	return func() { r.Reply(r.errs, nil) }
+}

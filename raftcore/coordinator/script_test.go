@@ -1,0 +1,276 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// TestScripts runs the scripts in testdata, in which clients send requests to the coordinator of
+// group "g". Clients remember the member ID and generation that they received, and "id=" or
+// "generation=" overrides them. The commands are:
+//
+//	join CLIENT [wants=TOPIC] [keeps] [asks] [instance=NAME] [protocols=(range,sticky)]
+//	            [says=TEXT] [session=MS] [rebalance=MS] [anew]
+//	    "wants" sends a consumer subscription, and "keeps" lists the current partitions as owned
+//	sync CLIENT [assigns=(CLIENT:WHAT+...)] | beat CLIENT | leave CLIENT [instance=NAME]
+//	commit CLIENT TOPIC/PARTITION=OFFSET ...
+//	fetch | describe | list | delete | expire days=N [deleted=TOPIC]
+//	topics NAME=PARTITIONS ...
+//	    replaces the list of topics
+//	consumer CLIENT [joins | leaves | pauses] [topics=(NAME+NAME)] [pattern=TEXT]
+//	                [assignor=NAME] [instance=NAME] [rebalance=MS] [owns]
+//	    sends a KIP-848 heartbeat; "owns" reports exactly the last assignment as owned
+//	pass MS              advances the clock
+//	hold | store | lose  holds back later proposals | applies them | fails them
+//	lead                 elects a new leader, which starts from the applied state
+//	restart              reopens the machine from the store
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata/conversations", func(t *testing.T, path string) {
+		c := &scriptRunner{fixture: newFixture(t), clients: map[string]*client{}, topicIDs: map[string]uint64{}}
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			c.output.Reset()
+			c.run(t, d)
+			if c.output.Len() == 0 {
+				return "ok"
+			}
+			return c.output.String()
+		})
+	})
+}
+
+// scriptRunner executes the commands of one script.
+type scriptRunner struct {
+	*fixture
+	clients  map[string]*client
+	topicIDs map[string]uint64
+	ids      int
+	output   strings.Builder
+}
+
+type client struct {
+	id, instance string
+	generation   int32
+	assigned     []Partition // the latest assignment that the client received
+	topic        string      // the topic that a classic member subscribes to, if any
+}
+
+func (c *scriptRunner) printf(format string, args ...any) {
+	fmt.Fprintf(&c.output, format+"\n", args...)
+}
+
+func (c *scriptRunner) run(t *testing.T, d *datadriven.TestData) {
+	who := ""
+	if len(d.CmdArgs) > 0 {
+		who = d.CmdArgs[0].Key
+	}
+	switch d.Cmd {
+	case "topics":
+		c.setTopics(d)
+	case "consumer":
+		c.consumerHeartbeat(t, who, d)
+	case "join":
+		c.join(t, who, d)
+	case "sync":
+		c.sync(t, who, d)
+	case "beat":
+		x := c.client(t, who, d)
+		c.leader.Serve(&Heartbeat{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Reply: c.printResult(who)})
+	case "leave":
+		c.leave(t, who, d)
+	case "commit":
+		c.commit(t, who, d)
+	case "pass":
+		ms, err := strconv.ParseInt(who, 10, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.leader.Pass(ms)
+	case "hold":
+		c.held = true
+	case "store":
+		c.completeProposals(nil)
+	case "lose":
+		c.completeProposals(ErrNotStored)
+	case "lead":
+		c.leader.End(ErrNotStored)
+		c.elect()
+	case "restart":
+		c.leader.End(ErrNotStored)
+		c.reopen()
+		c.elect()
+	default:
+		c.runAdminCommand(t, d)
+	}
+	if !c.held {
+		c.completeProposals(nil)
+	}
+}
+
+func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
+	switch d.Cmd {
+	case "fetch":
+		c.leader.Serve(&Fetch{Group: "g", Reply: func(all []*coordinatorv1.Committed, err error) {
+			for _, o := range all {
+				c.printf("%d/%d=%d epoch %d %q", o.GetTopicId(), o.GetPartition(), o.GetOffset(), o.GetLeaderEpoch(), o.GetMetadata())
+			}
+		}})
+	case "describe":
+		c.leader.Serve(&Describe{Group: "g", Reply: func(g Description, err error) { c.describe(g) }})
+	case "list":
+		c.leader.Serve(&List{Reply: func(all []Description, err error) {
+			for _, g := range all {
+				c.describe(g)
+			}
+		}})
+	case "delete":
+		c.leader.Serve(&Delete{Group: "g", Reply: c.printResult("delete")})
+	case "expire":
+		days, deleted, missed := 0, 0, 0
+		d.MaybeScanArgs(t, "days", &days)
+		d.MaybeScanArgs(t, "deleted", &deleted)
+		d.MaybeScanArgs(t, "missed", &missed)
+		c.leader.Expire(c.now+int64(days)*24*60*60_000, func(topic uint64) bool { return topic == uint64(deleted) },
+			func(uint64) int64 { return int64(missed) * 24 * 60 * 60_000 })
+	default:
+		t.Fatalf("unknown command %s", d.Cmd)
+	}
+}
+
+func (c *scriptRunner) describe(g Description) {
+	c.printf("%s is %s, %s by %q", g.Group, g.State, g.ProtocolType, g.Protocol)
+	for _, m := range g.Consumers {
+		c.printf("  %s instance %q epoch %d reads%s, revoked%s, target%s", m.GetId(), m.GetInstance(), m.GetEpoch(), c.formatPartitions(partitionSetFromProto(m.GetReads())), c.formatPartitions(partitionSetFromProto(m.GetRevoked())), c.formatPartitions(partitionSetFromProto(m.GetTarget())))
+	}
+	for _, m := range g.Members {
+		c.printf("  %s instance %q reads %q", m.GetId(), m.GetInstance(), m.GetAssignment())
+	}
+}
+
+func (c *scriptRunner) printResult(who string) func(error) {
+	return func(err error) {
+		if err != nil {
+			c.printf("%s: %v", who, err)
+		} else {
+			c.printf("%s: yes", who)
+		}
+	}
+}
+
+// client returns the state of the named client, with the overrides in this command applied.
+func (c *scriptRunner) client(t *testing.T, who string, d *datadriven.TestData) client {
+	x := c.clients[who]
+	if x == nil {
+		x = &client{generation: -1}
+		c.clients[who] = x
+	}
+	now := *x
+	d.MaybeScanArgs(t, "id", &now.id)
+	generation := int(now.generation)
+	d.MaybeScanArgs(t, "generation", &generation)
+	now.generation = int32(generation)
+	if d.HasArg("anew") {
+		now.id = ""
+	}
+	return now
+}
+
+func (c *scriptRunner) join(t *testing.T, who string, d *datadriven.TestData) {
+	x := c.client(t, who, d)
+	r := &Join{Group: "g", Member: x.id, AsksTwice: d.HasArg("asks"), SkipsAssignment: d.HasArg("skips"), SessionMillis: 10_000, RebalanceMillis: 60_000, ProtocolType: "consumer"}
+	names, says := "range", ""
+	d.MaybeScanArgs(t, "instance", &r.Instance)
+	d.MaybeScanArgs(t, "session", &r.SessionMillis)
+	d.MaybeScanArgs(t, "rebalance", &r.RebalanceMillis)
+	d.MaybeScanArgs(t, "says", &says)
+	if d.HasArg("protocols") {
+		d.ScanArgs(t, "protocols", &names)
+	}
+	metadata := []byte(says)
+	if d.MaybeScanArgs(t, "wants", &c.clients[who].topic); c.clients[who].topic != "" {
+		metadata = c.subscription(c.clients[who], d.HasArg("keeps"))
+	}
+	for _, name := range strings.Split(names, "+") {
+		r.Protocols = append(r.Protocols, &coordinatorv1.Protocol{Name: name, Metadata: metadata})
+	}
+	c.ids++
+	r.NewID = fmt.Sprintf("%s%d", who, c.ids)
+	r.Reply = func(j Joined, err error) { c.handleJoinResponse(who, r.Instance, j, err) }
+	c.leader.Serve(r)
+}
+
+func (c *scriptRunner) handleJoinResponse(who, instance string, j Joined, err error) {
+	x := c.clients[who]
+	if err != nil {
+		if c.printf("%s: %v", who, err); j.Member != "" {
+			x.id = j.Member
+		}
+		return
+	}
+	x.id, x.instance, x.generation = j.Member, instance, j.Generation
+	var members []string
+	for _, m := range j.Members {
+		members = append(members, m.GetId())
+	}
+	c.printf("%s: is %s in generation %d by %s, led by %s %v%s", who, j.Member, j.Generation, j.Protocol, j.Leader, members, map[bool]string{true: ", as before"}[j.SkipAssignment])
+}
+
+func (c *scriptRunner) sync(t *testing.T, who string, d *datadriven.TestData) {
+	x := c.client(t, who, d)
+	r := &Sync{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Assignments: map[string][]byte{}}
+	assigns := ""
+	d.MaybeScanArgs(t, "assigns", &assigns)
+	for _, one := range strings.Split(assigns, "+") {
+		if other, what, ok := strings.Cut(one, ":"); ok {
+			r.Assignments[c.clients[other].id] = c.assignment(c.clients[other], what)
+		}
+	}
+	r.Reply = func(s Synced, err error) {
+		if err != nil {
+			c.printf("%s: %v", who, err)
+			return
+		}
+		if x := c.clients[who]; x.topic != "" {
+			all, err := consumerprotocol.ParseAssignment(s.Assignment)
+			if err != nil {
+				t.Error(err)
+			}
+			x.assigned = c.leader.resolvePartitions(all)
+			c.printf("%s: reads%s", who, c.formatPartitions(x.assigned))
+			return
+		}
+		c.printf("%s: reads %q", who, s.Assignment)
+	}
+	c.leader.Serve(r)
+}
+
+func (c *scriptRunner) leave(t *testing.T, who string, d *datadriven.TestData) {
+	x := c.client(t, who, d)
+	identity := Identity{x.id, x.instance}
+	if d.HasArg("instance") {
+		identity.Member = ""
+		d.ScanArgs(t, "instance", &identity.Instance)
+	}
+	c.leader.Serve(&Leave{Group: "g", Members: []Identity{identity}, Reply: func(errs []error, err error) {
+		c.printResult(who)(slices.Concat(errs, []error{err})[0])
+	}})
+}
+
+func (c *scriptRunner) commit(t *testing.T, who string, d *datadriven.TestData) {
+	x := c.client(t, who, d)
+	r := &Commit{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Reply: c.printResult(who)}
+	for _, a := range d.CmdArgs[1:] {
+		o := &coordinatorv1.Committed{LeaderEpoch: 7, Metadata: who}
+		if _, err := fmt.Sscanf(a.String(), "%d/%d=%d", &o.TopicId, &o.Partition, &o.Offset); err == nil {
+			r.Offsets = append(r.Offsets, o)
+		}
+	}
+	c.leader.Serve(r)
+}

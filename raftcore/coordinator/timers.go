@@ -1,0 +1,51 @@
+package coordinator
+
+import (
+	"cmp"
+	"container/heap"
+)
+
+// timers runs callbacks on a logical clock, in deadline order. Callbacks with the same deadline run
+// in the order in which they were scheduled.
+type timers struct {
+	now     int64 // milliseconds since this replica became leader, advanced by ticks
+	lastSeq uint64
+	heap    timerHeap
+}
+
+type timer struct {
+	deadline int64
+	seq      uint64
+	fire     func()
+}
+
+// after schedules fire to run in millis milliseconds. Timers cannot be canceled, so fire must check
+// that it is still needed.
+func (a *timers) after(millis int64, fire func()) {
+	a.lastSeq++
+	heap.Push(&a.heap, timer{a.now + millis, a.lastSeq, fire})
+}
+
+// advance moves the clock forward and runs the callbacks that are due.
+func (a *timers) advance(millis int64) {
+	a.now += millis
+	for len(a.heap) > 0 && a.heap[0].deadline <= a.now {
+		heap.Pop(&a.heap).(timer).fire()
+	}
+}
+
+type timerHeap []timer
+
+func (h timerHeap) Len() int { return len(h) }
+func (h timerHeap) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(h[i].deadline, h[j].deadline), cmp.Compare(h[i].seq, h[j].seq)) < 0
+}
+func (h timerHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *timerHeap) Push(x any)   { *h = append(*h, x.(timer)) }
+func (h *timerHeap) Pop() any {
+	old := *h
+	last := old[len(old)-1]
+	old[len(old)-1] = timer{}
+	*h = old[:len(old)-1]
+	return last
+}
