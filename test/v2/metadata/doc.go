@@ -1,9 +1,12 @@
-// Package metadata is the state machine of the metadata group as commit 7d1c418 has it, the last build from before clusters had a version.
+// Package metadata is a frozen copy of the metadata state machine at commit 7d1c418, the last build
+// before cluster versions were introduced.
 //
-// It is never changed: clusters that are upgraded run it beside today's, on the same log, and have to come to the same state
-// until their version rises. The simulator does the same with both (test/sim/builds.go). Where today's build says otherwise,
-// it is today's that is wrong, or that needs a new version (raftcore/version.go).
+// Its behavior must never change. During a rolling upgrade, it runs next to the current code on the
+// same log, and both must reach the same state until the cluster version is raised. The simulator
+// runs both in the same way (test/sim/builds.go). If they disagree, the current code is wrong or
+// needs a new version (raftcore/version.go).
 //
-// It stands on today's proto, raftcore and store, since a program can hold only one copy of proto. When one of those changes
-// so that this does not compile, the change has to keep what it is used for here. No product code imports it.
+// It imports the current proto, raftcore and store packages, because a program can link only one
+// copy of the protobuf types. Changes to those packages must keep whatever this package uses. No
+// product code imports it.
 package metadata

@@ -7,46 +7,52 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Why a command is refused; Outcome.Value of a Refused one wraps exactly one of these.
+// Reasons for refusing a command. The Value of a Refused outcome wraps exactly one of them.
 var (
-	// ErrInvalid: a field is not acceptable whatever the state is. See InvalidError.
+	// ErrInvalid means that a field is invalid regardless of the state. See InvalidError.
 	ErrInvalid = errors.New("metadata: invalid argument")
-	// ErrTopicExists: another request has created a topic with this name.
+	// ErrTopicExists means that another request has created a topic with this name.
 	ErrTopicExists = errors.New("metadata: topic exists")
-	// ErrNotEnoughNodes: fewer nodes than replicas wanted. See NotEnoughNodesError.
+	// ErrNotEnoughNodes means that the replication factor exceeds the number of available nodes.
+	// See NotEnoughNodesError.
 	ErrNotEnoughNodes = errors.New("metadata: not enough nodes")
-	// ErrLimit: the cluster would have more of something than the machine keeps. See LimitError.
+	// ErrLimit means that the command would exceed a cluster-wide limit. See LimitError.
 	ErrLimit = errors.New("metadata: limit reached")
-	// ErrStoreChanged: a node came with another store than it had; a wiped node needs a new id.
+	// ErrStoreChanged means that a node registered with a different store ID than before. A node
+	// whose disk was wiped needs a new node ID.
 	ErrStoreChanged = errors.New("metadata: node has another store")
-	// ErrUnknownNode: no node of that id is a member.
+	// ErrUnknownNode means that no cluster member has this node ID.
 	ErrUnknownNode = errors.New("metadata: unknown node")
-	// ErrNodeRemoved: the node, or its store, was a member and has been removed; it never comes back as it was.
+	// ErrNodeRemoved means that the node ID or store ID belongs to a removed node, which cannot
+	// rejoin.
 	ErrNodeRemoved = errors.New("metadata: node was removed")
-	// ErrNodeDraining: a draining node takes no new replicas.
+	// ErrNodeDraining means that the node is draining and accepts no new replicas.
 	ErrNodeDraining = errors.New("metadata: node is draining")
-	// ErrNodeInUse: the node has replicas or votes in the metadata group. See NodeInUseError.
+	// ErrNodeInUse means that the node hosts replicas or is a voter in the metadata group. See
+	// NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: node is in use")
-	// ErrVotersUnknown: the voters of the metadata group are not recorded yet.
+	// ErrVotersUnknown means that the voters of the metadata group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: voters of the metadata group are not recorded yet")
-	// ErrUnknownGroup: no partition has that group.
+	// ErrUnknownGroup means that no partition has this Raft group ID.
 	ErrUnknownGroup = errors.New("metadata: unknown group")
-	// ErrUnknownTopic: no topic of that id was ever created.
+	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
-	// ErrTargetOpen: the group is on the way to another target. See TargetOpenError.
+	// ErrTargetOpen means that the group is already moving to another target. See TargetOpenError.
 	ErrTargetOpen = errors.New("metadata: group is on the way to another target")
-	// ErrRemovalPending: the node still has to delete an older replica of the group.
+	// ErrRemovalPending means that the node must first delete an older replica of the group.
 	ErrRemovalPending = errors.New("metadata: node still deletes an older replica of the group")
-	// ErrStaleStart: a node came with a smaller start number than is recorded; an old copy of its disk.
+	// ErrStaleStart means that a node registered with a lower start number than recorded, so it
+	// runs from an old copy of its disk.
 	ErrStaleStart = errors.New("metadata: start number went back")
-	// ErrStoreCopied: a node came with a start that does not follow the one recorded; an old copy of its disk, or two.
+	// ErrStoreCopied means that a node's start history does not continue the recorded one, so its
+	// disk was restored from a copy or cloned.
 	ErrStoreCopied = errors.New("metadata: a copy of the node's store")
 )
 
-// ErrCorrupt is returned by Open: what is stored contradicts itself.
+// ErrCorrupt is returned by Open if the stored state is inconsistent.
 var ErrCorrupt = errors.New("metadata: stored state is corrupt")
 
-// InvalidError is an ErrInvalid that names the field, as it is called in the API.
+// InvalidError is an ErrInvalid for one field. Field is the name that the field has in the API.
 type InvalidError struct{ Field, Reason string }
 
 func (e *InvalidError) Error() string {
@@ -56,7 +62,7 @@ func (e *InvalidError) Error() string {
 // Unwrap returns ErrInvalid.
 func (e *InvalidError) Unwrap() error { return ErrInvalid }
 
-// NotEnoughNodesError is an ErrNotEnoughNodes.
+// NotEnoughNodesError is an ErrNotEnoughNodes with the available and required node counts.
 type NotEnoughNodesError struct{ Have, Want int }
 
 func (e *NotEnoughNodesError) Error() string {
@@ -66,11 +72,11 @@ func (e *NotEnoughNodesError) Error() string {
 // Unwrap returns ErrNotEnoughNodes.
 func (e *NotEnoughNodesError) Unwrap() error { return ErrNotEnoughNodes }
 
-// NodeInUseError is an ErrNodeInUse.
+// NodeInUseError is an ErrNodeInUse that explains why the node cannot be removed.
 type NodeInUseError struct {
 	Node     raftcore.NodeID
-	Replicas int  // of partitions
-	Votes    bool // in the metadata group
+	Replicas int  // number of partition replicas on the node
+	Votes    bool // whether the node is a voter in the metadata group
 }
 
 func (e *NodeInUseError) Error() string {
@@ -84,7 +90,7 @@ func (e *NodeInUseError) Error() string {
 // Unwrap returns ErrNodeInUse.
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
-// TargetOpenError is an ErrTargetOpen.
+// TargetOpenError is an ErrTargetOpen with the target of the move in progress.
 type TargetOpenError struct {
 	Group  raftcore.GroupID
 	Target Target
@@ -97,7 +103,7 @@ func (e *TargetOpenError) Error() string {
 // Unwrap returns ErrTargetOpen.
 func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
 
-// LimitError is an ErrLimit.
+// LimitError is an ErrLimit that names the limit and its value.
 type LimitError struct {
 	What string
 	Max  int

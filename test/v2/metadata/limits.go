@@ -5,21 +5,23 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-// Limits. They are checked at apply and part of the state machine: all replicas must have the same.
+// Apply enforces these limits, so they are part of the state machine and must be the same on all
+// replicas.
 const (
-	TopicNameBytesMax = 249 // as Kafka's
+	TopicNameBytesMax = 249 // same as Kafka
 	PartitionsMax     = 1000
 	ReplicasMax       = 7
 	RequestIDBytes    = 16
-	ProducersMax      = 1_000_000 // given out by one command
+	ProducersMax      = 1_000_000 // producer IDs allocated by one command
 	NodesMax          = 1000
-	NodesRemovedMax   = 10_000  // whose stores are remembered; ids are for ever
-	MetadataVotersMax = 5       // of the metadata group
-	GroupsMax         = 100_000 // of all topics that exist
-	NodeFieldBytesMax = 512     // an address, a rack, a store id
+	NodesRemovedMax   = 10_000  // remembered store IDs; removed node IDs never expire
+	MetadataVotersMax = 5       // voters of the metadata group
+	GroupsMax         = 100_000 // partitions of all live topics
+	NodeFieldBytesMax = 512     // size of an address, rack or store ID
 )
 
-// ValidateTopic checks what does not depend on the cluster's state. The error is an *InvalidError.
+// ValidateTopic runs the checks that do not depend on the cluster state. The error is an
+// *InvalidError.
 func ValidateTopic(name string, partitions, replicas uint32) error {
 	if err := validateName(name); err != nil {
 		return err
@@ -59,7 +61,8 @@ func validateConfig(c *metav1.TopicConfig) error {
 	return nil
 }
 
-// ValidateNode reports the first field of a registration that is missing or out of range.
+// ValidateNode returns an error for the first field of a node registration that is missing or out
+// of range.
 func ValidateNode(n *metav1.Node) error {
 	switch {
 	case n.GetNodeId() == 0:
@@ -70,18 +73,19 @@ func ValidateNode(n *metav1.Node) error {
 	return ValidateStore(n)
 }
 
-// ValidateStarts checks the boot ids of a registration.
+// ValidateStarts checks the boot IDs in a node registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
 		return invalid("boot_id", "%d bytes, must be %d", len(n.GetBootId()), lineage.IDBytes)
 	}
-	if !startOf(n, earlier).Valid() {
+	if !startHistoryOf(n, earlier).Valid() {
 		return invalid("earlier_boot_ids", "must be at most %d, of %d bytes each", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
 
-// ValidateStore checks what a node knows of itself before it has an id.
+// ValidateStore checks the fields that a node has before it is assigned an ID: its store ID,
+// addresses and rack.
 func ValidateStore(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
 		return invalid("store_id", "must not be empty")

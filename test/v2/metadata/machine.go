@@ -13,40 +13,42 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// The key spaces under the machine's prefix. Values are a version byte and a message of metav1.
+// Key spaces under the machine's prefix. Each value is a format version byte followed by a metav1
+// message.
 const (
 	allocatorSpace = 0
 	nodeSpace      = 1
 	topicSpace     = 2
-	partitionSpace = 3 // of a partition that is not as it was created; takes the place of the one in its topic
+	partitionSpace = 3 // moved partitions; overrides the copy in the topic record
 	votersSpace    = 4
 	removedSpace   = 5
 	removalSpace   = 6
 
-	version = 1
+	formatVersion = 1
 )
 
-// Machine is the state of the metadata group, with what only Apply needs.
+// Machine is the state machine of the metadata group. It holds the current State and the indexes
+// that only Apply needs.
 //
-// Invariant: topic ids ascend in the order of creation, and the groups of each topic are consecutive and
-// larger than those of all topics before. Made by createTopic, checked by Open.
+// Invariant: topic IDs ascend in creation order, and each topic's group IDs are consecutive and
+// greater than those of all earlier topics. createTopic maintains this and Open checks it.
 type Machine struct {
-	prefix   []byte
-	state    *State
-	hosts    hosts
-	requests map[string]uint64 // request id -> topic id
+	prefix           []byte
+	state            *State
+	loads            nodeLoads
+	topicByRequestID map[string]uint64 // CreateTopic request ID to topic ID
 }
 
-// ProducerRange is the result of AllocateProducers: ids First to First+Count-1.
+// ProducerRange is the result of AllocateProducers: the IDs First to First+Count-1.
 type ProducerRange struct{ First, Count int64 }
 
-// State returns the present state.
+// State returns the current state.
 func (m *Machine) State() *State { return m.state }
 
-// Bounds returns 0, 0: there are no records.
+// Bounds returns 0, 0, because the metadata group stores no topic records.
 func (m *Machine) Bounds() (logStart, highWatermark raftcore.Offset) { return 0, 0 }
 
-// Apply executes the commands of a committed entry in order and adds to b what must be stored.
+// Apply executes the commands of a committed entry in order and adds the resulting writes to b.
 func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	before := m.state.allocators
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
@@ -54,7 +56,7 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 		outcomes[i] = m.execute(payload, b)
 	}
 	if a := m.state.allocators; a != before {
-		set(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node)})
+		storeMessage(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node)})
 	}
 	return outcomes
 }
@@ -62,7 +64,8 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 func (m *Machine) execute(payload []byte, b *store.Batch) raftcore.Outcome {
 	var c metav1.Command
 	if err := proto.Unmarshal(payload, &c); err != nil {
-		return raftcore.Outcome{Verdict: raftcore.Invalid} // not with err: its text differs from run to run
+		// Err is omitted because its text is not deterministic.
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_RegisterNode:
@@ -122,10 +125,10 @@ func (m *Machine) idKey(space byte, ids ...uint64) []byte {
 	return m.key(space, key)
 }
 
-// set stores a message of the state. Marshalling fails only for strings that are not UTF-8, and all of them
-// came out of a command that was unmarshalled, which checks that.
-func set(b *store.Batch, key []byte, msg proto.Message) {
-	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{version}, msg)
+// storeMessage adds a write of msg to b. Marshalling fails only for strings that are not UTF-8, and
+// every string here comes from a command, which Unmarshal has already checked.
+func storeMessage(b *store.Batch, key []byte, msg proto.Message) {
+	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{formatVersion}, msg)
 	if err != nil {
 		panic(fmt.Sprintf("metadata: state cannot be encoded: %v", err))
 	}

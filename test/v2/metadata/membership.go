@@ -8,29 +8,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Member is a replica of a group and its node.
+// Member identifies a replica of a Raft group and the node that hosts it.
 type Member struct {
 	ID   raftcore.ReplicaID
 	Node raftcore.NodeID
 }
 
-// Target is the membership that a group should have. ID is another one whenever that changes.
+// Target is the desired membership of a Raft group. ID changes whenever the membership does.
 type Target struct {
 	ID               uint64
-	Voters, Learners []Member // the first voter of a partition should lead
+	Voters, Learners []Member // a partition's first voter is its preferred leader
 }
 
-// Nodes returns the nodes of the voters, in their order.
+// Nodes returns the node of each voter, in the order of Voters.
 func (t Target) Nodes() []raftcore.NodeID { return nodesOf(t.Voters) }
 
-// Removal orders a node to delete a replica.
+// Removal identifies a replica that a node must delete.
 type Removal struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 }
 
-// ordered is a Removal and the node that it is for.
-type ordered struct {
+// nodeRemoval is a Removal together with the node that must perform it.
+type nodeRemoval struct {
 	node raftcore.NodeID
 	Removal
 }
@@ -39,25 +39,26 @@ func compareRemoval(a, b Removal) int {
 	return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Replica, b.Replica))
 }
 
-// Group is a partition's group.
+// Group describes the Raft group of a partition and the placement of its replicas.
 type Group struct {
 	ID        raftcore.GroupID
-	Topic     *metav1.Topic // nil from GroupOf
-	Partition uint32        // of Topic
-	// Replicas are the initial voters: each of them is born with all of them. The first is asked to campaign
-	// first.
+	Topic     *metav1.Topic // nil if the Group comes from GroupOf
+	Partition uint32        // index into Topic's partitions
+	// Replicas are the initial voters. Each of them is bootstrapped with this full list, and the
+	// first one campaigns first.
 	Replicas []Member
-	// Current are the voters since the last target that was reached, the initial ones before.
+	// Current are the voters of the last target that was reached, or the initial voters if there
+	// was none.
 	Current []Member
-	// Open is the target that the group is on the way to; valid when Moving.
+	// Open is the target that the group is moving to. It is valid only if Moving is true.
 	Open   Target
 	Moving bool
-	// Leaving are replicas of superseded targets, which may be members still.
+	// Leaving are replicas of superseded targets, which may still be Raft members.
 	Leaving []Member
 }
 
-// Node returns where a replica that was not ordered deleted was placed. An initial one that has left is gone
-// from here.
+// Node returns the node that hosts a replica. It does not find replicas that were scheduled for
+// removal, even initial ones.
 func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	for _, set := range [...][]Member{g.Current, g.Open.Voters, g.Leaving} {
 		for _, m := range set {
@@ -69,7 +70,8 @@ func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	return 0, false
 }
 
-// Placed returns every replica that was not ordered deleted, once each: where the group may have members.
+// Placed returns all replicas that may be Raft members, that is, those not scheduled for removal.
+// Each is listed once.
 func (g *Group) Placed() []Member {
 	all := slices.Clone(g.Current)
 	for _, m := range append(slices.Clone(g.Open.Voters), g.Leaving...) {
@@ -80,7 +82,7 @@ func (g *Group) Placed() []Member {
 	return all
 }
 
-// Members returns the initial members as the group's own state keeps them.
+// Members returns the initial members as a map, the form in which the Raft group stores them.
 func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, len(g.Replicas))
 	for _, m := range g.Replicas {
@@ -102,9 +104,9 @@ func GroupOf(p *metav1.Partition) Group {
 	return g
 }
 
-// Target returns the membership that a group should have: of a partition while it is on the way there, of
-// the metadata group always once its voters are recorded. There every node of the cluster is a member, and
-// the replica id is the node id.
+// Target returns the desired membership of a group. A partition has a target only while it is
+// moving. The metadata group always has one once its voters are recorded: every node is a member,
+// and its replica ID is its node ID.
 func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 	if id == raftcore.MetadataGroup {
 		return s.metadataTarget()
@@ -116,7 +118,7 @@ func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 	return Target{ID: p.GetTarget().GetTargetId(), Voters: membersOf(p.GetTarget().GetVoters())}, true
 }
 
-// LatestTarget returns the id of the latest target that a partition has had; 0 = none.
+// LatestTarget returns the ID of a partition's latest target, or 0 if it never had one.
 func (s *State) LatestTarget(g raftcore.GroupID) (uint64, bool) {
 	p := s.partition(g)
 	return p.GetTargetId(), p != nil
@@ -138,43 +140,47 @@ func (s *State) metadataTarget() (Target, bool) {
 	return t, true
 }
 
-// Births calls f for the replicas that targets have placed on a node beyond the initial ones, by group. They
-// are born empty and filled by a snapshot.
+// Births calls f, in group ID order, for each replica that a target has added on node n. Such a
+// replica is created empty and filled by a snapshot. Initial replicas are not included.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
-	for _, id := range s.moved {
+	for _, id := range s.movedGroups {
 		p := s.partition(id)
 		for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetMembers()...) {
-			if raftcore.NodeID(r.GetNodeId()) == n && !contains(p.GetReplicas(), r) {
+			if raftcore.NodeID(r.GetNodeId()) == n && !containsReplica(p.GetReplicas(), r) {
 				f(id, raftcore.ReplicaID(r.GetReplicaId()))
-				break // one replica of a group per node
+				break // a node has only one replica of a group
 			}
 		}
 	}
 }
 
-// Removals returns the replicas that a node has to delete and has not confirmed, by group.
+// Removals returns the replicas that a node must delete and has not yet confirmed as deleted,
+// sorted by group ID.
 func (s *State) Removals(n raftcore.NodeID) []Removal { return s.removals[n] }
 
-// Removes says whether a node has to delete a replica and has not confirmed it.
+// Removes reports whether removal r is pending on node n.
 func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
 	_, ok := slices.BinarySearchFunc(s.removals[n], r, compareRemoval)
 	return ok
 }
 
-// Removed says whether a node was a member and has been removed, and with which store; "" = that is forgotten.
+// Removed reports whether a node was removed from the cluster, and returns its store ID. The store
+// ID is empty if it has expired (see NodesRemovedMax).
 func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
-	i, ok := slices.BinarySearchFunc(s.removed, uint64(n), compareRemoved)
+	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemoved)
 	if ok {
-		return s.removed[i].GetStoreId(), true
+		return s.removedNodes[i].GetStoreId(), true
 	}
-	if i > 0 || len(s.removed) == 0 || !s.removed[0].GetLower() {
+	if i > 0 || len(s.removedNodes) == 0 || !s.removedNodes[0].GetLower() {
 		return "", false
 	}
 	_, member := s.Node(n)
-	return "", !member && !slices.Contains(s.voters.GetNodeIds(), uint64(n)) // a voter need not have registered
+	// A voter may not have registered yet.
+	return "", !member && !slices.Contains(s.voters.GetNodeIds(), uint64(n))
 }
 
-// Vouches says whether a replica of a group may speak for a node (rule 16).
+// Vouches reports whether the metadata places replica r of group g on node n. It is used to
+// validate the sender of Raft messages.
 func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
 	if _, removed := s.Removed(n); removed {
 		return false
@@ -191,33 +197,35 @@ func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.Nod
 	return ok && node == n
 }
 
-// wanted are the replicas where a partition is or should soon be.
-func wanted(p *metav1.Partition) []*metav1.Replica {
+// desiredReplicas returns the voters of the partition's open target, or its current voters if it is
+// not moving.
+func desiredReplicas(p *metav1.Partition) []*metav1.Replica {
 	if p.GetTarget() != nil {
 		return p.GetTarget().GetVoters()
 	}
-	return current(p)
+	return currentReplicas(p)
 }
 
-func current(p *metav1.Partition) []*metav1.Replica {
+func currentReplicas(p *metav1.Partition) []*metav1.Replica {
 	if len(p.GetMembers()) > 0 {
 		return p.GetMembers()
 	}
 	return p.GetReplicas()
 }
 
-// placed are all replicas that were not ordered deleted, each once.
-func placed(p *metav1.Partition) []*metav1.Replica {
-	all := slices.Clone(current(p))
+// placedReplicas returns all replicas of a partition that were not scheduled for removal, each
+// once.
+func placedReplicas(p *metav1.Partition) []*metav1.Replica {
+	all := slices.Clone(currentReplicas(p))
 	for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetLeaving()...) {
-		if !contains(all, r) {
+		if !containsReplica(all, r) {
 			all = append(all, r)
 		}
 	}
 	return all
 }
 
-func contains(all []*metav1.Replica, r *metav1.Replica) bool {
+func containsReplica(all []*metav1.Replica, r *metav1.Replica) bool {
 	return slices.ContainsFunc(all, func(o *metav1.Replica) bool { return o.GetReplicaId() == r.GetReplicaId() })
 }
 

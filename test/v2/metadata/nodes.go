@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// registerNode records a start of a node. Once the voters of the metadata group are recorded, all others come
-// by joinNode: nobody becomes a member by claiming an id.
+// registerNode records that a node has started. Once the voters of the metadata group are recorded,
+// any other node must join through joinNode first, so it cannot become a member by claiming an ID.
 func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.Outcome {
 	n := c.GetNode()
 	if err := ValidateNode(n); err != nil {
@@ -23,7 +23,7 @@ func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.
 		return refused(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
-	if err := m.mayRegister(known, n, c.GetEarlierBootIds()); err != nil {
+	if err := m.validateRegistration(known, n, c.GetEarlierBootIds()); err != nil {
 		return refused(err)
 	}
 	if n.State = known.GetState(); ok && proto.Equal(known, n) {
@@ -33,8 +33,9 @@ func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.
 	return raftcore.Outcome{Value: n}
 }
 
-// mayRegister: known is nil for a new node.
-func (m *Machine) mayRegister(known, n *metav1.Node, earlier [][]byte) error {
+// validateRegistration checks a node's registration against its existing record, known, which is
+// nil for a new node.
+func (m *Machine) validateRegistration(known, n *metav1.Node, earlier [][]byte) error {
 	id := raftcore.NodeID(n.GetNodeId())
 	_, removed := m.state.Removed(id)
 	switch {
@@ -42,58 +43,64 @@ func (m *Machine) mayRegister(known, n *metav1.Node, earlier [][]byte) error {
 		return fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
 	case known == nil && len(m.state.nodes) == NodesMax:
 		return &LimitError{"nodes", NodesMax}
-	case known == nil && m.state.voters != nil && !m.votes(n.GetNodeId()):
+	case known == nil && m.state.voters != nil && !m.isVoter(n.GetNodeId()):
 		return fmt.Errorf("%w: node %d has not joined", ErrUnknownNode, id)
 	case known == nil:
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
-		// The id recorded is not told: who knows it can register as this node.
+		// The error omits the recorded store ID, because knowing it is enough to register as this
+		// node.
 		return fmt.Errorf("%w: node %d came with %s", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
 		return fmt.Errorf("%w: node %d came with %d, it had %d", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
-	case !startOf(n, earlier).Follows(startOf(known, nil)):
+	case !startHistoryOf(n, earlier).Follows(startHistoryOf(known, nil)):
 		return fmt.Errorf("%w: node %d, start number %d was another one than start number %d follows from", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
 
-func startOf(n *metav1.Node, earlier [][]byte) lineage.Start {
+func startHistoryOf(n *metav1.Node, earlier [][]byte) lineage.Start {
 	return lineage.Start{Number: n.GetStartNumber(), ID: n.GetBootId(), Earlier: earlier}
 }
 
-// putNode stores a node. A new one is a learner of the metadata group, or one of its recorded voters.
+// putNode stores a node. A new node becomes a learner of the metadata group, unless it is a
+// recorded voter.
 func (m *Machine) putNode(n *metav1.Node, b *store.Batch) {
 	_, known := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	m.state = m.state.withNode(n)
-	m.hosts.put(n)
-	m.giveOut(n.GetNodeId())
-	set(b, m.idKey(nodeSpace, n.GetNodeId()), n)
+	m.loads.put(n)
+	m.reserveNodeID(n.GetNodeId())
+	storeMessage(b, m.idKey(nodeSpace, n.GetNodeId()), n)
 	if !known && m.state.voters != nil {
 		m.putVoters(m.state.voters.GetNodeIds(), b)
 	}
 }
 
-// giveOut moves the allocator of node ids above id.
-func (m *Machine) giveOut(id uint64) {
+// reserveNodeID advances the node ID allocator past id.
+func (m *Machine) reserveNodeID(id uint64) {
 	if a := m.state.allocators; uint64(a.Node) <= id {
 		a.Node = raftcore.NodeID(id + 1)
 		m.state = m.state.withAllocators(a)
 	}
 }
 
-func (m *Machine) votes(node uint64) bool { return slices.Contains(m.state.voters.GetNodeIds(), node) }
+func (m *Machine) isVoter(node uint64) bool {
+	return slices.Contains(m.state.voters.GetNodeIds(), node)
+}
 
-// putVoters stores the voters of the metadata group, or that its learners have changed.
+// putVoters stores the voters of the metadata group under a new target ID. It is also called when
+// only the learners have changed.
 func (m *Machine) putVoters(nodes []uint64, b *store.Batch) {
 	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.voters.GetTargetId() + 1}
 	m.state = m.state.withVoters(v)
 	for _, n := range nodes {
-		m.giveOut(n)
+		m.reserveNodeID(n)
 	}
-	set(b, m.key(votersSpace, nil), v)
+	storeMessage(b, m.key(votersSpace, nil), v)
 }
 
-// joinNode makes a node a member under a new id; the same store gets the same one.
+// joinNode adds a node to the cluster under a new ID. A repeated request with the same store ID
+// returns the same node ID.
 func (m *Machine) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 	if err := ValidateStore(n); err != nil {
 		return refused(err)
@@ -103,7 +110,7 @@ func (m *Machine) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 			return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
 		}
 	}
-	for _, gone := range m.state.removed {
+	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
 			return refused(fmt.Errorf("%w: its store was node %d's", ErrNodeRemoved, gone.GetNodeId()))
 		}
@@ -136,7 +143,7 @@ func (m *Machine) setNodeState(c *metav1.SetNodeState, b *store.Batch) raftcore.
 	return raftcore.Outcome{Value: n}
 }
 
-// member returns a node that is in the cluster.
+// member returns the node with this ID, or an error if it is unknown or was removed.
 func (m *Machine) member(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
@@ -147,7 +154,7 @@ func (m *Machine) member(id uint64) (*metav1.Node, error) {
 	return nil, fmt.Errorf("%w: node %d", ErrUnknownNode, id)
 }
 
-// removeNode ends a membership for good. What the node had to delete is forgotten with it.
+// removeNode permanently removes a node from the cluster and discards its pending replica removals.
 func (m *Machine) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outcome {
 	id := c.GetNodeId()
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
@@ -155,7 +162,7 @@ func (m *Machine) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outc
 	}
 	known, err := m.member(id)
 	if err == nil {
-		err = m.mayRemove(c)
+		err = m.validateRemove(c)
 	}
 	if err != nil {
 		return refused(err)
@@ -165,34 +172,35 @@ func (m *Machine) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outc
 	}
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
 	m.state = m.state.withoutNode(gone)
-	m.hosts.drop(id)
+	m.loads.drop(id)
 	b.Delete(m.idKey(nodeSpace, id))
-	set(b, m.idKey(removedSpace, id), gone)
-	if len(m.state.removed) > NodesRemovedMax {
-		m.forgetStore(b)
+	storeMessage(b, m.idKey(removedSpace, id), gone)
+	if len(m.state.removedNodes) > NodesRemovedMax {
+		m.expireOldestStoreID(b)
 	}
-	m.putVoters(without(m.state.voters.GetNodeIds(), id), b)
+	m.putVoters(withoutID(m.state.voters.GetNodeIds(), id), b)
 	return raftcore.Outcome{}
 }
 
-// forgetStore forgets the store of the removed node with the lowest id. That the id was removed is not forgotten: ids
-// ascend, so the next record can say it of all below. A node that has data speaks under its id and is refused by it.
-// The store id refuses only who asks to join, and a node does that only before it has an id, with nothing on its disk.
-func (m *Machine) forgetStore(b *store.Batch) {
-	oldest, next := m.state.removed[0], proto.CloneOf(m.state.removed[1])
+// expireOldestStoreID deletes the record of the removed node with the lowest ID. The node ID stays
+// removed: IDs ascend, so the next record can mark all lower IDs as removed. Losing the store ID is
+// safe, because it is checked only on a join, and a node joins only while its disk is empty. A node
+// that has data uses its node ID and is rejected by that.
+func (m *Machine) expireOldestStoreID(b *store.Batch) {
+	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true
-	m.state = m.state.withoutRemoved(next)
+	m.state = m.state.withoutOldestRemoved(next)
 	b.Delete(m.idKey(removedSpace, oldest.GetNodeId()))
-	set(b, m.idKey(removedSpace, next.GetNodeId()), next)
+	storeMessage(b, m.idKey(removedSpace, next.GetNodeId()), next)
 }
 
-func (m *Machine) mayRemove(c *metav1.RemoveNode) error {
+func (m *Machine) validateRemove(c *metav1.RemoveNode) error {
 	id := raftcore.NodeID(c.GetNodeId())
-	votes := m.votes(c.GetNodeId())
+	votes := m.isVoter(c.GetNodeId())
 	switch {
 	case m.state.voters == nil:
 		return ErrVotersUnknown
-	case len(m.state.removed) == NodesRemovedMax && !c.GetForget():
+	case len(m.state.removedNodes) == NodesRemovedMax && !c.GetForget():
 		return &LimitError{"removed nodes", NodesRemovedMax}
 	case votes && len(m.state.voters.GetNodeIds()) == 1:
 		return fmt.Errorf("%w: node %d is the only voter of the metadata group", ErrNodeInUse, id)
@@ -202,7 +210,7 @@ func (m *Machine) mayRemove(c *metav1.RemoveNode) error {
 	replicas := 0
 	for _, t := range m.state.topics {
 		for _, p := range t.GetPartitions() {
-			if slices.ContainsFunc(placed(p), func(r *metav1.Replica) bool { return r.GetNodeId() == uint64(id) }) {
+			if slices.ContainsFunc(placedReplicas(p), func(r *metav1.Replica) bool { return r.GetNodeId() == uint64(id) }) {
 				replicas++
 			}
 		}
@@ -213,6 +221,6 @@ func (m *Machine) mayRemove(c *metav1.RemoveNode) error {
 	return nil
 }
 
-func without(ids []uint64, id uint64) []uint64 {
+func withoutID(ids []uint64, id uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(other uint64) bool { return other == id })
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Open loads the machine from what its Apply calls have stored under prefix.
+// Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*Machine, error) {
-	m := &Machine{prefix: bytes.Clone(prefix), state: Empty(), requests: map[string]uint64{}}
+	m := &Machine{prefix: bytes.Clone(prefix), state: Empty(), topicByRequestID: map[string]uint64{}}
 	if err := m.loadAllocators(v); err != nil {
 		return nil, err
 	}
@@ -54,9 +54,10 @@ func (m *Machine) loadAllocators(v store.View) error {
 	if err := decode(value, &a); err != nil {
 		return fmt.Errorf("allocators: %w", err)
 	}
-	node := max(raftcore.NodeID(a.GetNodeId()), firstIDs.Node) // absent in what an older version stored
+	// Older builds did not store this field.
+	node := max(raftcore.NodeID(a.GetNodeId()), firstIDs.Node)
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), node}
-	// Each topic has a group at least.
+	// Every topic has at least one group, so there cannot be more topics than groups.
 	groups := next.Group - firstIDs.Group
 	if next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || next.Topic-firstIDs.Topic > uint64(groups) || next.Producer < firstIDs.Producer {
 		return corrupt("allocators %+v", next)
@@ -65,7 +66,7 @@ func (m *Machine) loadAllocators(v store.View) error {
 	return nil
 }
 
-// load calls add for each value of a space, with the ids in its key, in their order.
+// load calls add for each record in a key space, in key order, with the IDs encoded in its key.
 func (m *Machine) load(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
 	var bad error
 	err := v.Scan(m.key(space, nil), m.key(space+1, nil), false, func(key, value []byte) bool {
@@ -89,7 +90,7 @@ func (m *Machine) load(v store.View, space byte, add func(ids []uint64, value []
 }
 
 func decode(value []byte, msg proto.Message) error {
-	if len(value) == 0 || value[0] != version {
+	if len(value) == 0 || value[0] != formatVersion {
 		return corrupt("value of an unknown version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
@@ -105,10 +106,10 @@ func (m *Machine) loadNode(ids []uint64, value []byte) error {
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
 		return corrupt("node %d under the key of node %d: %v", n.GetNodeId(), ids, err)
-	} // start number 0: joined, and not started since
+	} // Start number 0 is valid: the node has joined but not started since.
 	m.state.nodes = append(m.state.nodes, n)
-	m.hosts.put(n)
-	m.giveOut(n.GetNodeId())
+	m.loads.put(n)
+	m.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
@@ -123,8 +124,8 @@ func (m *Machine) loadRemoved(ids []uint64, value []byte) error {
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
 		return corrupt("node %d is a member and removed", n.GetNodeId())
 	}
-	m.state.removed = append(m.state.removed, n)
-	m.giveOut(n.GetNodeId())
+	m.state.removedNodes = append(m.state.removedNodes, n)
+	m.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
@@ -140,12 +141,12 @@ func (m *Machine) loadVoters(ids []uint64, value []byte) error {
 		return corrupt("nobody votes in the metadata group")
 	}
 	for _, n := range m.state.voters.GetNodeIds() {
-		m.giveOut(n)
+		m.reserveNodeID(n)
 	}
 	return nil
 }
 
-// loadPartition puts a partition that has changed in the place of the one that was created.
+// loadPartition replaces a partition in its topic with the record stored after a move.
 func (m *Machine) loadPartition(ids []uint64, value []byte) error {
 	p := new(metav1.Partition)
 	if err := decode(value, p); err != nil {
@@ -158,14 +159,14 @@ func (m *Machine) loadPartition(ids []uint64, value []byte) error {
 	if created == nil || p.GetTargetId() == 0 {
 		return corrupt("group %d has changed but does not exist", p.GetGroupId())
 	}
-	for _, r := range placed(p) {
+	for _, r := range placedReplicas(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
 			return corrupt("group %d: replica %d was not given out", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
-	t.Partitions[n] = p // loaded just now: nobody else has it
-	m.state.moved = append(m.state.moved, raftcore.GroupID(p.GetGroupId()))
+	t.Partitions[n] = p // safe to modify: the topic is not shared yet
+	m.state.movedGroups = append(m.state.movedGroups, raftcore.GroupID(p.GetGroupId()))
 	return nil
 }
 
@@ -188,18 +189,19 @@ func (m *Machine) loadRemoval(ids []uint64, value []byte) error {
 	return nil
 }
 
-// countReplicas counts what every node has, and checks that all of them were members once.
+// countReplicas computes each node's load, and checks that every replica is on a current or removed
+// node.
 func (m *Machine) countReplicas() error {
 	for _, t := range m.state.topics {
 		for _, p := range t.GetPartitions() {
-			for _, r := range placed(p) {
+			for _, r := range placedReplicas(p) {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
 				if _, removed := m.state.Removed(id); !member && !removed {
 					return corrupt("group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}
-			m.hosts.count(p, 1)
+			m.loads.addLoad(p, 1)
 		}
 	}
 	return nil
@@ -213,19 +215,19 @@ func (m *Machine) loadTopic(ids []uint64, value []byte) error {
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
 		return corrupt("topic %d under the key of topic %d: %v", t.GetTopicId(), ids, err)
 	}
-	if _, twice := m.requests[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
+	if _, twice := m.topicByRequestID[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corrupt("topic %d was created by request %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
 	m.state.topics = append(m.state.topics, t)
-	m.state.groups += len(t.GetPartitions())
-	m.requests[string(t.GetRequestId())] = t.GetTopicId()
+	m.state.groupCount += len(t.GetPartitions())
+	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
 	return nil
 }
 
-// checkTopic checks that t may come after the topics loaded so far.
+// checkTopic checks that t is valid and that its IDs follow those of the topics loaded so far.
 func (m *Machine) checkTopic(t *metav1.Topic) error {
 	lowest := firstIDs
 	if n := len(m.state.topics); n > 0 {
@@ -250,7 +252,8 @@ func (m *Machine) checkTopic(t *metav1.Topic) error {
 	return nil
 }
 
-// checkReplicas checks that p has replicas, each on a node of its own.
+// checkReplicas checks that p has a valid number of replicas, with distinct IDs and on distinct
+// nodes.
 func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
 		return corrupt("group %d has %d replicas", p.GetGroupId(), n)

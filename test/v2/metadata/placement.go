@@ -8,38 +8,38 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// host is what placement looks at in a node.
-type host struct {
-	node      uint64
-	rack      string
-	draining  bool // takes no new replicas
-	replicas  int
-	preferred int // partitions of which it is the first replica
+// nodeLoad holds the properties of a node that replica placement depends on.
+type nodeLoad struct {
+	node             uint64
+	rack             string
+	draining         bool // a draining node gets no new replicas
+	replicas         int
+	preferredLeaders int // number of partitions of which the node is the preferred leader
 }
 
-// hosts is sorted by node.
-type hosts []host
+// nodeLoads holds the load of every node, sorted by node ID.
+type nodeLoads []nodeLoad
 
-func (h hosts) find(node uint64) (int, bool) {
-	return slices.BinarySearchFunc(h, node, func(h host, node uint64) int { return cmp.Compare(h.node, node) })
+func (h nodeLoads) find(node uint64) (int, bool) {
+	return slices.BinarySearchFunc(h, node, func(h nodeLoad, node uint64) int { return cmp.Compare(h.node, node) })
 }
 
-// put adds a node, or notes its rack and state.
-func (h *hosts) put(n *metav1.Node) {
+// put adds a node, or updates its rack and draining state.
+func (h *nodeLoads) put(n *metav1.Node) {
 	i, ok := h.find(n.GetNodeId())
 	if !ok {
-		*h = slices.Insert(*h, i, host{node: n.GetNodeId()})
+		*h = slices.Insert(*h, i, nodeLoad{node: n.GetNodeId()})
 	}
 	(*h)[i].rack, (*h)[i].draining = n.GetRack(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 }
 
-// drop removes a node, whatever is still counted on it.
-func (h *hosts) drop(node uint64) {
-	*h = slices.DeleteFunc(*h, func(h host) bool { return h.node == node })
+// drop removes a node, even if it still has replicas.
+func (h *nodeLoads) drop(node uint64) {
+	*h = slices.DeleteFunc(*h, func(h nodeLoad) bool { return h.node == node })
 }
 
-// open counts the nodes that take new replicas.
-func (h hosts) open() (n int) {
+// countAvailable returns the number of nodes that accept new replicas.
+func (h nodeLoads) countAvailable() (n int) {
 	for i := range h {
 		if !h[i].draining {
 			n++
@@ -48,24 +48,25 @@ func (h hosts) open() (n int) {
 	return n
 }
 
-// count adds the replicas that a partition has or should soon have; times -1 takes them away. Those on nodes
-// that were removed do not count.
-func (h hosts) count(p *metav1.Partition, times int) {
-	for k, r := range wanted(p) {
+// addLoad adds a partition's desired replicas to the load of their nodes if times is 1, and
+// subtracts them if it is -1. Replicas on removed nodes are ignored.
+func (h nodeLoads) addLoad(p *metav1.Partition, times int) {
+	for k, r := range desiredReplicas(p) {
 		i, ok := h.find(r.GetNodeId())
 		if !ok {
 			continue
 		}
 		h[i].replicas += times
 		if k == 0 {
-			h[i].preferred += times
+			h[i].preferredLeaders += times
 		}
 	}
 }
 
-// place chooses the nodes of new partitions and counts them. There are at least as many open hosts as
-// replicas. Those that are away come last, and lead where all are.
-func (h hosts) place(first raftcore.GroupID, partitions, replicas int, away []uint64) []*metav1.Partition {
+// place chooses the nodes for new partitions and adds them to the load. The caller must ensure that
+// enough nodes are available. Nodes listed in away, which are unreachable, are chosen last and
+// become preferred leader only if all chosen nodes are away.
+func (h nodeLoads) place(first raftcore.GroupID, partitions, replicas int, away []uint64) []*metav1.Partition {
 	placed := make([]*metav1.Partition, partitions)
 	for i := range placed {
 		p := &metav1.Partition{GroupId: uint64(first) + uint64(i)}
@@ -77,26 +78,27 @@ func (h hosts) place(first raftcore.GroupID, partitions, replicas int, away []ui
 	return placed
 }
 
-// choose returns and counts the hosts of one partition, the preferred leader first.
-func (h hosts) choose(replicas int, away []uint64) []int {
+// choose picks the nodes for one partition and adds them to the load. It returns their indexes in
+// h, with the preferred leader first.
+func (h nodeLoads) choose(replicas int, away []uint64) []int {
 	chosen := make([]int, 0, replicas)
-	racks := make(map[string]int, replicas) // looked up, never ranged over
+	racks := make(map[string]int, replicas) // replicas per rack; never iterated
 	for range replicas {
-		best := h.best(chosen, racks, away)
+		best := h.bestCandidate(chosen, racks, away)
 		racks[h[best].rack]++
 		h[best].replicas++
 		chosen = append(chosen, best)
 	}
 	leader := slices.MinFunc(chosen, func(a, b int) int {
-		return cmp.Or(h.later(a, b, away), cmp.Compare(h[a].preferred, h[b].preferred), cmp.Compare(a, b))
+		return cmp.Or(h.compareAway(a, b, away), cmp.Compare(h[a].preferredLeaders, h[b].preferredLeaders), cmp.Compare(a, b))
 	})
-	h[leader].preferred++
+	h[leader].preferredLeaders++
 	at := slices.Index(chosen, leader)
 	return slices.Insert(slices.Delete(chosen, at, at+1), 0, leader)
 }
 
-// later orders hosts that are away behind the others.
-func (h hosts) later(a, b int, away []uint64) int {
+// compareAway compares the nodes at indexes a and b so that nodes listed in away sort last.
+func (h nodeLoads) compareAway(a, b int, away []uint64) int {
 	switch isAway := slices.Contains(away, h[a].node); {
 	case isAway == slices.Contains(away, h[b].node):
 		return 0
@@ -107,15 +109,16 @@ func (h hosts) later(a, b int, away []uint64) int {
 	}
 }
 
-// best returns an open host that is not chosen yet: one that is not away, if there is one, whose rack has the fewest
-// replicas of the partition; of those the least loaded; of those the one with the lowest id.
-func (h hosts) best(chosen []int, racks map[string]int, away []uint64) int {
+// bestCandidate returns the index of the best node that is neither draining nor already chosen. It
+// prefers, in this order: a node that is not away, the rack with the fewest replicas of this
+// partition, the lowest load, and the lowest node ID.
+func (h nodeLoads) bestCandidate(chosen []int, racks map[string]int, away []uint64) int {
 	best := -1
 	for i := range h {
 		if h[i].draining || slices.Contains(chosen, i) {
 			continue
 		}
-		if best < 0 || cmp.Or(h.later(i, best, away), cmp.Compare(racks[h[i].rack], racks[h[best].rack]), cmp.Compare(h[i].replicas, h[best].replicas)) < 0 {
+		if best < 0 || cmp.Or(h.compareAway(i, best, away), cmp.Compare(racks[h[i].rack], racks[h[best].rack]), cmp.Compare(h[i].replicas, h[best].replicas)) < 0 {
 			best = i
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Rules is the version of the machine's rules that this build knows. 1 has CreateTopic.away and SetTarget.ordered, 2
-// RemoveNode.forget.
+// Rules is the version of the command set that this build supports. Version 1 added
+// CreateTopic.away and SetTarget.ordered, and version 2 added RemoveNode.forget.
 const Rules = 2
 
-// Allocators are the next free ids.
+// Allocators holds the next unused ID of each kind.
 type Allocators struct {
 	Topic    uint64
 	Group    raftcore.GroupID
@@ -23,27 +23,27 @@ type Allocators struct {
 
 var firstIDs = Allocators{Topic: 1, Group: raftcore.MetadataGroup + 1, Producer: 1, Node: 1}
 
-// State is the machine's state at one applied index. It never changes: what it returns is shared and must
-// not be written to. A later state is a new State.
+// State is an immutable snapshot of the metadata at one applied index. The values that its methods
+// return are shared and must not be modified.
 type State struct {
-	nodes      []*metav1.Node  // by id
-	topics     []*metav1.Topic // by id; successive states share the array and see different lengths of it
-	byName     []*metav1.Topic
-	allocators Allocators
-	groups     int                           // of all topics
-	moved      []raftcore.GroupID            // that had a target once, ascending
-	voters     *metav1.MetadataVoters        // of the metadata group; nil = not recorded
-	removed    []*metav1.RemovedNode         // by id
-	removals   map[raftcore.NodeID][]Removal // ascending; successive states share what did not change
+	nodes        []*metav1.Node  // sorted by ID
+	topics       []*metav1.Topic // sorted by ID; successive states share the backing array
+	byName       []*metav1.Topic
+	allocators   Allocators
+	groupCount   int                           // number of partitions in all topics
+	movedGroups  []raftcore.GroupID            // groups that have had a target, ascending
+	voters       *metav1.MetadataVoters        // of the metadata group; nil until recorded
+	removedNodes []*metav1.RemovedNode         // sorted by ID
+	removals     map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
 }
 
 // Empty returns the state before the first command.
 func Empty() *State { return &State{allocators: firstIDs} }
 
-// Nodes returns all nodes, by id.
+// Nodes returns all nodes, sorted by ID.
 func (s *State) Nodes() []*metav1.Node { return s.nodes }
 
-// Node returns a node.
+// Node looks up a node by ID.
 func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	i, ok := slices.BinarySearchFunc(s.nodes, uint64(id), compareNode)
 	if !ok {
@@ -52,7 +52,8 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	return s.nodes[i], true
 }
 
-// Rules returns the version of the machine's rules that all nodes know: a proposer uses no later one.
+// Rules returns the highest command set version that all nodes support. A proposer must not use a
+// later one.
 func (s *State) Rules() uint32 {
 	if len(s.nodes) == 0 {
 		return 0
@@ -60,13 +61,14 @@ func (s *State) Rules() uint32 {
 	return slices.MinFunc(s.nodes, func(a, b *metav1.Node) int { return cmp.Compare(a.GetRules(), b.GetRules()) }).GetRules()
 }
 
-// Topics returns all topics, by id.
+// Topics returns all topics, sorted by ID.
 func (s *State) Topics() []*metav1.Topic { return s.topics }
 
-// TopicsByName returns all topics, by name.
+// TopicsByName returns all topics, sorted by name.
 func (s *State) TopicsByName() []*metav1.Topic { return s.byName }
 
-// TopicsAfter returns the topics with larger ids, which are those created later, by id.
+// TopicsAfter returns the topics with an ID greater than id, that is, those created later, sorted
+// by ID.
 func (s *State) TopicsAfter(id uint64) []*metav1.Topic {
 	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
 	if ok {
@@ -75,7 +77,7 @@ func (s *State) TopicsAfter(id uint64) []*metav1.Topic {
 	return s.topics[i:]
 }
 
-// Topic returns a topic.
+// Topic looks up a topic by ID.
 func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
 	if !ok {
@@ -84,7 +86,7 @@ func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 	return s.topics[i], true
 }
 
-// TopicByName returns a topic.
+// TopicByName looks up a topic by name.
 func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
 	i, ok := slices.BinarySearchFunc(s.byName, name, compareName)
 	if !ok {
@@ -93,10 +95,11 @@ func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
 	return s.byName[i], true
 }
 
-// Allocators returns the next free ids.
+// Allocators returns the next unused ID of each kind.
 func (s *State) Allocators() Allocators { return s.allocators }
 
-// Group returns a group with its topic; not the metadata group, which is not placed.
+// Group looks up a Raft group and its topic. It does not find the metadata group, which belongs to
+// no topic.
 func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 	t, partition, ok := s.Partition(id)
 	if !ok {
@@ -107,9 +110,11 @@ func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 	return g, true
 }
 
-// Partition returns which partition a group is, like Group but without allocating.
+// Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
+// allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	// Group ids ascend with topic ids: the group is in the last topic that does not begin after it.
+	// Group IDs ascend with topic IDs, so the group is in the last topic that starts at or before
+	// it.
 	i, ok := slices.BinarySearchFunc(s.topics, id, func(t *metav1.Topic, id raftcore.GroupID) int {
 		return cmp.Compare(firstGroup(t), id)
 	})
@@ -126,7 +131,7 @@ func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
 	return s.topics[i], uint32(n), true
 }
 
-// Groups calls f for the groups of all topics, by id, until f returns false.
+// Groups calls f for the Raft group of every partition, in ID order, until f returns false.
 func (s *State) Groups(f func(Group) bool) {
 	for _, t := range s.topics {
 		for i, p := range t.GetPartitions() {
@@ -139,7 +144,7 @@ func (s *State) Groups(f func(Group) bool) {
 	}
 }
 
-// partition returns a partition by its group; nil for none.
+// partition returns the partition of a Raft group, or nil if there is none.
 func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 	t, n, ok := s.Partition(id)
 	if !ok {

@@ -9,10 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// setTarget opens a target. The one that is open or reached already is a Duplicate, so that a retry and a
-// second controller do no harm; the outcome's value is the *Target in every accepted case. If the order is asked
-// for, the same nodes in another one are another target, since the first should lead, but not one that the open one
-// has to make room for.
+// setTarget opens a target, which starts a replica move. Unless the command is refused, the
+// outcome's value is the *Target. A target that is already open or reached is a Duplicate, so
+// retries and a second controller are harmless.
+//
+// If the command sets Ordered, the same nodes in a different order are a new target, because the
+// first is the preferred leader. Such a target is accepted even while another one is open.
 func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setVoters(c.GetVoters(), b)
@@ -24,16 +26,16 @@ func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcom
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
 		return refused(err)
 	}
-	same := sameNodes(wanted(p), c.GetVoters())
-	if same && (!c.GetOrdered() || slices.EqualFunc(wanted(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
-		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(wanted(p))}}
+	same := sameNodes(desiredReplicas(p), c.GetVoters())
+	if same && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
+		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}}
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !same {
-		open := Target{ID: p.GetTargetId(), Voters: membersOf(wanted(p))}
+		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
 		return refused(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
 	}
 	for _, n := range c.GetVoters() {
-		if err := m.mayHost(p, n); err != nil {
+		if err := m.validateHost(p, n); err != nil {
 			return refused(err)
 		}
 	}
@@ -42,7 +44,7 @@ func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcom
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
 
-// setVoters changes the voters of the metadata group. The first time it records them.
+// setVoters records or changes the voters of the metadata group.
 func (m *Machine) setVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 	if err := validateVoters(nodes, MetadataVotersMax); err != nil {
 		return refused(err)
@@ -51,8 +53,8 @@ func (m *Machine) setVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 	if before != nil {
 		for _, n := range nodes {
 			known, err := m.member(n)
-			switch stays := m.votes(n); {
-			case err != nil && !stays: // a recorded voter need not have registered
+			switch stays := m.isVoter(n); {
+			case err != nil && !stays: // a recorded voter may not have registered yet
 				return refused(err)
 			case !stays && known.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 				return refused(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
@@ -83,14 +85,14 @@ func validateVoters(nodes []uint64, most int) error {
 	return nil
 }
 
-// mayHost says whether a node may keep or take a replica of p.
-func (m *Machine) mayHost(p *metav1.Partition, node uint64) error {
+// validateHost checks that a node may keep its replica of p or get a new one.
+func (m *Machine) validateHost(p *metav1.Partition, node uint64) error {
 	n, err := m.member(node)
 	if err != nil {
 		return err
 	}
 	if replicaOn(p, node) != nil {
-		return nil // it stays, also on a draining node
+		return nil // even a draining node may keep its replica
 	}
 	if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
 		return fmt.Errorf("%w: node %d", ErrNodeDraining, node)
@@ -103,9 +105,10 @@ func (m *Machine) mayHost(p *metav1.Partition, node uint64) error {
 	return nil
 }
 
-// replicaOn returns the replica of p on a node that was not ordered deleted; there is at most one.
+// replicaOn returns the node's replica of p that is not scheduled for removal, or nil. There is at
+// most one.
 func replicaOn(p *metav1.Partition, node uint64) *metav1.Replica {
-	for _, r := range placed(p) {
+	for _, r := range placedReplicas(p) {
 		if r.GetNodeId() == node {
 			return r
 		}
@@ -113,7 +116,8 @@ func replicaOn(p *metav1.Partition, node uint64) *metav1.Replica {
 	return nil
 }
 
-// retarget returns p with a new target. Replicas that only the target before it wanted are leaving.
+// retarget returns a copy of p with a new target. Replicas that only a superseded target needed are
+// listed as leaving.
 func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetMembers(),
@@ -133,23 +137,23 @@ func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 		}
 		next.Target.Voters = append(next.Target.Voters, r)
 	}
-	for _, r := range placed(p) {
-		if !contains(next.Target.Voters, r) && !contains(current(p), r) {
+	for _, r := range placedReplicas(p) {
+		if !containsReplica(next.Target.Voters, r) && !containsReplica(currentReplicas(p), r) {
 			next.Leaving = append(next.Leaving, r)
 		}
 	}
 	return next
 }
 
-// putPartition stores what a partition has become, and counts where it is.
+// putPartition stores a changed partition and updates the node loads.
 func (m *Machine) putPartition(before, after *metav1.Partition, b *store.Batch) {
-	m.hosts.count(before, -1)
-	m.hosts.count(after, 1)
+	m.loads.addLoad(before, -1)
+	m.loads.addLoad(after, 1)
 	m.state = m.state.withPartition(after)
-	set(b, m.idKey(partitionSpace, after.GetGroupId()), after)
+	storeMessage(b, m.idKey(partitionSpace, after.GetGroupId()), after)
 }
 
-// groupSettled closes a target that the group has reached.
+// groupSettled completes a move: the group has reached its open target.
 func (m *Machine) groupSettled(c *metav1.GroupSettled, b *store.Batch) raftcore.Outcome {
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	switch {
@@ -164,28 +168,30 @@ func (m *Machine) groupSettled(c *metav1.GroupSettled, b *store.Batch) raftcore.
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetTarget().GetVoters(),
 		TargetId: p.GetTargetId(), NextReplicaId: p.GetNextReplicaId(),
 	}
-	m.orderDeleted(p, after.GetMembers(), b)
+	m.scheduleRemovals(p, after.GetMembers(), b)
 	m.putPartition(p, after, b)
 	return raftcore.Outcome{}
 }
 
-// orderDeleted orders the replicas of p deleted, but for those that stay. A removed node has nothing to do.
-func (m *Machine) orderDeleted(p *metav1.Partition, stay []*metav1.Replica, b *store.Batch) {
-	var gone []ordered
-	for _, r := range placed(p) {
-		if _, ok := m.state.Node(raftcore.NodeID(r.GetNodeId())); !ok || contains(stay, r) {
+// scheduleRemovals schedules all replicas of p for removal, except those in stay and those on
+// removed nodes.
+func (m *Machine) scheduleRemovals(p *metav1.Partition, stay []*metav1.Replica, b *store.Batch) {
+	var gone []nodeRemoval
+	for _, r := range placedReplicas(p) {
+		if _, ok := m.state.Node(raftcore.NodeID(r.GetNodeId())); !ok || containsReplica(stay, r) {
 			continue
 		}
-		gone = append(gone, ordered{raftcore.NodeID(r.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}})
-		set(b, m.idKey(removalSpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
+		gone = append(gone, nodeRemoval{raftcore.NodeID(r.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}})
+		storeMessage(b, m.idKey(removalSpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
 			&metav1.Removal{NodeId: r.GetNodeId(), GroupId: p.GetGroupId(), ReplicaId: r.GetReplicaId()})
 	}
 	m.state = m.state.withRemovals(gone)
 }
 
-// replicaGone takes a node's confirmation. One that nobody waits for changes nothing.
+// replicaGone records that a node has deleted a replica. If no such removal is pending, the command
+// is a Duplicate.
 func (m *Machine) replicaGone(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
-	o := ordered{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
+	o := nodeRemoval{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -194,7 +200,7 @@ func (m *Machine) replicaGone(c *metav1.ReplicaGone, b *store.Batch) raftcore.Ou
 	return raftcore.Outcome{}
 }
 
-// sameNodes compares sets: another order is no other membership.
+// sameNodes reports whether the replicas are on exactly the given nodes, in any order.
 func sameNodes(replicas []*metav1.Replica, nodes []uint64) bool {
 	return len(replicas) == len(nodes) && !slices.ContainsFunc(replicas, func(r *metav1.Replica) bool { return !slices.Contains(nodes, r.GetNodeId()) })
 }

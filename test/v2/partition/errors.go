@@ -7,15 +7,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Errors of opening and reading.
+// Errors returned when opening or reading a partition.
 var (
-	// ErrOutOfRange: the offset is not between log start and high watermark. See OutOfRangeError.
+	// ErrOutOfRange means that the offset is not between the log start offset and the high
+	// watermark. See OutOfRangeError.
 	ErrOutOfRange = errors.New("partition: offset out of range")
-	// ErrCorrupt: what is stored contradicts itself. The replica is of no use any more.
+	// ErrCorrupt means that the stored state is inconsistent. The replica can no longer be used.
 	ErrCorrupt = errors.New("partition: stored state is corrupt")
 )
 
-// OutOfRangeError is an ErrOutOfRange with both ends, from the same view as the failed read.
+// OutOfRangeError is an ErrOutOfRange with the valid range, taken from the same view as the failed
+// read.
 type OutOfRangeError struct {
 	Offset, LogStart, HighWatermark raftcore.Offset
 }

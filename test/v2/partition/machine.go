@@ -11,28 +11,30 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Limits that apply checks, whatever a node's configuration says; like those of sessions, part of the state
+// Apply enforces these limits regardless of a node's configuration, so they are part of the state
 // machine. Configured limits must not exceed them.
 const (
 	BatchBytesMax   = 64 << 20
-	BatchRecordsMax = BatchBytesMax / 7 // 7 bytes is the smallest record
+	BatchRecordsMax = BatchBytesMax / 7 // the smallest record takes 7 bytes
 )
 
-// Machine is the state of one partition.
+// Machine is the state machine of one partition.
 //
-// Invariant: the rows in the store cover [log start, next) without a gap or overlap. Checked when a machine
-// opens (the first and the last row) and when rows are read.
+// Invariant: the stored index rows cover [log start, next) without gaps or overlaps. Open checks
+// the first and the last row, and reads check the rows that they use.
 type Machine struct {
 	prefix    []byte
-	recordKey []byte
+	boundsKey []byte
 	bounds    bounds
-	sessions  sessions
-	refused   []uint64 // of the entry being applied: payloads that are not accepted batches; kept for its memory
+	sessions  sessionTable
+	// refused lists the payloads of the current entry that are not accepted batches. It is a field
+	// so that its memory is reused.
+	refused []uint64
 }
 
-// Open loads the machine from what its Apply calls have stored under prefix.
+// Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*Machine, error) {
-	m := &Machine{prefix: slices.Clone(prefix), recordKey: recordKey(prefix)}
+	m := &Machine{prefix: slices.Clone(prefix), boundsKey: boundsKey(prefix)}
 	var err error
 	if m.bounds, err = loadBounds(v, prefix); err != nil {
 		return nil, err
@@ -65,7 +67,7 @@ func (m *Machine) checkLastRow(v store.View) error {
 	end := m.bounds.logStart
 	var undecodable error
 	err := v.Scan(rowKey(m.prefix, 0), rowKey(m.prefix, -1), true, func(key, value []byte) bool {
-		var last row
+		var last indexRow
 		last, undecodable = decodeRow(m.prefix, key, value)
 		end = last.end()
 		return false
@@ -82,7 +84,7 @@ func (m *Machine) checkLastRow(v store.View) error {
 	return nil
 }
 
-// loadSessions brings them into the order in which they were last used.
+// loadSessions loads the producer sessions and orders them by their last use.
 func (m *Machine) loadSessions(v store.View) error {
 	var loaded []*session
 	var undecodable error
@@ -100,9 +102,9 @@ func (m *Machine) loadSessions(v store.View) error {
 		return undecodable
 	}
 	slices.SortFunc(loaded, func(a, b *session) int { return cmp.Compare(a.last().offset, b.last().offset) })
-	end := raftcore.Offset(0) // of the records of the sessions so far
+	end := raftcore.Offset(0) // end of the last batch of the sessions so far
 	for _, s := range loaded {
-		// Else the order would change with the next batch, or with the next restart.
+		// Overlapping batches would make the session order change at the next batch or restart.
 		if s.last().offset < end {
 			return corrupt("two producers, one of them %d, wrote offset %d", s.id, s.last().offset)
 		}
@@ -115,20 +117,21 @@ func (m *Machine) loadSessions(v store.View) error {
 	return nil
 }
 
-// Bounds returns the first offset still stored and the first not yet given out.
+// Bounds returns the log start offset and the high watermark, which is the next offset to assign.
 func (m *Machine) Bounds() (logStart, highWatermark raftcore.Offset) {
 	return m.bounds.logStart, m.bounds.next
 }
 
-// Bytes returns the size of the record batches that are stored.
+// Bytes returns the total size of the stored record batches.
 func (m *Machine) Bytes() int64 { return m.bounds.bytes() }
 
-// Discarded returns the last entry that holds no record any more, by truncation; 0 = none does. Entries up to
-// it may leave the Raft log.
+// Discarded returns the index of the last entry whose records are all truncated, or 0 if there is
+// none. The Raft log may be compacted up to it.
 func (m *Machine) Discarded() raftcore.Index { return m.bounds.discarded }
 
-// Apply judges the record batches and truncations of a committed entry in order, each on its own, gives
-// accepted batches their offsets, and adds to b what must be stored. The state in memory moves now.
+// Apply validates each record batch and truncation of a committed entry in order, assigns offsets
+// to the accepted batches, and adds the resulting writes to b. The in-memory state changes
+// immediately.
 func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	before := m.bounds
 	m.bounds.timeMillis = max(m.bounds.timeMillis, e.Time)
@@ -141,7 +144,7 @@ func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch)
 			m.refused = append(m.refused, uint64(i))
 			continue
 		}
-		outcomes[i] = m.judge(payload)
+		outcomes[i] = m.applyBatch(payload)
 		if outcomes[i].Verdict != raftcore.Accepted {
 			m.refused = append(m.refused, uint64(i))
 			continue
@@ -154,12 +157,12 @@ func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch)
 	return outcomes
 }
 
-func (m *Machine) judge(payload []byte) raftcore.Outcome {
+func (m *Machine) applyBatch(payload []byte) raftcore.Outcome {
 	if len(payload) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 	info, err := recordbatch.ParseHeader(payload)
-	if err != nil { // why, was for the node that let it in to find out
+	if err != nil { // reporting the cause is up to the node that admitted the batch
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
@@ -170,7 +173,7 @@ func (m *Machine) judge(payload []byte) raftcore.Outcome {
 	var s *session
 	if info.ProducerID >= 0 {
 		s = m.sessions.byID[info.ProducerID]
-		o.Verdict, o.Offset = s.judge(info.Epoch, info.BaseSequence, info.Count)
+		o.Verdict, o.Offset = s.checkSequence(info.Epoch, info.BaseSequence, info.Count)
 	}
 	if o.Verdict == raftcore.Accepted {
 		o.Offset = m.accept(&info, s)
@@ -187,14 +190,15 @@ func (m *Machine) accept(info *recordbatch.Info, s *session) raftcore.Offset {
 	if s == nil {
 		s = &session{id: info.ProducerID, epoch: info.Epoch}
 	}
-	s.accept(info.Epoch, batch{info.BaseSequence, int32(info.Count), offset}, m.bounds.timeMillis)
+	s.accept(info.Epoch, batchInfo{info.BaseSequence, int32(info.Count), offset}, m.bounds.timeMillis)
 	m.sessions.use(s)
 	m.sessions.markChanged(s)
 	return offset
 }
 
-// dropSessions removes sessions before anything of the entry is judged. What it does for the sake of time is
-// bounded per entry; what it does for the sake of number is bounded by what earlier entries added.
+// dropSessions evicts producer sessions before an entry's payloads are applied. Time-based expiry
+// is limited per entry. Eviction for exceeding sessionsMax is bounded by the number of sessions
+// that earlier entries added.
 func (m *Machine) dropSessions(b *store.Batch) {
 	for n := 0; ; n++ {
 		id, ok := m.sessions.dropOldest(m.bounds.timeMillis, n < expiredPerApplyMax)
@@ -205,8 +209,9 @@ func (m *Machine) dropSessions(b *store.Batch) {
 	}
 }
 
-// store adds the row of the entry, the sessions that changed and the machine record to b, and deletes the rows
-// before a log start that has moved. All keys and values of one call share one piece of memory.
+// store adds the entry's index row, the changed sessions and the bounds record to b. If the log
+// start has moved, it also deletes the rows before it. The keys and values that it writes share one
+// allocation.
 func (m *Machine) store(at raftcore.Position, before bounds, b *store.Batch) {
 	if m.bounds.logStart != before.logStart {
 		b.DeleteRange(rowKey(m.prefix, 0), rowKey(m.prefix, m.bounds.logStart))
@@ -214,25 +219,26 @@ func (m *Machine) store(at raftcore.Position, before bounds, b *store.Batch) {
 	first := before.next
 	changed := m.sessions.changed
 	key := len(m.prefix) + idBytes
-	buf := make([]byte, 0, recordBytesMax+key+rowBytesMax+len(m.refused)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
+	buf := make([]byte, 0, boundsBytesMax+key+rowBytesMax+len(m.refused)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
 	if first != m.bounds.next {
-		r := row{first, at.Index, m.bounds.timeMillis, int64(m.bounds.next - first), before.endBytes, m.refused}
+		r := indexRow{first, at.Index, m.bounds.timeMillis, int64(m.bounds.next - first), before.endBytes, m.refused}
 		buf = appendID(buf, m.prefix, rowSpace, uint64(first))
 		buf = appendRow(buf, &r)
-		buf = set(b, buf, key)
+		buf = setFromBuffer(b, buf, key)
 	}
 	for i, s := range changed {
 		buf = appendID(buf, m.prefix, sessionSpace, uint64(s.id))
 		buf = appendSession(buf, s)
-		buf = set(b, buf, key)
+		buf = setFromBuffer(b, buf, key)
 		s.changed, changed[i] = false, nil
 	}
 	m.sessions.changed = changed[:0]
-	b.Set(m.recordKey, appendRecord(buf, m.bounds))
+	b.Set(m.boundsKey, appendBounds(buf, m.bounds))
 }
 
-// set hands a key of the given size and the value after it to b, and returns the memory behind them.
-func set(b *store.Batch, buf []byte, key int) []byte {
+// setFromBuffer adds a write to b whose key is the first key bytes of buf and whose value is the
+// rest. It returns the unused capacity of buf.
+func setFromBuffer(b *store.Batch, buf []byte, key int) []byte {
 	b.Set(buf[:key:key], buf[key:len(buf):len(buf)])
 	return buf[len(buf):]
 }

@@ -10,29 +10,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// rowsPerScan bounds the rows that a read holds at once.
+// rowsPerScan limits how many index rows a read holds in memory at a time.
 const rowsPerScan = 32
 
-// Source returns a stored entry's position and data, from the view that the read is about.
+// Source returns the position and data of a stored Raft entry. It must use the same view as the
+// read.
 type Source func(i raftcore.Index) (raftcore.Position, []byte, error)
 
-// Chunk is a run of record batches as they stand in the partition.
+// Chunk is a sequence of consecutive record batches read from a partition.
 type Chunk struct {
-	Batches       [][]byte        // with base offset and leader epoch; the caller's own
-	Next          raftcore.Offset // after the last batch; without batches, the offset that was asked for
+	// Copies owned by the caller, with base offset and leader epoch set.
+	Batches [][]byte
+	// Offset after the last batch, or the requested offset if there is none.
+	Next          raftcore.Offset
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
 }
 
-// ReadBounds returns what Machine.Bounds returned when the view's state had been applied.
+// ReadBounds returns the log start offset and the high watermark stored in the view.
 func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.Offset, err error) {
 	b, err := loadBounds(v, prefix)
 	return b.logStart, b.next, err
 }
 
-// Read returns batches from the one that contains from on, up to about maxBytes: at least one if there is
-// any. The first may begin before from. At the high watermark the chunk is empty; outside the bounds the
-// error is an *OutOfRangeError.
+// Read returns up to about maxBytes of batches, starting with the one that contains offset from,
+// which may begin earlier. It returns at least one batch if there is any. At the high watermark the
+// chunk is empty. Outside the bounds the error is an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxBytes int) (Chunk, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil {
@@ -41,7 +44,7 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxByte
 	if from < b.logStart || from > b.next {
 		return Chunk{}, &OutOfRangeError{from, b.logStart, b.next}
 	}
-	f := filler{chunk: Chunk{Next: from, HighWatermark: b.next, LogStart: b.logStart}, src: src, room: maxBytes}
+	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.next, LogStart: b.logStart}, src: src, bytesLeft: maxBytes}
 	for f.chunk.Next < b.next && !f.full {
 		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.next)
 		if err != nil {
@@ -56,20 +59,20 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxByte
 	return f.chunk, nil
 }
 
-// OffsetAt returns the offset of the first record that was stored at or after a time, by the log's clock;
-// the high watermark if there is none.
+// OffsetAt returns the offset of the first record that was appended at or after a time, by the
+// log's clock. It returns the high watermark if there is none.
 func OffsetAt(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil {
 		return 0, err
 	}
-	o, err := b.search(v, prefix, func(r *row, millis int64) bool { return r.timeMillis >= millis }, timestampMillis)
-	return max(o, b.logStart), err // log start may be inside a row
+	o, err := b.search(v, prefix, func(r *indexRow, millis int64) bool { return r.timeMillis >= millis }, timestampMillis)
+	return max(o, b.logStart), err // the log start may be inside a row
 }
 
-// rowAt returns the row that holds an offset, and no other from end on.
-func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
-	found := row{}
+// rowAt returns the index row that contains offset o, and checks that it does not extend past end.
+func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (indexRow, error) {
+	found := indexRow{}
 	var undecodable error
 	err := v.Scan(rowKey(prefix, 0), rowKey(prefix, o+1), true, func(key, value []byte) bool {
 		found, undecodable = decodeRow(prefix, key, value)
@@ -77,24 +80,25 @@ func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
 	})
 	switch {
 	case err != nil:
-		return row{}, fmt.Errorf("partition: index row of offset %d: %w", o, err)
+		return indexRow{}, fmt.Errorf("partition: index row of offset %d: %w", o, err)
 	case undecodable != nil:
-		return row{}, undecodable
+		return indexRow{}, undecodable
 	case o < found.first || o >= found.end() || found.end() > end:
-		return row{}, corrupt("no index row before offset %d holds offset %d", end, o)
+		return indexRow{}, corrupt("no index row before offset %d holds offset %d", end, o)
 	}
 	return found, nil
 }
 
-// rowsFrom returns a few rows from the one that holds an offset on, and before end. It finishes the scan
-// before anything else is read, so that a view need not allow both at once.
-func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]row, error) {
+// rowsFrom returns up to rowsPerScan index rows before end, starting with the one that contains
+// offset o. It finishes the scan before any entry is read, so a view need not support reads during
+// a scan.
+func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]indexRow, error) {
 	r, err := rowAt(v, prefix, o, end)
 	if err != nil {
 		return nil, err
 	}
-	rows := []row{r}
-	if r.end() >= end { // the common case of a reader at the end: one seek is enough
+	rows := []indexRow{r}
+	if r.end() >= end { // common case: a consumer at the log end needs only one seek
 		return rows, nil
 	}
 	var undecodable error
@@ -110,16 +114,16 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]row, error
 	return rows, undecodable
 }
 
-// filler fills a chunk.
-type filler struct {
-	chunk Chunk
-	src   Source
-	room  int
-	full  bool
+// chunkBuilder collects the batches of a Chunk up to a size limit.
+type chunkBuilder struct {
+	chunk     Chunk
+	src       Source
+	bytesLeft int
+	full      bool
 }
 
-// addRow adds the batches of one entry.
-func (f *filler) addRow(r *row) error {
+// addRow adds the accepted batches of one Raft entry.
+func (f *chunkBuilder) addRow(r *indexRow) error {
 	if f.chunk.Next < r.first || f.chunk.Next >= r.end() || r.end() > f.chunk.HighWatermark {
 		return corrupt("index row for [%d, %d) where offset %d is next", r.first, r.end(), f.chunk.Next)
 	}
@@ -152,13 +156,13 @@ func (f *filler) addRow(r *row) error {
 	return nil
 }
 
-// add copies one batch, unless it lies before what is wanted or does not fit.
-func (f *filler) add(payload []byte, offset raftcore.Offset, count int, term uint64) {
+// add copies one batch into the chunk, unless it ends before the requested offset or does not fit.
+func (f *chunkBuilder) add(payload []byte, offset raftcore.Offset, count int, term uint64) {
 	end := offset + raftcore.Offset(count)
 	if end <= f.chunk.Next {
 		return
 	}
-	if len(f.chunk.Batches) > 0 && len(payload) > f.room {
+	if len(f.chunk.Batches) > 0 && len(payload) > f.bytesLeft {
 		f.full = true
 		return
 	}
@@ -166,5 +170,5 @@ func (f *filler) add(payload []byte, offset raftcore.Offset, count int, term uin
 	recordbatch.SetBase(own, int64(offset), int32(min(term, math.MaxInt32)))
 	f.chunk.Batches = append(f.chunk.Batches, own)
 	f.chunk.Next = end
-	f.room -= len(payload)
+	f.bytesLeft -= len(payload)
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Retention says how long records are kept. The zero value keeps them for good.
+// Retention is a partition's retention policy. The zero value keeps records forever.
 type Retention struct {
-	Millis int64 // an entry older than this goes, by its time; 0 = none does
-	Bytes  int64 // the oldest go while at least so many bytes of batches stay; 0 = none does
+	Millis int64 // maximum age of an entry; 0 means no limit
+	Bytes  int64 // old entries are deleted while this many bytes remain; 0 means no limit
 }
 
-// Oldest is where the first record that is still stored stands. It stays valid until log start moves.
+// Oldest locates the oldest stored record. It stays valid until the log start offset moves.
 type Oldest struct {
-	Offset     raftcore.Offset // the log start
-	Index      raftcore.Index  // of its entry; 0 for a partition without records
-	TimeMillis int64           // likewise; the largest there is for a partition without records
+	Offset     raftcore.Offset // the log start offset
+	Index      raftcore.Index  // of the record's Raft entry; 0 if the partition is empty
+	TimeMillis int64           // of that entry; math.MaxInt64 if the partition is empty
 }
 
-// LoadOldest returns where the log starts.
+// LoadOldest reads the location of the oldest stored record.
 func LoadOldest(v store.View, prefix []byte) (Oldest, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil || b.logStart == b.next {
@@ -31,19 +31,20 @@ func LoadOldest(v store.View, prefix []byte) (Oldest, error) {
 	return Oldest{b.logStart, r.index, r.timeMillis}, err
 }
 
-// slack is the share of a policy's limit by which it may be passed before somebody acts: a truncation for each
-// entry would cost more than the space that it gives back.
-const slack = 32
+// A retention limit may be exceeded by 1/slackDivisor before the log is truncated. Truncating after
+// every entry would cost more than the space that it frees.
+const slackDivisor = 32
 
-// Due says whether it is time for a truncation: the oldest record is older, or there is more, than the policy
-// says, by more than a 32nd part. It reads nothing. The truncation then goes up to the limit itself.
+// Due reports whether the age or size limit is exceeded by more than 1/32, so that a truncation is
+// needed. It does not read the store. The truncation then goes up to the limit itself.
 func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
-	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/slack
-	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/slack
+	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/slackDivisor
+	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/slackDivisor
 }
 
-// Truncation returns what a leader has to propose at a time so that r holds; false when it holds. It is pure:
-// the image and the leader's clock decide, and every replica follows what is then committed. A few seeks.
+// Truncation returns the truncation that the leader must propose to enforce r, or false if none is
+// needed. The result depends only on the view and the leader's clock, and replicas simply apply
+// what is committed. It costs a few seeks.
 func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil || b.logStart == b.next {
@@ -51,14 +52,15 @@ func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Tru
 	}
 	to := b.logStart
 	if r.Millis > 0 {
-		if to, err = b.search(v, prefix, func(r *row, horizon int64) bool { return r.timeMillis >= horizon }, nowMillis-r.Millis); err != nil {
+		if to, err = b.search(v, prefix, func(r *indexRow, horizon int64) bool { return r.timeMillis >= horizon }, nowMillis-r.Millis); err != nil {
 			return Truncation{}, false, err
 		}
 	}
 	if r.Bytes > 0 && b.bytes() > r.Bytes {
-		// The last row that still leaves enough after its own start: the first one with too little, less one.
+		// Keep the log from the last row that leaves at least r.Bytes, which is the row before the
+		// first one that leaves too little.
 		keep := int64(b.endBytes) - r.Bytes
-		after, err := b.search(v, prefix, func(r *row, keep int64) bool { return int64(r.startBytes) > keep }, keep)
+		after, err := b.search(v, prefix, func(r *indexRow, keep int64) bool { return int64(r.startBytes) > keep }, keep)
 		if err != nil {
 			return Truncation{}, false, err
 		}
@@ -75,7 +77,8 @@ func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Tru
 	return t, err == nil, err
 }
 
-// truncationTo completes a truncation to the start of a row, or to the high watermark.
+// truncationTo builds the truncation to an offset, which must be the start of an index row or the
+// high watermark.
 func (b *bounds) truncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	if to < b.next {
 		r, err := rowAt(v, prefix, to, b.next)
@@ -88,10 +91,11 @@ func (b *bounds) truncationTo(v store.View, prefix []byte, to raftcore.Offset) (
 	return Truncation{To: to, Bytes: b.endBytes, Discard: r.index}, err
 }
 
-// search returns the first offset of the first row, of those stored, for which after holds, as it does for all
-// rows behind it; the high watermark if there is none. Each probe costs one seek.
-func (b *bounds) search(v store.View, prefix []byte, after func(*row, int64) bool, limit int64) (raftcore.Offset, error) {
-	lo, hi := b.logStart, b.next // rows before lo are not after, those from hi on are
+// search does a binary search for the first stored row that satisfies after, which must also hold
+// for all later rows. It returns that row's first offset, or the high watermark if there is none.
+// Each probe costs one seek.
+func (b *bounds) search(v store.View, prefix []byte, after func(*indexRow, int64) bool, limit int64) (raftcore.Offset, error) {
+	lo, hi := b.logStart, b.next // after is false for rows before lo and true from hi on
 	for lo < hi {
 		r, err := rowAt(v, prefix, lo+(hi-lo)/2, b.next)
 		if err != nil {

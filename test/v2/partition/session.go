@@ -7,40 +7,44 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Limits of producer sessions. They are part of the state machine: all replicas must have the same, so a
-// change needs a command that switches it at one place of the log.
+// Limits on producer sessions. They are part of the state machine and must be the same on all
+// replicas, so changing one requires a command that switches it at a fixed log position.
 const (
-	windowBatches       = 5                    // remembered per session; clients keep at most as many in flight
-	sessionMillisMax    = 7 * 24 * 3600 * 1000 // without an accepted batch, by the log's clock
+	// Batches remembered per session; the clients' in-flight limit.
+	windowBatches       = 5
+	sessionMillisMax    = 7 * 24 * 3600 * 1000 // idle time before expiry, by the log's clock
 	sessionsMax         = 32_768               // per partition
 	expiredPerApplyMax  = 64
-	sequenceDistanceMax = 1 << 30 // sequences wrap; further back counts as ahead
+	sequenceDistanceMax = 1 << 30 // sequences wrap; one further back counts as ahead
 )
 
-// batch is what a session remembers of an accepted batch.
-type batch struct {
+// batchInfo is the sequence range and offset of an accepted batch, kept for deduplication.
+type batchInfo struct {
 	base, count int32
 	offset      raftcore.Offset
 }
 
-// session is one producer's. It exists from its first accepted batch on.
+// session is the deduplication state of one idempotent producer. It is created with the producer's
+// first accepted batch.
 type session struct {
-	id         int64
-	epoch      int16
-	length     int8                 // of window
-	changed    bool                 // listed in sessions.changed
-	written    uint64               // records accepted in this epoch: tells old sequences from ones never used
-	timeMillis int64                // the log's clock at the latest batch
-	window     [windowBatches]batch // oldest first
+	id      int64
+	epoch   int16
+	length  int8 // number of batches in window
+	changed bool // whether it is listed in sessionTable.changed
+	// written counts the records accepted in this epoch. It distinguishes old sequence numbers from
+	// unused ones.
+	written    uint64
+	timeMillis int64                    // the log's clock at the latest batch
+	window     [windowBatches]batchInfo // the latest batches, oldest first
 	older      *session
 	newer      *session
 }
 
-func (s *session) latest() []batch { return s.window[:s.length] }
+func (s *session) recentBatches() []batchInfo { return s.window[:s.length] }
 
-func (s *session) last() batch { return s.window[s.length-1] }
+func (s *session) last() batchInfo { return s.window[s.length-1] }
 
-func (s *session) push(b batch) {
+func (s *session) push(b batchInfo) {
 	if s.length == windowBatches {
 		copy(s.window[:], s.window[1:])
 		s.length--
@@ -49,8 +53,9 @@ func (s *session) push(b batch) {
 	s.length++
 }
 
-// judge decides about a batch; s is nil for a producer without a session. The offset belongs to Duplicate.
-func (s *session) judge(epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+// checkSequence validates a batch's producer epoch and sequence number. s is nil if the producer
+// has no session. The offset is meaningful only for a Duplicate.
+func (s *session) checkSequence(epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	switch {
 	case s == nil && base != 0:
 		return raftcore.UnknownProducer, -1
@@ -60,36 +65,36 @@ func (s *session) judge(epoch int16, base int32, count int) (raftcore.Verdict, r
 		return raftcore.Fenced, -1
 	case epoch > s.epoch && base != 0:
 		return raftcore.SequenceGap, -1
-	case epoch > s.epoch || base == s.expected():
+	case epoch > s.epoch || base == s.nextSequence():
 		return raftcore.Accepted, -1
 	}
-	return s.recall(base, count)
+	return s.checkDuplicate(base, count)
 }
 
-func (s *session) expected() int32 {
+func (s *session) nextSequence() int32 {
 	return recordbatch.NextSequence(s.last().base, int(s.last().count))
 }
 
-// recall judges a batch that does not continue its session: stored before, or out of order.
-func (s *session) recall(base int32, count int) (raftcore.Verdict, raftcore.Offset) {
-	for _, w := range s.latest() {
+// checkDuplicate classifies a batch with an unexpected sequence number as a duplicate or a gap.
+func (s *session) checkDuplicate(base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+	for _, w := range s.recentBatches() {
 		if w.base == base && int(w.count) == count {
 			return raftcore.Duplicate, w.offset
 		}
 	}
-	behind, window := s.behind(base), s.behind(s.window[0].base)
+	behind, window := s.distanceBehind(base), s.distanceBehind(s.window[0].base)
 	if behind <= sequenceDistanceMax && uint64(behind) <= s.written && behind-int64(count) >= window {
-		return raftcore.Duplicate, -1 // it was stored; where, is forgotten
+		return raftcore.Duplicate, -1 // stored, but its offset is no longer known
 	}
 	return raftcore.SequenceGap, -1
 }
 
-// behind is how many records back a sequence lies.
-func (s *session) behind(base int32) int64 {
-	return int64((uint32(s.expected()) - uint32(base)) & math.MaxInt32)
+// distanceBehind returns how many records base lies before the next expected sequence number.
+func (s *session) distanceBehind(base int32) int64 {
+	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 
-func (s *session) accept(epoch int16, b batch, timeMillis int64) {
+func (s *session) accept(epoch int16, b batchInfo, timeMillis int64) {
 	if epoch > s.epoch {
 		s.epoch, s.written, s.length = epoch, 0, 0
 	}
@@ -98,16 +103,16 @@ func (s *session) accept(epoch int16, b batch, timeMillis int64) {
 	s.push(b)
 }
 
-// sessions is all of them, and a list by how recently they were used, which is by the offset of their
-// latest batch.
-type sessions struct {
+// sessionTable holds all producer sessions in a map and in an LRU list, which is ordered by the
+// offset of each session's latest batch.
+type sessionTable struct {
 	byID           map[int64]*session
 	oldest, newest *session
-	changed        []*session // since they were last stored
+	changed        []*session // sessions modified since the last write
 }
 
-// use makes s the newest; it may be new.
-func (l *sessions) use(s *session) {
+// use marks s as the most recently used session, adding it if it is new.
+func (l *sessionTable) use(s *session) {
 	if l.byID == nil {
 		l.byID = map[int64]*session{}
 	}
@@ -125,7 +130,7 @@ func (l *sessions) use(s *session) {
 	l.newest = s
 }
 
-func (l *sessions) unlink(s *session) {
+func (l *sessionTable) unlink(s *session) {
 	if s.older != nil {
 		s.older.newer = s.newer
 	} else {
@@ -139,15 +144,16 @@ func (l *sessions) unlink(s *session) {
 	s.older, s.newer = nil, nil
 }
 
-func (l *sessions) markChanged(s *session) {
+func (l *sessionTable) markChanged(s *session) {
 	if !s.changed {
 		s.changed = true
 		l.changed = append(l.changed, s)
 	}
 }
 
-// dropOldest removes one session if it must go: too many, or expired. expired says whether time may tell.
-func (l *sessions) dropOldest(nowMillis int64, expired bool) (id int64, ok bool) {
+// dropOldest evicts the least recently used session if there are too many sessions or, when expired
+// is true, if it has been idle for too long.
+func (l *sessionTable) dropOldest(nowMillis int64, expired bool) (id int64, ok bool) {
 	s := l.oldest
 	if s == nil || len(l.byID) <= sessionsMax && (!expired || nowMillis-s.timeMillis <= sessionMillisMax) {
 		return 0, false

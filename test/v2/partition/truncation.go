@@ -6,28 +6,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// truncationMagic begins a truncation. What tells one from a record batch for sure is its size, below a batch's
-// header: nothing that a node admits as a batch can be one, whatever its first bytes are, which its sender
-// chooses.
+// truncationMagic is the prefix of an encoded truncation. A client can choose the first bytes of a
+// batch, so what reliably distinguishes the two is size: a truncation is shorter than a batch
+// header, and no admitted batch is.
 const (
-	truncationMagic    = "mrtrunc\x01" // the last byte is the version
+	truncationMagic    = "mrtrunc\x01" // the last byte is the format version
 	truncationBytesMax = len(truncationMagic) + 3*binary.MaxVarintLen64
 )
 
-// Truncation is a payload that orders all replicas to drop the records before an offset. Only the leader's
-// replica makes them; no client can.
+// Truncation is a payload that makes all replicas delete the records before an offset. Only the
+// leader creates truncations; clients cannot.
 type Truncation struct {
-	To      raftcore.Offset // the new log start; a row begins there, or it is the high watermark, or the old one
-	Bytes   uint64          // in batches before To, over the partition's whole life
-	Discard raftcore.Index  // the last entry that has no record from To on
+	// To is the new log start offset: the start of an index row, the high watermark, or the current
+	// log start offset.
+	To      raftcore.Offset
+	Bytes   uint64         // cumulative size of all batches before To
+	Discard raftcore.Index // the last entry with no record at or after To
 }
 
-// emptyEntriesMax is how many entries without a record may lie before the first one with any. Each election leaves one,
-// and so does each truncation: one for every such entry would never end.
+// emptyEntriesMax is how many entries without records may precede the first entry with records.
+// Every election and every truncation adds such an entry, so truncating for each one would never
+// end.
 const emptyEntriesMax = 8
 
-// Empty returns the truncation that drops no record, only the entries up to last, which hold none: batches that were
-// refused. It is false while they are few.
+// Empty returns a truncation that deletes no records and only discards the entries up to last,
+// which must contain none (for example, only refused batches). It returns false while there are at
+// most emptyEntriesMax such entries.
 func (m *Machine) Empty(last raftcore.Index) (Truncation, bool) {
 	b := &m.bounds
 	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discarded+emptyEntriesMax
@@ -41,19 +45,21 @@ func (t Truncation) AppendTo(dst []byte) []byte {
 	return binary.AppendUvarint(dst, uint64(t.Discard))
 }
 
-// decodeTruncation says whether a payload is a truncation. One of another version is none.
+// decodeTruncation decodes a payload and reports whether it is a truncation in the known format
+// version.
 func decodeTruncation(payload []byte) (Truncation, bool) {
 	if len(payload) < len(truncationMagic) || len(payload) > truncationBytesMax || string(payload[:len(truncationMagic)]) != truncationMagic {
 		return Truncation{}, false
 	}
-	f := fields{rest: payload[len(truncationMagic):]}
+	f := fieldDecoder{rest: payload[len(truncationMagic):]}
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
 	return t, f.done()
 }
 
-// truncate moves the log start. What a deposed leader ordered before another did is a duplicate. What no
-// leader can have meant changes nothing: every replica refuses it alike. first is the high watermark before the
-// entry, whose own records a truncation in it can't drop.
+// truncate advances the log start offset. An outdated truncation, such as one from a deposed
+// leader, is a Duplicate. An impossible one is rejected by all replicas and changes nothing. first
+// is the high watermark before this entry, because a truncation cannot delete records of its own
+// entry.
 func (m *Machine) truncate(t Truncation, at raftcore.Index, first raftcore.Offset) raftcore.Outcome {
 	b := &m.bounds
 	switch {

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// What follows makes the next State of one. There is one writer, so that no two states extend the same
-// array differently.
+// The methods in this file derive a new State from an existing one. Some append to a shared backing
+// array. That is safe because there is a single writer, which always extends the latest State.
 
 func (s *State) withAllocators(a Allocators) *State {
 	next := *s
@@ -17,7 +17,7 @@ func (s *State) withAllocators(a Allocators) *State {
 	return &next
 }
 
-// withNode returns a state with n, new or in place of the one with its id.
+// withNode returns a state in which n is added, or replaces the node with the same ID.
 func (s *State) withNode(n *metav1.Node) *State {
 	next := *s
 	i, ok := slices.BinarySearchFunc(s.nodes, n.GetNodeId(), compareNode)
@@ -29,22 +29,24 @@ func (s *State) withNode(n *metav1.Node) *State {
 	return &next
 }
 
-// withoutNode returns a state in which a node is no member but a removed one, and has nothing to delete.
+// withoutNode returns a state in which the node is marked as removed and has no pending replica
+// removals.
 func (s *State) withoutNode(n *metav1.RemovedNode) *State {
 	next := *s
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
-	i, _ := slices.BinarySearchFunc(s.removed, n.GetNodeId(), compareRemoved)
-	next.removed = slices.Insert(slices.Clone(s.removed), i, n)
+	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemoved)
+	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
 	next.removals = maps.Clone(s.removals)
 	delete(next.removals, raftcore.NodeID(n.GetNodeId()))
 	return &next
 }
 
-// withoutRemoved returns a state without the first removed node; next, the one after it, stands for both.
-func (s *State) withoutRemoved(next *metav1.RemovedNode) *State {
+// withoutOldestRemoved returns a state without the record of the first removed node. next replaces
+// the second record and covers both nodes.
+func (s *State) withoutOldestRemoved(next *metav1.RemovedNode) *State {
 	after := *s
-	after.removed = slices.Clone(s.removed[1:])
-	after.removed[0] = next
+	after.removedNodes = slices.Clone(s.removedNodes[1:])
+	after.removedNodes[0] = next
 	return &after
 }
 
@@ -54,17 +56,17 @@ func (s *State) withVoters(v *metav1.MetadataVoters) *State {
 	return &next
 }
 
-// withTopic returns a state with t, whose id is larger than all others.
+// withTopic returns a state with t added. The ID of t must be greater than all others.
 func (s *State) withTopic(t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
-	next.groups += len(t.GetPartitions())
+	next.groupCount += len(t.GetPartitions())
 	i, _ := slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
 	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
 	return &next
 }
 
-// withTopicReplaced returns a state with t in place of the one with its id, of the same name.
+// withTopicReplaced returns a state in which t replaces the topic with the same ID and name.
 func (s *State) withTopicReplaced(t *metav1.Topic) *State {
 	next := *s
 	next.topics, next.byName = slices.Clone(s.topics), slices.Clone(s.byName)
@@ -75,21 +77,21 @@ func (s *State) withTopicReplaced(t *metav1.Topic) *State {
 	return &next
 }
 
-// withoutTopic returns a state without t.
 func (s *State) withoutTopic(t *metav1.Topic) *State {
 	next := *s
 	isIt := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), isIt)
 	next.byName = slices.DeleteFunc(slices.Clone(s.byName), isIt)
-	next.groups -= len(t.GetPartitions())
+	next.groupCount -= len(t.GetPartitions())
 	first := firstGroup(t)
-	next.moved = slices.DeleteFunc(slices.Clone(s.moved), func(g raftcore.GroupID) bool {
+	next.movedGroups = slices.DeleteFunc(slices.Clone(s.movedGroups), func(g raftcore.GroupID) bool {
 		return g >= first && g < first+raftcore.GroupID(len(t.GetPartitions()))
 	})
 	return &next
 }
 
-// withPartition returns a state with p, which has had a target, in place of the one of its group.
+// withPartition returns a state in which p, which has had a target, replaces the partition with the
+// same group ID.
 func (s *State) withPartition(p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := &metav1.Topic{
@@ -98,14 +100,14 @@ func (s *State) withPartition(p *metav1.Partition) *State {
 	}
 	changed.Partitions[n] = p
 	next := s.withTopicReplaced(changed)
-	if i, ok := slices.BinarySearch(s.moved, raftcore.GroupID(p.GetGroupId())); !ok {
-		next.moved = slices.Insert(slices.Clone(s.moved), i, raftcore.GroupID(p.GetGroupId()))
+	if i, ok := slices.BinarySearch(s.movedGroups, raftcore.GroupID(p.GetGroupId())); !ok {
+		next.movedGroups = slices.Insert(slices.Clone(s.movedGroups), i, raftcore.GroupID(p.GetGroupId()))
 	}
 	return next
 }
 
-// withRemovals returns a state in which these replicas are ordered deleted too.
-func (s *State) withRemovals(replicas []ordered) *State {
+// withRemovals returns a state in which the given replicas are also scheduled for removal.
+func (s *State) withRemovals(replicas []nodeRemoval) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	if next.removals == nil {
@@ -123,12 +125,13 @@ func (s *State) withRemovals(replicas []ordered) *State {
 	return &next
 }
 
-// withoutRemoval returns a state in which the node has confirmed the removal.
-func (s *State) withoutRemoval(o ordered) *State {
+// withoutRemoval returns a state in which the removal is no longer pending.
+func (s *State) withoutRemoval(o nodeRemoval) *State {
 	next := *s
 	next.removals = maps.Clone(s.removals)
 	left := s.removals[o.node]
-	if left[0] == o.Removal { // as most are: a copy for each of 100,000 would be work for a minute
+	// This is the common case. Copying the slice for each of 100,000 removals would take a minute.
+	if left[0] == o.Removal {
 		left = left[1:]
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
