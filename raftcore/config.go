@@ -9,77 +9,87 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// Limits of one group, all in force at once, unless Config says otherwise. Those of a node are the router's.
+// Default limits of one group, which Config can override. The router enforces the node-wide limits.
 const (
-	entryBytesMax       = 8 << 20  // one proposed entry
-	appendBytesMax      = 1 << 20  // entries of one append message; a larger entry goes alone
-	appendsInFlightMax  = 256      // append messages to one peer without answer
-	inFlightBytesMax    = 32 << 20 // entries to one peer without answer
-	uncommittedBytesMax = 32 << 20 // proposed and not committed; above it proposals are dropped
-	applyingBytesMax    = 16 << 20 // handed out to be applied and not acknowledged
-	electionTicksMin    = 10       // of a heartbeat each
+	entryBytesMax       = 8 << 20  // size of one proposed entry
+	appendBytesMax      = 1 << 20  // entries per append message; a larger entry is sent alone
+	appendsInFlightMax  = 256      // unacknowledged append messages per peer
+	inFlightBytesMax    = 32 << 20 // unacknowledged entries per peer
+	uncommittedBytesMax = 32 << 20 // uncommitted entries; further proposals are dropped
+	applyingBytesMax    = 16 << 20 // entries emitted in Effects.Apply but not yet applied
+	electionTicksMin    = 10       // one tick is one heartbeat interval
 )
 
-// A message from the wire may hold so much at most; see admit.go.
+// Limits and special values for validating peer messages (see validate.go).
 const (
-	termJumpMax    = 1 << 32 // how far a message's term may be ahead
-	indexMax       = 1 << 62 // keeps index + count from overflowing
-	termMax        = 1 << 62 // termJumpMax alone lets one peer lead the others to the last term, where a campaign panics
-	entriesMax     = 1 << 16 // entries in one message
-	contextBytes   = 8       // a read round in a heartbeat
-	votersMax      = 64      // in one snapshot's membership, and as many outgoing
-	replicasMax    = 2048    // in it, learners included: every node is in the metadata group, and metadata.NodesMax are 1000
-	transferMark   = "CampaignTransfer"
-	noReplica      = ReplicaID(raft.None)
-	reservedAppend = ReplicaID(raft.LocalAppendThread)
-	reservedApply  = ReplicaID(raft.LocalApplyThread)
+	termJumpMax = 1 << 32 // how far a message's term may exceed the local term
+	indexMax    = 1 << 62 // keeps index + count from overflowing
+	// termMax keeps a peer from reaching the largest uint64 term, where a campaign panics, through
+	// repeated jumps.
+	termMax        = 1 << 62
+	entriesMax     = 1 << 16 // entries per message
+	readRoundBytes = 8       // size of the ReadIndex round number in a heartbeat
+	votersMax      = 64      // voters in a snapshot's membership; also bounds outgoing voters
+	// replicasMax bounds a snapshot's membership, including learners. Every node is a member of the
+	// metadata group, and metadata.NodesMax is 1000.
+	replicasMax             = 2048
+	campaignTransferContext = "CampaignTransfer"
+	noReplica               = ReplicaID(raft.None)
+	localAppendID           = ReplicaID(raft.LocalAppendThread)
+	localApplyID            = ReplicaID(raft.LocalApplyThread)
 )
 
-// Config is what one replica is made of. Zero limits mean the defaults above.
+// Config configures one replica. A limit of zero selects its default.
 type Config struct {
-	// Group and Self name the replica. Required.
+	// Group and Self identify the replica. Both are required.
 	Group GroupID
 	Self  ReplicaID
-	// Storage is the replica's log. Required. The owner puts each Effects.Append into it before the next
-	// call of the Core, durable or not: what it answers must be the log as handed out.
+	// Storage is the replica's log, and is required. It must reflect each Effects.Append, durable
+	// or not, before the next call on the Core.
 	Storage raft.Storage
-	// Applied is the last index that the state machine contains. Entries up to it are not handed out again.
+	// Applied is the last index applied to the state machine. Entries up to it are not emitted
+	// again.
 	Applied Index
-	// ElectionTicks is how many ticks without a leader start an election (at least, at most twice as many). Required, at
-	// least 10: a leader sends a heartbeat at each.
+	// ElectionTicks is the election timeout in ticks; the actual timeout is randomized to up to
+	// twice this value. It must be at least 10. A leader sends a heartbeat on every tick.
 	ElectionTicks int
-	// Members are the group's replicas and the nodes that host them, learners included. Required, but for a
-	// replica that a snapshot has yet to fill: it has applied nothing.
+	// Members maps the group's replicas, including learners, to their nodes. It may be empty only
+	// for a new replica that has applied nothing and is waiting for a snapshot.
 	Members map[ReplicaID]NodeID
-	// FollowedTarget is what Core.FollowedTarget returned when the membership was stored.
+	// FollowedTarget is the value of Core.FollowedTarget that was stored with the membership.
 	FollowedTarget uint64
-	// Vouch says whether the cluster's metadata know r as a replica of this group on node n. It is asked
-	// only for requests of replicas that are not in Members: a later leader may be unknown here.
-	// nil = nobody is vouched for.
+	// Vouch reports whether the cluster metadata lists r as a replica of this group on node n. It
+	// is called only for requests from replicas that are not in Members, such as a leader that
+	// joined while this replica was down. If Vouch is nil, those requests are rejected.
 	Vouch func(r ReplicaID, n NodeID) bool
-	// Staged says whether the data of the snapshot at p have been received and wait to be activated
-	// (rule 14). nil = no; a snapshot message that is not staged is refused.
+	// Staged reports whether the data of the snapshot at p has been received and is ready to be
+	// installed (invariant 14). A message for an unstaged snapshot is rejected. If Staged is nil,
+	// no snapshot is staged.
 	Staged func(p Position) bool
-	// Counters are shared by any number of cores. nil = counted nowhere.
+	// Counters may be shared by any number of Cores. It is optional.
 	Counters *Counters
-	// EntryBytesMax bounds a proposed entry, and with it what a peer may send; default 8 MiB.
+	// EntryBytesMax limits the size of a proposed or received entry. The default is 8 MiB.
 	EntryBytesMax int
 	Limits
 }
 
-// Limits bound what one replica has under way, in bytes but for AppendsInFlightMax. Zero means the default. All
-// replicas of a group need the same AppendBytesMax: none takes more in one message than it would send.
+// Limits holds the flow control limits of one replica. Zero selects the default. All replicas of a
+// group must use the same AppendBytesMax, because a replica rejects messages larger than it would
+// send itself.
 type Limits struct {
-	// AppendBytesMax bounds the entries of one append message; a larger entry goes alone. Default 1 MiB.
+	// AppendBytesMax limits the entries in one append message; a larger entry is sent alone. The
+	// default is 1 MiB.
 	AppendBytesMax uint64
-	// AppendsInFlightMax and InFlightBytesMax bound what one peer is sent without an answer; default 256 messages,
-	// 32 MiB, at least AppendBytesMax. More fills longer ways, and is lost with a connection.
+	// AppendsInFlightMax and InFlightBytesMax limit the unacknowledged appends to one peer. The
+	// defaults are 256 messages and 32 MiB. InFlightBytesMax must be at least AppendBytesMax.
+	// Higher values suit high-latency links, but more must be resent when a connection breaks.
 	AppendsInFlightMax int
 	InFlightBytesMax   uint64
-	// UncommittedBytesMax bounds what is proposed and not committed; default 32 MiB. Higher values hide a
-	// slow disk for longer.
+	// UncommittedBytesMax limits the entries that are proposed but not committed. The default is 32
+	// MiB. Higher values absorb longer disk stalls.
 	UncommittedBytesMax uint64
-	// ApplyingBytesMax bounds what is handed out to be applied and not acknowledged; default 16 MiB.
+	// ApplyingBytesMax limits the entries that are emitted in Effects.Apply but not yet
+	// acknowledged as applied. The default is 16 MiB.
 	ApplyingBytesMax uint64
 }
 
@@ -93,10 +103,11 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// messageBytesMax bounds the entries that a peer may send in one message: many small ones, or one that goes alone.
+// messageBytesMax returns the limit on entry bytes in one peer message, which holds either a batch
+// of small entries or a single large one.
 func (c *Config) messageBytesMax() int { return max(c.EntryBytesMax, int(c.AppendBytesMax)) }
 
-// Validate returns every fault, not only the first, wrapped in ErrConfig.
+// Validate checks c and returns all problems, each wrapping ErrConfig.
 func (c *Config) Validate() error {
 	var faults []error
 	fault := func(bad bool, what string) {
@@ -105,7 +116,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	fault(c.Group == 0, "the Raft group ID is not set")
-	fault(reserved(c.Self), "the replica id is not set or is a reserved value")
+	fault(isReserved(c.Self), "the replica id is not set or is a reserved value")
 	fault(c.Storage == nil, "the Raft log storage is not set")
 	fault(c.ElectionTicks < electionTicksMin, "the election timeout must be at least 10 heartbeat intervals")
 	fault(len(c.Members) == 0 && c.Applied != 0, "the replica has applied entries, but the list of Raft group members is empty")
@@ -126,7 +137,7 @@ func (c *Config) withDefaults() Config {
 	return out
 }
 
-func (c *Config) raft() *raft.Config {
+func (c *Config) raftConfig() *raft.Config {
 	return &raft.Config{
 		ID:                        uint64(c.Self),
 		ElectionTick:              c.ElectionTicks,
@@ -142,31 +153,32 @@ func (c *Config) raft() *raft.Config {
 		CheckQuorum:               true,
 		PreVote:                   true,
 		ReadOnlyOption:            raft.ReadOnlySafe,
-		Logger:                    silent{},
+		Logger:                    discardLogger{},
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
 	}
 }
 
-// reserved says whether r names nobody, or one of etcd/raft's local threads.
-func reserved(r ReplicaID) bool { return r == noReplica || r == reservedAppend || r == reservedApply }
+// isReserved reports whether r is zero or the ID of one of etcd/raft's local storage threads.
+func isReserved(r ReplicaID) bool { return r == noReplica || r == localAppendID || r == localApplyID }
 
-// silent drops what etcd/raft logs. A broken invariant panics: whoever supervises the replica contains it.
-type silent struct{}
+// discardLogger drops etcd/raft's log output. Fatal and Panic still panic, and the replica's
+// supervisor must recover.
+type discardLogger struct{}
 
-func (silent) Debug(...any)            {}
-func (silent) Debugf(string, ...any)   {}
-func (silent) Info(...any)             {}
-func (silent) Infof(string, ...any)    {}
-func (silent) Warning(...any)          {}
-func (silent) Warningf(string, ...any) {}
-func (silent) Error(...any)            {}
-func (silent) Errorf(string, ...any)   {}
-func (silent) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
-func (silent) Fatalf(f string, v ...any) {
+func (discardLogger) Debug(...any)            {}
+func (discardLogger) Debugf(string, ...any)   {}
+func (discardLogger) Info(...any)             {}
+func (discardLogger) Infof(string, ...any)    {}
+func (discardLogger) Warning(...any)          {}
+func (discardLogger) Warningf(string, ...any) {}
+func (discardLogger) Error(...any)            {}
+func (discardLogger) Errorf(string, ...any)   {}
+func (discardLogger) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
+func (discardLogger) Fatalf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }
-func (silent) Panic(v ...any) { panic(fmt.Sprint(v...)) }
-func (silent) Panicf(f string, v ...any) {
+func (discardLogger) Panic(v ...any) { panic(fmt.Sprint(v...)) }
+func (discardLogger) Panicf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }

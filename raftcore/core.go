@@ -10,77 +10,83 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Core is one replica of one group: etcd/raft's RawNode behind the rules that keep it safe.
+// Core is one replica of a Raft group: etcd/raft's RawNode plus the checks that keep it safe.
 //
-// It is a state machine and nothing else. Messages, ticks, proposals and reads go in; Effects come out when
-// the owner asks, which is once per turn: many steps, one Effects. What a caller owes:
+// It is a pure state machine. The caller feeds it any number of messages, ticks, proposals and
+// reads, then calls Effects once and handles the result as follows:
 //
-//   - Everything in Effects.Append is durable before any of its Responses is delivered, in order, none lost;
-//     a response addressed to this replica comes back through StepLocal, the others go to their peers.
-//   - Effects.Apply is applied in order, ApplyConfChange called for each membership change in it, and its
-//     Responses come back through StepLocal.
-//   - Effects.Messages may be sent at once, dropped, or repeated.
+//   - Make Effects.Append durable, then deliver all of its Responses in order. Pass those addressed
+//     to this replica to StepLocal, and send the others to their peers.
+//   - Apply Effects.Apply in order, call ApplyConfChange for each membership change in it, and pass
+//     its Responses to StepLocal.
+//   - Send Effects.Messages. They may be sent immediately, dropped or duplicated.
 //
-// A Core belongs to one goroutine. After a panic in any method it is of no use: stop the replica. It is made of parts over one
-// replica; they call each other by name, and the owner calls them all on the Core.
+// A Core must be used by a single goroutine. If any method panics, the Core is unusable and the
+// replica must be stopped. Its methods are grouped into embedded components that share one replica
+// struct.
 type Core struct {
 	replica
-	admission
-	canonical
-	ballots
+	validator
+	rpcAdapter
+	commitExchange
 	membership
 	observer
 
-	// vote is the term and vote that were handed out last, and synced those that were with Sync; see mustSync.
-	vote, synced promise
-	// opened is the end of the log when the term of this leader began. All that was acknowledged before is in it.
-	opened Index
+	// emittedVote is the latest term and vote in an Effects.Append, and syncedVote the latest that
+	// were emitted with Effects.Sync set. See mustSync.
+	emittedVote, syncedVote termAndVote
+	// termStartIndex is the last log index at the time this replica became leader. Every entry
+	// acknowledged in an earlier term is at or below it.
+	termStartIndex Index
 }
 
-// replica is what all parts of a Core share: etcd/raft's node, the group's members, and what is sure of the log.
+// replica holds the state that all components of a Core share.
 type replica struct {
 	rn      *raft.RawNode
 	cfg     Config
 	members map[ReplicaID]NodeID
 	conf    *raftpb.ConfState
-	// handedLast is the last index of the log as it was handed out, and handedCommit the commit index at that
-	// moment. Up to there, and only up to there, Storage answers for the log. etcd/raft does not tell its
-	// last index, so the core keeps this lower bound, which lastSure turns into one that is always true.
-	handedLast, handedCommit Index
-	// lastSure is handedLast, lowered by each append or snapshot stepped since that may have cut the log.
-	// Invariant: lastSure <= etcd/raft's last index. Checked where it is used (admit.go) and by FuzzStep.
-	lastSure Index
-	// applied is the last entry handed out to be applied. Committed, stored, and never changed again.
+	// emittedLast and emittedCommit are the last log index and the commit index as of the latest
+	// Effects. Storage reflects the log only up to that point. The Core tracks the last index
+	// itself because etcd/raft does not expose it.
+	emittedLast, emittedCommit Index
+	// lastIndexFloor is a lower bound on etcd/raft's last index. It equals emittedLast, unless an
+	// append or snapshot stepped since then may have truncated the log. Validation relies on this
+	// bound, and FuzzStep checks it.
+	lastIndexFloor Index
+	// applied is the last entry emitted in Effects.Apply. It is committed and stored.
 	applied Position
-	// requests is what those who have asked for votes since the last Effects say to be committed; plain is an index up
-	// to which no entry behind the commit index is a membership change. See votes.go.
-	requests map[ReplicaID]Position
-	plain    Index
-	// readRound is the highest context in a heartbeat that this leader has sent in term seen.term.
+	// voteRequestCommits holds the committed position that each candidate has sent since the last
+	// Effects. noConfChangeUpTo caches a log scan: no uncommitted entry up to that index is a
+	// membership change. See votes.go.
+	voteRequestCommits map[ReplicaID]Position
+	noConfChangeUpTo   Index
+	// readRound is the highest ReadIndex round number that this leader has sent in a heartbeat in
+	// the term emittedLeadership.term.
 	readRound uint64
-	// seen is what the last Effects told about the leader.
-	seen leadership
-	// steer is about membership changes; see Steer.
-	steer steering
-	// ticks counts Tick.
+	// emittedLeadership is the term, leader and role as of the latest Effects.
+	emittedLeadership leadership
+	// confChange tracks the progress of membership changes. See Steer.
+	confChange confChangeState
+	// ticks is the number of calls to Tick.
 	ticks int
-	// quarantined, once set, stays: see ErrQuarantine.
+	// quarantined is never cleared once set. See ErrQuarantine.
 	quarantined bool
 }
 
-// connect gives each part what it works with.
-func (c *Core) connect() {
+// wireComponents points the embedded components at the shared state and at each other.
+func (c *Core) wireComponents() {
 	b := &c.replica
-	c.admission.replica = b
-	c.admission.ballots = &c.ballots
-	c.admission.canonical = &c.canonical
-	c.canonical.replica = b
-	c.canonical.admission = &c.admission
-	c.ballots.replica = b
+	c.validator.replica = b
+	c.validator.commitExchange = &c.commitExchange
+	c.validator.rpcAdapter = &c.rpcAdapter
+	c.rpcAdapter.replica = b
+	c.rpcAdapter.validator = &c.validator
+	c.commitExchange.replica = b
 	c.membership.replica = b
 	c.membership.observer = &c.observer
 	c.observer.replica = b
-	c.observer.ballots = &c.ballots
+	c.observer.commitExchange = &c.commitExchange
 	c.observer.membership = &c.membership
 }
 
@@ -89,48 +95,50 @@ type leadership struct {
 	role         raft.StateType
 }
 
-// promise is what a replica must not forget of a hard state.
-type promise struct{ term, vote uint64 }
+// termAndVote is the part of a HardState that must survive a crash.
+type termAndVote struct{ term, vote uint64 }
 
-// Effects are what a turn has caused. Messages for peers go out at once; Append goes to the disk; Apply to the
-// state machine.
+// Effects is the work that the caller must do as a result of its calls since the last Core.Effects.
 type Effects struct {
-	// Messages are for peers and need not wait for the disk.
+	// Messages may be sent to peers without waiting for the disk.
 	Messages []*raftpb.Message
-	// Append is a MsgStorageAppend, or nil; requests for votes are among its Responses.
+	// Append is a MsgStorageAppend, or nil. Its Responses include any vote requests.
 	Append *raftpb.Message
-	// Sync says that Append, and all Appends before it, must be synced before its Responses go out.
+	// Sync is true if Append and all earlier Appends must be synced before its Responses are
+	// delivered.
 	Sync bool
-	// Apply is a MsgStorageApply, or nil. Its entries are committed and stored here.
+	// Apply is a MsgStorageApply, or nil. Its entries are committed and stored locally.
 	Apply *raftpb.Message
-	// ReadStates are reads that a majority has confirmed.
+	// ReadStates holds the ReadIndex requests that a majority has confirmed.
 	ReadStates []ReadState
-	// LeaderChanged says that term, leader or role is another than in the Effects before.
+	// LeaderChanged is true if the term, leader or role has changed since the last Effects.
 	LeaderChanged bool
 }
 
-// ReadState answers a ReadIndex: everything acknowledged before it was asked is at or below Index.
+// ReadState is the result of a ReadIndex call. Every write acknowledged before that call is at or
+// below Index.
 type ReadState struct {
 	Context uint64
 	Index   Index
 }
 
-// New makes a replica from what its storage holds.
+// New creates a replica from the state in cfg.Storage.
 func New(cfg Config) (*Core, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	c := new(Core)
-	c.connect()
+	c.wireComponents()
 	c.cfg = cfg.withDefaults()
-	c.members, c.steer.target = c.cfg.Members, c.cfg.FollowedTarget
+	c.members, c.confChange.target = c.cfg.Members, c.cfg.FollowedTarget
 	if err := c.load(); err != nil {
 		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.Self, err)
 	}
 	return c, nil
 }
 
-// load reads the storage. etcd/raft panics on a state that it cannot accept; here that is an error.
+// load initializes the Core from Storage. It turns etcd/raft's panic on an inconsistent state into
+// ErrState.
 func (c *Core) load() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -153,18 +161,19 @@ func (c *Core) load() (err error) {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrState, c.cfg.Applied, err)
 	}
 	c.conf = raftpb.EnsureConfState(conf)
-	c.handedLast, c.lastSure, c.handedCommit = Index(last), Index(last), Index(hard.GetCommit())
-	c.vote = promise{hard.GetTerm(), hard.GetVote()} // synced is zero: what a process before this one wrote may not be
-	if c.rn, err = raft.NewRawNode(c.cfg.raft()); err != nil {
+	c.emittedLast, c.lastIndexFloor, c.emittedCommit = Index(last), Index(last), Index(hard.GetCommit())
+	// syncedVote stays zero, because the previous process may not have synced its writes.
+	c.emittedVote = termAndVote{hard.GetTerm(), hard.GetVote()}
+	if c.rn, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
 		return err
 	}
-	c.seen = c.leadership()
+	c.emittedLeadership = c.leadership()
 	return nil
 }
 
-// Propose appends entries to the leader's log, all or none. On an error none of them is anywhere.
+// Propose appends entries to the leader's log. If it returns an error, none were appended.
 func (r *replica) Propose(entries [][]byte) error {
-	if err := r.needLeader(); err != nil || len(entries) == 0 {
+	if err := r.requireLeader(); err != nil || len(entries) == 0 {
 		return err
 	}
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(r.cfg.Self)), Entries: make([]*raftpb.Entry, len(entries))}
@@ -181,63 +190,66 @@ func (r *replica) Propose(entries [][]byte) error {
 	return err
 }
 
-// ReadIndex asks a majority whether this replica still leads. The context must be a fresh one each time; it
-// comes back in Effects.ReadStates, or never when leadership is lost first.
+// ReadIndex asks a majority to confirm that this replica is still the leader. context must be
+// unique for each call. It is returned in Effects.ReadStates, unless leadership is lost first.
 func (c *Core) ReadIndex(context uint64) error {
-	if err := c.needLeader(); err != nil {
+	if err := c.requireLeader(); err != nil {
 		return err
 	}
 	c.rn.ReadIndex(binary.BigEndian.AppendUint64(nil, context))
 	return nil
 }
 
-// Step admits a message that came from a peer on node from, and steps it. The error is a *Refusal, and
-// nothing has changed; or ErrQuarantine, and this replica is of no use any more; or nil.
+// Step validates a message received from node from and passes it to etcd/raft. It returns a
+// *Refusal if the message was rejected, in which case no state has changed, or ErrQuarantine if the
+// replica is permanently unusable.
 func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	if c.quarantined {
 		c.cfg.Counters.Refuse(ReasonQuarantine)
 		return ErrQuarantine
 	}
 	st := c.rn.BasicStatus()
-	reason := c.admit(from, m, st)
+	reason := c.validate(from, m, st)
 	if reason == ReasonQuarantine {
 		c.quarantined = true
 		c.cfg.Counters.Quarantines.Add(1)
 		return ErrQuarantine
 	}
-	if reason != admitted {
+	if reason != reasonNone {
 		c.cfg.Counters.Refuse(reason)
 		return refuse(reason)
 	}
-	c.mayCut(m, st)
+	c.lowerLastIndexFloor(m, st)
 	err := c.rn.Step(m)
-	if errors.Is(err, raft.ErrStepPeerNotFound) { // a snapshot has removed the sender, Members do not say so yet
+	// A snapshot removed the sender, but SetMembers has not been called yet.
+	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		c.cfg.Counters.Refuse(ReasonNotMember)
 		return refuse(ReasonNotMember)
 	}
 	c.cfg.Counters.Stepped.Add(1)
-	c.hear(ReplicaID(m.GetFrom()))
-	c.noteVote(m, st.RaftState)
+	c.recordContact(ReplicaID(m.GetFrom()))
+	c.recordVote(m, st.RaftState)
 	return err
 }
 
-// StepLocal takes back a response of this replica's own storage. It is trusted, and must not be lost.
+// StepLocal steps a response from this replica's own log storage or state machine. These responses
+// are trusted and must never be dropped.
 func (c *Core) StepLocal(m *raftpb.Message) error {
 	if c.quarantined {
 		return ErrQuarantine
 	}
 	from := ReplicaID(m.GetFrom())
-	if m.GetTo() != uint64(c.cfg.Self) || from != c.cfg.Self && from != reservedAppend && from != reservedApply {
+	if m.GetTo() != uint64(c.cfg.Self) || from != c.cfg.Self && from != localAppendID && from != localApplyID {
 		return ErrNotLocal
 	}
 	err := c.rn.Step(m)
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		return nil // acknowledged to itself by a replica that has been removed since
+		return nil // a self-acknowledgement from a replica that has since been removed
 	}
 	return err
 }
 
-// Tick lets one tick of time pass.
+// Tick advances the logical clock by one tick.
 func (c *Core) Tick() {
 	if !c.quarantined {
 		c.ticks++
@@ -245,7 +257,7 @@ func (c *Core) Tick() {
 	}
 }
 
-// Campaign starts an election with a pre-vote. A leader ignores it, and so does who may not vote.
+// Campaign starts an election, beginning with a pre-vote. Leaders and non-voters ignore it.
 func (c *Core) Campaign() error {
 	if c.quarantined {
 		return ErrQuarantine
@@ -253,10 +265,11 @@ func (c *Core) Campaign() error {
 	return c.rn.Campaign()
 }
 
-// TransferLeader hands leadership to a voter that was heard from lately and has caught up. Proposals are
-// dropped until it has succeeded, which LeaderChanged tells, or an election timeout has passed.
+// TransferLeader starts a leadership transfer to a voter, which must be recently active and caught
+// up. Proposals are dropped until the transfer succeeds (see Effects.LeaderChanged) or an election
+// timeout passes.
 func (c *Core) TransferLeader(to ReplicaID) error {
-	if err := c.needLeader(); err != nil {
+	if err := c.requireLeader(); err != nil {
 		return err
 	}
 	if !c.MayLead(to) {
@@ -266,32 +279,33 @@ func (c *Core) TransferLeader(to ReplicaID) error {
 	return nil
 }
 
-// MayLead says whether TransferLeader would take r now.
+// MayLead reports whether TransferLeader would currently accept r.
 func (c *Core) MayLead(r ReplicaID) bool {
-	if c.needLeader() != nil || r == noReplica {
+	if c.requireLeader() != nil || r == noReplica {
 		return false
 	}
 	now := c.situation()
-	return now.fittest(onlyVoter(c.conf, r)) == r
+	return now.bestSuccessor(onlyVoter(c.conf, r)) == r
 }
 
-// KeepLeadership ends a transfer that has not succeeded: proposals are taken again. The replica that was asked may still
-// campaign.
+// KeepLeadership aborts a pending leadership transfer, so that proposals are accepted again. The
+// transfer's target may still campaign.
 func (c *Core) KeepLeadership() {
-	if c.needLeader() == nil {
+	if c.requireLeader() == nil {
 		c.rn.TransferLeader(uint64(c.cfg.Self))
 	}
 }
 
-// ReportUnreachable tells a leader that an append message to r was lost. Never call it for another kind of
-// message: it makes the leader probe one message at a time.
+// ReportUnreachable notifies the leader that an append message to r was lost. Do not call it for
+// other message types, because it makes the leader fall back to probing one message at a time.
 func (c *Core) ReportUnreachable(r ReplicaID) {
 	if !c.quarantined {
 		c.rn.ReportUnreachable(uint64(r))
 	}
 }
 
-// ReportSnapshot tells a leader how the snapshot that a MsgSnap announced to r has ended. Exactly once each.
+// ReportSnapshot notifies the leader whether a snapshot transfer to r succeeded. Call it exactly
+// once for each MsgSnap.
 func (c *Core) ReportSnapshot(r ReplicaID, done bool) {
 	if c.quarantined {
 		return
@@ -303,27 +317,28 @@ func (c *Core) ReportSnapshot(r ReplicaID, done bool) {
 	c.rn.ReportSnapshot(uint64(r), status)
 }
 
-// Effects takes what has gathered since the last call. It returns false when there is nothing.
+// Effects returns the work that has accumulated since the last call, or false if there is none.
 func (c *Core) Effects() (Effects, bool) {
 	if c.quarantined || !c.rn.HasReady() {
-		clear(c.requests)
+		clear(c.voteRequestCommits)
 		return Effects{}, false
 	}
 	rd := c.rn.Ready()
 	var e Effects
 	now := c.leadership()
-	if e.LeaderChanged = now != c.seen; now.term != c.seen.term {
+	if e.LeaderChanged = now != c.emittedLeadership; now.term != c.emittedLeadership.term {
 		c.readRound = 0
 	}
-	c.seen = now
-	e.Messages = c.holdVotes(c.split(rd.Messages, &e), &e)
+	c.emittedLeadership = now
+	e.Messages = c.deferVoteRequests(c.splitStorageMessages(rd.Messages, &e), &e)
 	e.Sync = c.mustSync(e.Append)
-	refused := c.sayCommitted(&e)
-	c.handedOut(&e)
-	// The only voter is answered at once, before it has committed an entry of its term, with a commit index that a crash
-	// may have set back.
+	refused := c.attachCommitted(&e)
+	c.recordEmitted(&e)
+	// With a single voter, etcd/raft confirms a read before the leader has committed an entry of
+	// its term, using a commit index that a crash may have rolled back. termStartIndex corrects
+	// that.
 	for _, r := range rd.ReadStates {
-		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.opened)})
+		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.termStartIndex)})
 	}
 	for _, at := range refused {
 		c.learnCommitted(at)
@@ -331,25 +346,26 @@ func (c *Core) Effects() (Effects, bool) {
 	return e, true
 }
 
-// mustSync says whether what waits for an append waits for the disk. It does, unless all that the append could lose is a
-// commit index, and whatever Appends before it could lose more has been synced: then it promises nothing that could
-// be forgotten. So a follower syncs once for an entry, and not again when it hears that the entry is committed. Answers to
-// pre-votes promise nothing: who gives one may forget it, and the term in it.
+// mustSync reports whether the append m must be synced before its responses are delivered. The sync
+// is skipped if m carries only a commit index and the current term and vote are already synced. A
+// follower thus syncs once per entry, and not again when it learns of the commit. Pre-vote
+// responses never need a sync, because neither they nor their term have to survive a crash.
 func (c *Core) mustSync(m *raftpb.Message) bool {
-	if m.GetTerm() != 0 { // else there is no hard state in it
-		c.vote = promise{m.GetTerm(), m.GetVote()}
+	if m.GetTerm() != 0 { // term 0 means that m carries no HardState
+		c.emittedVote = termAndVote{m.GetTerm(), m.GetVote()}
 	}
-	if !slices.ContainsFunc(m.GetResponses(), promises) || len(m.GetEntries()) == 0 && m.GetSnapshot() == nil && c.vote == c.synced {
+	if !slices.ContainsFunc(m.GetResponses(), needsDurability) || len(m.GetEntries()) == 0 && m.GetSnapshot() == nil && c.emittedVote == c.syncedVote {
 		return false
 	}
-	c.synced = c.vote
+	c.syncedVote = c.emittedVote
 	return true
 }
 
-func promises(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgPreVoteResp }
+func needsDurability(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgPreVoteResp }
 
-// split keeps the messages for peers, in place, and puts the two for local storage where they belong.
-func (c *Core) split(all []*raftpb.Message, e *Effects) []*raftpb.Message {
+// splitStorageMessages moves the two local storage messages into e and returns the peer messages,
+// reusing the slice.
+func (c *Core) splitStorageMessages(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 	peers := all[:0]
 	for _, m := range all {
 		switch m.GetTo() {
@@ -358,7 +374,7 @@ func (c *Core) split(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 		case raft.LocalApplyThread:
 			e.Apply = m
 		default:
-			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == contextBytes {
+			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == readRoundBytes {
 				c.readRound = max(c.readRound, binary.LittleEndian.Uint64(m.GetContext()))
 			}
 			peers = append(peers, m)
@@ -367,74 +383,76 @@ func (c *Core) split(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 	return peers
 }
 
-// holdVotes makes requests for votes wait for the disk, which etcd/raft does not ask for: with the votes of the
-// others a candidate can lead before its own term and vote are synced. If it then crashes it knows nothing of
-// that term, and those who voted for it vote for it again: one term has two leaders, with different entries at
-// the same index, and neither log matching nor what was committed is safe any more. In the Raft paper a
-// candidate has stored its term and vote when it asks. Pre-votes promise nothing and go at once.
-func (c *Core) holdVotes(all []*raftpb.Message, e *Effects) []*raftpb.Message {
+// deferVoteRequests moves vote requests into e.Append.Responses, so that they are sent only after
+// the candidate's term and vote are synced, as in the Raft paper. etcd/raft does not require this.
+// Without it, a candidate could win on the other votes alone, crash, lose its term, and be elected
+// again in that term. It could then write different entries at the same index and term, which
+// breaks log matching and can lose committed entries. Pre-vote requests need no durability and are
+// sent immediately.
+func (c *Core) deferVoteRequests(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 	peers := all[:0]
-	var asks []*raftpb.Message
+	var requests []*raftpb.Message
 	for _, m := range all {
 		if m.GetType() == raftpb.MsgVote {
-			asks = append(asks, m)
+			requests = append(requests, m)
 		} else {
 			peers = append(peers, m)
 		}
 	}
-	if len(asks) == 0 {
+	if len(requests) == 0 {
 		return peers
 	}
-	if e.Append == nil { // behind the append that holds the term
-		e.Append = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(reservedAppend)), From: new(uint64(c.cfg.Self))}
+	if e.Append == nil { // an empty append queues behind the one that holds the term
+		e.Append = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendID)), From: new(uint64(c.cfg.Self))}
 	}
-	e.Append.Responses = append(asks, e.Append.Responses...)
+	e.Append.Responses = append(requests, e.Append.Responses...)
 	return peers
 }
 
-// handedOut moves the bounds to the log as the caller will have it. A Ready holds every entry that no
-// earlier one held, so what it holds last is the end of the log.
-func (c *Core) handedOut(e *Effects) {
+// recordEmitted updates the tracked log positions to match Storage after the caller has handled e.
+// A Ready holds every entry that no earlier Ready held, so its last entry is the end of the log.
+func (c *Core) recordEmitted(e *Effects) {
 	if s := e.Append.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
-		c.handedLast, c.applied = at.Index, at
+		c.emittedLast, c.applied = at.Index, at
 		c.conf = s.GetMetadata().GetConfState()
 	}
 	if n := len(e.Append.GetEntries()); n > 0 {
-		c.handedLast = Index(e.Append.GetEntries()[n-1].GetIndex())
-		c.plain = min(c.plain, Index(e.Append.GetEntries()[0].GetIndex())-1)
+		c.emittedLast = Index(e.Append.GetEntries()[n-1].GetIndex())
+		c.noConfChangeUpTo = min(c.noConfChangeUpTo, Index(e.Append.GetEntries()[0].GetIndex())-1)
 	}
 	if e.LeaderChanged {
-		c.plain = 0
+		c.noConfChangeUpTo = 0
 	}
 	if n := len(e.Apply.GetEntries()); n > 0 {
 		last := e.Apply.GetEntries()[n-1]
 		c.applied = Position{Index(last.GetIndex()), last.GetTerm()}
 	}
-	c.lastSure = c.handedLast
-	if e.LeaderChanged && c.seen.role == raft.StateLeader {
-		c.opened = c.handedLast
+	c.lastIndexFloor = c.emittedLast
+	if e.LeaderChanged && c.emittedLeadership.role == raft.StateLeader {
+		c.termStartIndex = c.emittedLast
 	}
-	c.noteSteering(e.LeaderChanged)
-	c.handedCommit = Index(c.rn.BasicStatus().GetCommit())
+	c.updateConfChangeState(e.LeaderChanged)
+	c.emittedCommit = Index(c.rn.BasicStatus().GetCommit())
 }
 
-// mayCut lowers lastSure before an admitted append or snapshot is stepped.
-func (c *Core) mayCut(m *raftpb.Message, st raft.BasicStatus) {
+// lowerLastIndexFloor must be called before stepping a validated message, because an append or a
+// snapshot may truncate the log.
+func (c *Core) lowerLastIndexFloor(m *raftpb.Message, st raft.BasicStatus) {
 	if m.GetTerm() < st.GetTerm() {
 		return
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		if n := uint64(len(m.GetEntries())); n > 0 && m.GetIndex() >= st.GetCommit() {
-			c.lastSure = min(c.lastSure, Index(m.GetIndex()+n))
+			c.lastIndexFloor = min(c.lastIndexFloor, Index(m.GetIndex()+n))
 		}
 	case raftpb.MsgSnap:
-		c.lastSure = min(c.lastSure, Index(m.GetSnapshot().GetMetadata().GetIndex()))
+		c.lastIndexFloor = min(c.lastIndexFloor, Index(m.GetSnapshot().GetMetadata().GetIndex()))
 	}
 }
 
-func (r *replica) needLeader() error {
+func (r *replica) requireLeader() error {
 	if r.quarantined {
 		return ErrQuarantine
 	}

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-func TestAConfigIsRefusedWithAllItsFaults(t *testing.T) {
+func TestNewReportsAllConfigErrors(t *testing.T) {
 	_, err := New(Config{Self: ReplicaID(raft.LocalApplyThread), Applied: 1, EntryBytesMax: -1})
 	if !errors.Is(err, ErrConfig) {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func TestAConfigIsRefusedWithAllItsFaults(t *testing.T) {
 	}
 }
 
-func TestAStateThatCannotBeIsAnErrorNotAPanic(t *testing.T) {
+func TestNewRejectsInconsistentStorage(t *testing.T) {
 	for name, spoil := range map[string]func(*Config, *testLog){
 		"applied beyond commit":      func(c *Config, _ *testLog) { c.Applied = 2 },
 		"applied before the log":     func(c *Config, _ *testLog) { c.Applied = 0 },
@@ -38,7 +38,7 @@ func TestAStateThatCannotBeIsAnErrorNotAPanic(t *testing.T) {
 	}
 }
 
-func TestOnlyALeaderTakesProposals(t *testing.T) {
+func TestProposeRequiresLeader(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	if err := n.core(2).Propose([][]byte{{1}}); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("follower: got %v", err)
@@ -57,7 +57,7 @@ func TestOnlyALeaderTakesProposals(t *testing.T) {
 	}
 }
 
-func TestARefusedProposalIsNowhere(t *testing.T) {
+func TestProposeAppendsNothingOnError(t *testing.T) {
 	n := newTestNetwork(t, 3)
 	n.configure = func(c *Config) { c.EntryBytesMax, c.UncommittedBytesMax = 100, 400 }
 	n.elect(1)
@@ -73,7 +73,7 @@ func TestARefusedProposalIsNowhere(t *testing.T) {
 	if err := c.Propose([][]byte{part}); !errors.Is(err, ErrDropped) {
 		t.Fatalf("above the limit of uncommitted bytes: got %v", err)
 	}
-	n.take(1)
+	n.handleEffects(1)
 	if st := c.Status(); st.Last != 6 {
 		t.Fatalf("the log ends at %d", st.Last)
 	}
@@ -89,9 +89,9 @@ func TestARefusedProposalIsNowhere(t *testing.T) {
 	}
 }
 
-// TestAReadOfTheOnlyVoterHasWhatWasAcknowledgedBeforeACrash: the commit index of the last entry is not synced, and
-// etcd/raft does not let the only voter's reads wait until its first entry is committed.
-func TestAReadOfTheOnlyVoterHasWhatWasAcknowledgedBeforeACrash(t *testing.T) {
+// A read on a single voter must cover writes acknowledged before a crash, although the commit index
+// is not synced and etcd/raft confirms the read before the new term's first entry commits.
+func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	n := startedNetwork(t, 1, 1)
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
@@ -104,19 +104,19 @@ func TestAReadOfTheOnlyVoterHasWhatWasAcknowledgedBeforeACrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n.core(1).Status().Role != Leader {
-		n.take(1)
+		n.handleEffects(1)
 		n.sync(1)
 	}
 	if err := n.core(1).ReadIndex(7); err != nil {
 		t.Fatal(err)
 	}
-	e, _ := n.core(1).Effects() // its first entry is not on the disk yet
+	e, _ := n.core(1).Effects() // the new term's first entry is not on disk yet
 	if len(e.ReadStates) != 1 || e.ReadStates[0].Index < acknowledged {
 		t.Errorf("entry %d was acknowledged, a read is confirmed at %+v", acknowledged, e.ReadStates)
 	}
 }
 
-func TestEffectsGoOutByDestination(t *testing.T) {
+func TestEffectsSplitByDestination(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	c := n.core(1)
 	if err := c.Propose([][]byte{[]byte("a"), []byte("b")}); err != nil {
@@ -130,7 +130,8 @@ func TestEffectsGoOutByDestination(t *testing.T) {
 	for _, r := range e.Append.GetResponses() {
 		order = append(order, fmt.Sprintf("%s->%d", r.GetType(), r.GetTo()))
 	}
-	// First the acknowledgement to itself, while the entries are still in memory; then their release.
+	// The self-acknowledgement must come first, while the entries are still in memory. The storage
+	// response then releases them.
 	if got := strings.Join(order, " "); got != "MsgAppResp->1 MsgStorageAppendResp->1" {
 		t.Errorf("responses: %s", got)
 	}
@@ -139,9 +140,9 @@ func TestEffectsGoOutByDestination(t *testing.T) {
 	}
 }
 
-func TestAnAppendIsSyncedUnlessItMayBeForgotten(t *testing.T) {
+func TestEffectsSyncOnlyWhenRequired(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
-	to := func(m scalars, entries ...*raftpb.Entry) (e Effects) {
+	to := func(m messageFields, entries ...*raftpb.Entry) (e Effects) {
 		t.Helper()
 		m.from, m.to = 1, 2
 		msg := newMessage(m)
@@ -155,13 +156,13 @@ func TestAnAppendIsSyncedUnlessItMayBeForgotten(t *testing.T) {
 		}
 		for _, r := range e.Append.GetResponses() {
 			if ReplicaID(r.GetTo()) == 2 {
-				n.local(n.nodes[2], r)
+				n.stepLocal(n.nodes[2], r)
 			}
 		}
 		return e
 	}
 	entry := &raftpb.Entry{Term: new(uint64(2)), Index: new(uint64(3)), Data: []byte("x")}
-	app := scalars{kind: raftpb.MsgApp, term: 2, index: 2, logTerm: 2, commit: 2}
+	app := messageFields{kind: raftpb.MsgApp, term: 2, index: 2, logTerm: 2, commit: 2}
 	for _, step := range []struct {
 		what      string
 		do        func() Effects
@@ -171,7 +172,7 @@ func TestAnAppendIsSyncedUnlessItMayBeForgotten(t *testing.T) {
 		{"an entry", func() Effects { return to(app, entry) }, 2, true},
 		{"its commit", func() Effects { a := app; a.index, a.commit = 3, 3; return to(a) }, 1, false},
 		{"a heartbeat of a new term, which waits for nothing", func() Effects {
-			return to(scalars{kind: raftpb.MsgHeartbeat, term: 4, commit: 3})
+			return to(messageFields{kind: raftpb.MsgHeartbeat, term: 4, commit: 3})
 		}, 0, false},
 		{"an answer in that term", func() Effects { a := app; a.term, a.index, a.commit = 4, 3, 3; return to(a) }, 1, true},
 		{"the same again", func() Effects { a := app; a.term, a.index, a.commit = 4, 3, 3; return to(a) }, 1, false},
@@ -191,20 +192,20 @@ func TestAnAppendIsSyncedUnlessItMayBeForgotten(t *testing.T) {
 	}
 }
 
-func TestALeaderKnowsHowManyVotersHoldAnEntryDurably(t *testing.T) {
+func TestFsyncedReplicasCountsDurableVoters(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	c := n.core(1)
 	if err := c.Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	n.take(1)
+	n.handleEffects(1)
 	everything := func(*raftpb.Message) bool { return true }
 	for _, step := range []struct {
 		do   func()
 		want int
 	}{
 		{func() {}, 0},
-		{func() { n.deliver(everything); n.take(2); n.sync(2); n.deliver(everything) }, 1},
+		{func() { n.deliver(everything); n.handleEffects(2); n.sync(2); n.deliver(everything) }, 1},
 		{func() { n.sync(1) }, 2},
 		{func() { n.run() }, 3},
 	} {
@@ -218,10 +219,10 @@ func TestALeaderKnowsHowManyVotersHoldAnEntryDurably(t *testing.T) {
 	}
 }
 
-func TestLeadershipGoesToTheLiveVoterThatIsFurthestAhead(t *testing.T) {
+func TestSuccessorIsMostUpToDateVoter(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	c := n.core(1)
-	n.cut[2] = true
+	n.isolated[2] = true
 	if err := c.Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
@@ -249,9 +250,9 @@ func TestLeadershipGoesToTheLiveVoterThatIsFurthestAhead(t *testing.T) {
 	}
 }
 
-// TestAMemberThatAnswersEveryHeartbeatIsNeverNotHeardOf: etcd/raft's CheckQuorum forgets all members once per election
-// timeout, and until they answered again `partition transfer-leader` said that there was no successor.
-func TestAMemberThatAnswersEveryHeartbeatIsNeverNotHeardOf(t *testing.T) {
+// CheckQuorum marks all members inactive once per election timeout. A member that responds to every
+// heartbeat must still be a valid target for a leadership transfer on every tick.
+func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	c := n.core(1)
 	for tick := range 35 {
@@ -261,7 +262,7 @@ func TestAMemberThatAnswersEveryHeartbeatIsNeverNotHeardOf(t *testing.T) {
 		}
 		n.run()
 	}
-	n.cut[3] = true
+	n.isolated[3] = true
 	for range 10 { // one election timeout
 		c.Tick()
 		n.run()
@@ -274,7 +275,7 @@ func TestAMemberThatAnswersEveryHeartbeatIsNeverNotHeardOf(t *testing.T) {
 	}
 }
 
-func TestOnlyOwnStorageResponsesAreTakenBack(t *testing.T) {
+func TestStepLocalRejectsNonLocalMessages(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(1)
 	for _, m := range []*raftpb.Message{
 		msg(raftpb.MsgAppResp, nil),
@@ -286,7 +287,7 @@ func TestOnlyOwnStorageResponsesAreTakenBack(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatFailedIsReportedWithoutHarm(t *testing.T) {
+func TestReportSnapshotKeepsReplicating(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	n.core(1).ReportSnapshot(2, false)
 	n.core(1).ReportSnapshot(2, true)
@@ -302,14 +303,14 @@ func TestASnapshotThatFailedIsReportedWithoutHarm(t *testing.T) {
 	}
 }
 
-func TestABrokenInvariantPanicsEvenWhenTheLoggerIsSilent(t *testing.T) {
+func TestDiscardLoggerStillPanics(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(1)
 	defer func() {
 		if recover() == nil {
 			t.Error("etcd/raft went on after its invariant broke")
 		}
 	}()
-	// Past the allow-list, on purpose.
+	// Bypass validation deliberately.
 	t.Error(c.rn.Step(msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
 }
 
@@ -320,7 +321,7 @@ func TestStatusAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestAFollowerThatForgetsItsLeaderGrantsAPreVoteAtOnce(t *testing.T) {
+func TestForgetLeaderAllowsImmediateElection(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	n.crash(1)
 	for _, id := range []ReplicaID{2, 3} {

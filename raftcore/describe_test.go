@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// describe says a message as one node would say it to another. Positions are index/term.
+// describe formats a message for test traces. Positions are printed as index/term.
 func describe(m *raftpb.Message) string {
 	head := fmt.Sprintf("%d -> %d: %s term %d", m.GetFrom(), m.GetTo(), strings.TrimPrefix(m.GetType().String(), "Msg"), m.GetTerm())
 	at := fmt.Sprintf("%d/%d", m.GetIndex(), m.GetLogTerm())

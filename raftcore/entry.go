@@ -9,38 +9,42 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The first byte of an encoded Entry. Later builds keep the second one and say more by the version, so whatever begins with
-// another byte is no entry to any build: all replicas pass over it.
+// Values of the first byte of an encoded Entry. Future builds will keep using
+// entryEncodingVersioned and raise the version instead, so all builds agree that any other first
+// byte is invalid, and all replicas skip such an entry.
 const (
-	entryEncoding          = 1 // of entries from before Version3
-	entryEncodingVersioned = 2 // a uvarint follows: Entry.Version
+	entryEncoding          = 1 // used before Version3
+	entryEncodingVersioned = 2 // followed by Entry.Version as a uvarint
 )
 
-// Origin is the incarnation that proposed an entry: a replica, and how often its node had started.
+// Origin identifies the proposer of an entry by its replica ID and its node's start count.
 type Origin struct {
 	Replica ReplicaID
 	Start   uint64
 }
 
-// Entry is the content of one normal log entry: everything that was waiting when the leader proposed it.
-// Payloads are record batches in a partition and commands in the metadata group.
+// Entry is the content of a normal Raft log entry: all payloads that were queued when the leader
+// proposed it. Payloads are record batches in a partition, and commands in the metadata group.
 //
-// Payload i carries the proposal tag (Origin, FirstSeq+i). Waiters are matched by that tag, never by index:
-// another leader's entry may come to stand at the index that was expected.
+// Payload i has the proposal ID (Origin, FirstSeq+i). Pending proposals are matched by that ID and
+// never by log index, because another leader's entry may end up at the expected index.
 type Entry struct {
 	Origin   Origin
 	FirstSeq uint64
-	Time     int64 // the proposing leader's clock, ms since 1970
-	// Version says by which rules the entry is applied, at least: a group never goes back. 0 = those from before Version3.
+	Time     int64 // the proposing leader's clock, in Unix milliseconds
+	// Version is the minimum cluster version under which the entry is applied; a group's version
+	// never decreases. It is 0 for entries written before Version3.
 	Version  Version
 	Payloads [][]byte
 }
 
-// ErrUndecodable says that an entry's content is not an encoded Entry. Every replica refuses it alike.
+// ErrUndecodable means that the data is not an encoded Entry. All replicas reject such an entry in
+// the same way.
 var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 
-// AppendTo appends the encoding of e to dst: a byte for the encoding, and the version if that has one; origin, first
-// sequence, time and the number of payloads as uvarints; then each payload after its length.
+// AppendTo appends the encoding of e to dst. The format is the encoding byte, then as uvarints the
+// version (from Version3), origin, first sequence number, time and payload count, then the
+// length-prefixed payloads.
 func (e *Entry) AppendTo(dst []byte) []byte {
 	if !e.Version.Has(FeatureVersionedState) {
 		dst = append(dst, entryEncoding)
@@ -59,13 +63,13 @@ func (e *Entry) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// EntryOverheadMax bounds what encoding adds to the payloads of an entry with n of them, in bytes.
+// EntryOverheadMax returns the most bytes that encoding adds to an entry with n payloads.
 func EntryOverheadMax(n int) int {
 	return 1 + binary.MaxVarintLen32 + 5*binary.MaxVarintLen64 + n*binary.MaxVarintLen32
 }
 
-// EntryVersion returns the version that a store must have to hold an encoded entry, without decoding all of it. It does not
-// vouch for entries that this build can't read.
+// EntryVersion returns the store version required to hold an encoded entry, reading only its
+// header. It returns Version2 for entries that this build cannot read.
 func EntryVersion(data []byte) Version {
 	if len(data) == 0 || data[0] != entryEncodingVersioned {
 		return Version2
@@ -77,8 +81,9 @@ func EntryVersion(data []byte) Version {
 	return v
 }
 
-// splitVersion takes the encoding and the version off an entry. One of a later version is a *NewerError, not undecodable:
-// nobody may go on without it.
+// splitVersion strips the encoding byte and the version from an entry. For a version newer than
+// this build it returns a *NewerError instead of ErrUndecodable, because such an entry must not be
+// skipped.
 func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	switch {
 	case len(data) > 0 && data[0] == entryEncoding:
@@ -96,8 +101,8 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	return Version(number), data[1+n:], nil
 }
 
-// DecodeEntry decodes data. The payloads alias it. Memory used is bounded by len(data). The error is ErrUndecodable, or a
-// *NewerError.
+// DecodeEntry decodes an Entry whose payloads alias data. Its allocations are proportional to
+// len(data). Any error wraps ErrUndecodable or is a *NewerError.
 func DecodeEntry(data []byte) (Entry, error) {
 	version, rest, err := splitVersion(data)
 	if err != nil {
@@ -128,7 +133,8 @@ func DecodeEntry(data []byte) (Entry, error) {
 	return e, nil
 }
 
-// uvarint is binary.Uvarint for numbers in their shortest form, so that an entry has one encoding.
+// uvarint is like binary.Uvarint but accepts only the shortest form, so that every entry has
+// exactly one encoding.
 func uvarint(data []byte) (v uint64, n int) {
 	if v, n = binary.Uvarint(data); n > 1 && data[n-1] == 0 {
 		return 0, 0
@@ -136,8 +142,9 @@ func uvarint(data []byte) (v uint64, n int) {
 	return v, n
 }
 
-// Chain extends a group's running hash by one applied entry of any kind. Replicas with equal hashes at
-// equal applied indexes have applied the same entries (64-bit xxhash: it finds faults, not forgeries).
+// Chain extends a group's running hash with one applied entry of any type. Replicas with equal
+// hashes at the same applied index have applied the same entries. The hash is a 64-bit xxhash,
+// which detects faults but not tampering.
 func Chain(hash uint64, at Position, kind int32, data []byte) uint64 {
 	var head [28]byte
 	binary.BigEndian.PutUint64(head[0:], hash)
@@ -151,29 +158,29 @@ func Chain(hash uint64, at Position, kind int32, data []byte) uint64 {
 	return d.Sum64()
 }
 
-// Verdict is what a state machine decided about one payload.
+// Verdict is the result code of applying one payload to a state machine.
 type Verdict uint8
 
-// The verdicts. Only Accepted changes state.
+// Result codes. Only Accepted changes state.
 const (
 	Accepted        Verdict = iota
-	Duplicate               // stored before; Outcome.Offset tells where, or -1 when that is no longer known
-	SequenceGap             // the producer's sequence does not follow the last one stored
-	UnknownProducer         // the producer has no session here and its sequence is not 0
-	Fenced                  // a newer epoch of the producer has written
-	TooLarge                // above a limit that apply checks
-	Invalid                 // not decodable as what the machine expects
-	Refused                 // a command's precondition does not hold; Outcome.Value is an error
+	Duplicate               // already stored, at Outcome.Offset (-1 if no longer known)
+	SequenceGap             // the producer's sequence number does not follow the last one stored
+	UnknownProducer         // the producer has no state here and its sequence number is not 0
+	Fenced                  // the producer has since written with a newer epoch
+	TooLarge                // the payload exceeds a limit that is checked on apply
+	Invalid                 // the state machine cannot decode the payload
+	Refused                 // a command's precondition failed; Outcome.Value holds the error
 )
 
 var verdictNames = [...]string{"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused"}
 
 func (v Verdict) String() string { return verdictNames[v] }
 
-// Outcome is a machine's answer to one payload.
+// Outcome is the result of applying one payload to a state machine.
 type Outcome struct {
 	Verdict Verdict
-	Offset  Offset // first offset, for Accepted and Duplicate in a partition
-	Count   uint32 // records, likewise
-	Value   any    // metadata: the result of a command, or the error of a Refused one
+	Offset  Offset // first offset of an Accepted or Duplicate batch in a partition
+	Count   uint32 // number of records in that batch
+	Value   any    // result of a metadata command, or its error if Refused
 }

@@ -17,7 +17,7 @@ func sampleEntries() []Entry {
 	}
 }
 
-func TestAnEntrySurvivesItsEncoding(t *testing.T) {
+func TestEntryRoundTrip(t *testing.T) {
 	for _, want := range sampleEntries() {
 		data := want.AppendTo([]byte("before"))[len("before"):]
 		got, err := DecodeEntry(data)
@@ -34,7 +34,7 @@ func TestAnEntrySurvivesItsEncoding(t *testing.T) {
 	}
 }
 
-func TestAPayloadCannotGrowIntoTheNextOne(t *testing.T) {
+func TestDecodeEntryCapsPayloadCapacity(t *testing.T) {
 	e := sampleEntries()[0]
 	got, err := DecodeEntry(e.AppendTo(nil))
 	if err != nil {
@@ -46,7 +46,7 @@ func TestAPayloadCannotGrowIntoTheNextOne(t *testing.T) {
 	}
 }
 
-func TestEveryDamagedEntryIsUndecodable(t *testing.T) {
+func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 	e := sampleEntries()[0]
 	whole := e.AppendTo(nil)
 	for n := range whole {
@@ -71,7 +71,7 @@ func TestEveryDamagedEntryIsUndecodable(t *testing.T) {
 	}
 }
 
-func TestAnEntryOfALaterBuildIsNotUndecodableButNewer(t *testing.T) {
+func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	whole := sampleEntries()[3].AppendTo(nil)
 	later := bytes.Clone(whole)
 	later[1] = byte(VersionKnown) + 1
@@ -87,7 +87,7 @@ func TestAnEntryOfALaterBuildIsNotUndecodableButNewer(t *testing.T) {
 	}
 }
 
-func TestTheChainDependsOnEverythingInOrder(t *testing.T) {
+func TestChainHashDependsOnAllInputs(t *testing.T) {
 	at := Position{5, 2}
 	seen := map[uint64]string{}
 	for name, hash := range map[string]uint64{
@@ -104,13 +104,13 @@ func TestTheChainDependsOnEverythingInOrder(t *testing.T) {
 		}
 		seen[hash] = name
 	}
-	// Written down, because the hash is stored: another value is another format.
+	// The hash is persisted, so changing this value changes the storage format.
 	if got := Chain(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
 		t.Errorf("got %#x", got)
 	}
 }
 
-func TestEveryVerdictHasAName(t *testing.T) {
+func TestVerdictStringIsNeverEmpty(t *testing.T) {
 	for v := Accepted; v <= Refused; v++ {
 		if v.String() == "" {
 			t.Errorf("verdict %d has none", v)

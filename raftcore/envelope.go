@@ -6,8 +6,9 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// wireTypes and raftTypes are the two numberings of message types. A type that is missing is never sent between nodes, and 0
-// stands for it in both: etcd/raft's 0 is the local MsgHup.
+// wireTypes maps etcd/raft's message types to those of the peer protocol, and raftTypes is its
+// inverse. Types that are never sent between nodes map to 0, which in etcd/raft is the local-only
+// MsgHup.
 var (
 	wireTypes = [...]raftv1.MessageType{
 		raftpb.MsgApp:           raftv1.MessageType_MESSAGE_TYPE_APPEND,
@@ -45,8 +46,9 @@ func raftType(t raftv1.MessageType) (raftpb.MessageType, bool) {
 	return raftTypes[t], true
 }
 
-// ToEnvelope packs a message for a peer. The data of entries is shared with m, not copied: neither etcd/raft
-// nor the transport changes it. Heartbeats are packed as well; the transport folds them.
+// ToEnvelope converts m to its wire form. Entry data is shared with m, which is safe because
+// neither etcd/raft nor the transport modifies it. Heartbeats are converted too; the transport
+// coalesces them later.
 func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 	e := &raftv1.Envelope{
 		GroupId: uint64(g), FromReplica: m.GetFrom(), ToReplica: m.GetTo(), Type: wireType(m.GetType()),
@@ -54,7 +56,8 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
 	}
 	if isVote(m.GetType()) {
-		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint() // see votes.go
+		// In votes, RejectHint holds the commit term (see votes.go).
+		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint()
 	}
 	if n := len(m.GetEntries()); n > 0 {
 		block := make([]raftv1.LogEntry, n)
@@ -72,8 +75,8 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 	return e
 }
 
-// FromEnvelope unpacks an envelope; the error is a *Refusal. It checks only what has no form in raftpb: all
-// else is the allow-list's. The data of entries is shared with e.
+// FromEnvelope converts e to an etcd/raft message that shares its entry data. Any error is a
+// *Refusal. It rejects only envelopes that raftpb cannot represent; Core.Step validates the rest.
 func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	kind, known := raftType(e.GetType())
 	if !known {
@@ -81,12 +84,12 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	}
 	hint, none := e.GetRejectHint(), e.GetCommitTerm()
 	if isVote(kind) {
-		hint, none = none, hint // see votes.go
+		hint, none = none, hint // in votes, RejectHint holds the commit term (see votes.go)
 	}
 	if none != 0 {
 		return nil, refuse(ReasonField)
 	}
-	m := newMessage(scalars{
+	m := newMessage(messageFields{
 		kind: kind, from: e.GetFromReplica(), to: e.GetToReplica(), term: e.GetTerm(), logTerm: e.GetLogTerm(),
 		index: e.GetIndex(), commit: e.GetCommit(), reject: e.GetReject(), rejectHint: hint,
 	})
@@ -109,18 +112,19 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	return m, nil
 }
 
-// FromHeartbeat unpacks a folded heartbeat or an answer to one.
+// FromHeartbeat converts a coalesced heartbeat or heartbeat response to an etcd/raft message.
 func FromHeartbeat(h *raftv1.GroupHeartbeat) *raftpb.Message {
 	kind := raftpb.MsgHeartbeat
 	if h.GetResponse() {
 		kind = raftpb.MsgHeartbeatResp
 	}
-	m := newMessage(scalars{kind: kind, from: h.GetFromReplica(), to: h.GetToReplica(), term: h.GetTerm(), commit: h.GetCommit()})
+	m := newMessage(messageFields{kind: kind, from: h.GetFromReplica(), to: h.GetToReplica(), term: h.GetTerm(), commit: h.GetCommit()})
 	m.Context = h.GetContext()
 	return m
 }
 
-// ToHeartbeat folds a heartbeat or an answer to one; false for any other message.
+// ToHeartbeat converts a heartbeat or heartbeat response to its coalesced wire form. It returns
+// false for other message types.
 func ToHeartbeat(g GroupID, m *raftpb.Message) (*raftv1.GroupHeartbeat, bool) {
 	kind := m.GetType()
 	if kind != raftpb.MsgHeartbeat && kind != raftpb.MsgHeartbeatResp {
@@ -132,18 +136,18 @@ func ToHeartbeat(g GroupID, m *raftpb.Message) (*raftv1.GroupHeartbeat, bool) {
 	}, true
 }
 
-// scalars are what the pointers of a raftpb.Message point to.
-type scalars struct {
+// messageFields holds the values that the pointer fields of a raftpb.Message refer to.
+type messageFields struct {
 	kind                                               raftpb.MessageType
 	from, to, term, logTerm, index, commit, rejectHint uint64
 	reject                                             bool
 }
 
-// newMessage makes a message and everything it points to in one allocation instead of ten.
-func newMessage(s scalars) *raftpb.Message {
+// newMessage builds a message and its pointer fields in one allocation instead of ten.
+func newMessage(s messageFields) *raftpb.Message {
 	b := &struct {
 		m raftpb.Message
-		s scalars
+		s messageFields
 	}{s: s}
 	b.m.Type, b.m.From, b.m.To, b.m.Term = &b.s.kind, &b.s.from, &b.s.to, &b.s.term
 	b.m.LogTerm, b.m.Index, b.m.Commit = &b.s.logTerm, &b.s.index, &b.s.commit
@@ -151,8 +155,8 @@ func newMessage(s scalars) *raftpb.Message {
 	return &b.m
 }
 
-// newEntry makes an entry in one allocation. Entries of one message do not share one: the log keeps some for
-// long, and would keep all.
+// newEntry builds an entry in one allocation. Entries of a message are allocated separately, so
+// that one long-lived entry does not keep the others in memory.
 func newEntry(index uint64, from *raftv1.LogEntry) *raftpb.Entry {
 	b := &struct {
 		e           raftpb.Entry
@@ -163,7 +167,7 @@ func newEntry(index uint64, from *raftv1.LogEntry) *raftpb.Entry {
 	return &b.e
 }
 
-// ToConfState packs a membership.
+// ToConfState converts a membership to its wire form.
 func ToConfState(c *raftpb.ConfState) *raftv1.ConfState {
 	return &raftv1.ConfState{
 		Voters: c.GetVoters(), Learners: c.GetLearners(), VotersOutgoing: c.GetVotersOutgoing(),

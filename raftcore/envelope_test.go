@@ -11,7 +11,7 @@ import (
 )
 
 func sampleMessages() []*raftpb.Message {
-	all := scalars{from: 2, to: 1, term: 3, logTerm: 2, index: 9, commit: 8, rejectHint: 7, reject: true}
+	all := messageFields{from: 2, to: 1, term: 3, logTerm: 2, index: 9, commit: 8, rejectHint: 7, reject: true}
 	var ms []*raftpb.Message
 	for kind, wire := range wireTypes {
 		if wire == raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
@@ -31,9 +31,10 @@ func sampleMessages() []*raftpb.Message {
 	return ms
 }
 
-func TestAMessageSurvivesItsEnvelope(t *testing.T) {
+func TestEnvelopeRoundTrip(t *testing.T) {
 	ms := sampleMessages()
-	if len(ms) != len(raftv1.MessageType_name)-3 { // all but "unspecified" and the two that repair entries
+	// All but UNSPECIFIED and the two entry repair types.
+	if len(ms) != len(raftv1.MessageType_name)-3 {
 		t.Errorf("%d types of message have an envelope", len(ms))
 	}
 	for _, m := range ms {
@@ -45,7 +46,7 @@ func TestAMessageSurvivesItsEnvelope(t *testing.T) {
 	}
 }
 
-func TestAnEnvelopeSharesTheDataOfEntries(t *testing.T) {
+func TestEnvelopeSharesEntryData(t *testing.T) {
 	m := sampleMessages()[0]
 	e := ToEnvelope(7, m)
 	if &e.Entries[0].Data[0] != &m.Entries[0].Data[0] {
@@ -57,21 +58,21 @@ func TestAnEnvelopeSharesTheDataOfEntries(t *testing.T) {
 	}
 }
 
-func TestAHeartbeatSurvivesFolding(t *testing.T) {
+func TestCoalescedHeartbeatRoundTrip(t *testing.T) {
 	for _, kind := range []raftpb.MessageType{raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp} {
-		m := newMessage(scalars{kind: kind, from: 2, to: 1, term: 3, commit: 8})
+		m := newMessage(messageFields{kind: kind, from: 2, to: 1, term: 3, commit: 8})
 		m.Context = []byte("12345678")
 		h, ok := ToHeartbeat(7, m)
 		if !ok || h.GetGroupId() != 7 || !proto.Equal(FromHeartbeat(h), m) {
 			t.Errorf("%s became %v", kind, h)
 		}
 	}
-	if _, ok := ToHeartbeat(7, newMessage(scalars{kind: raftpb.MsgApp})); ok {
+	if _, ok := ToHeartbeat(7, newMessage(messageFields{kind: raftpb.MsgApp})); ok {
 		t.Error("an append was folded")
 	}
 }
 
-func TestAnEnvelopeThatIsNoMessageIsRefused(t *testing.T) {
+func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 	for want, e := range map[Reason]*raftv1.Envelope{
 		ReasonType: {},
 		ReasonNil:  {Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{nil}},
@@ -85,12 +86,12 @@ func TestAnEnvelopeThatIsNoMessageIsRefused(t *testing.T) {
 			t.Errorf("type %d: got %v", kind, err)
 		}
 	}
-	if e := ToEnvelope(7, newMessage(scalars{kind: raftpb.MsgProp})); e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
+	if e := ToEnvelope(7, newMessage(messageFields{kind: raftpb.MsgProp})); e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 		t.Error("a proposal has an envelope")
 	}
 }
 
-func TestAnEnvelopeCostsTwoAllocationsPerEntry(t *testing.T) {
+func TestEnvelopeAllocations(t *testing.T) {
 	e := ToEnvelope(7, sampleMessages()[0])
 	pack := testing.AllocsPerRun(100, func() { ToEnvelope(7, sampleAppend) })
 	unpack := testing.AllocsPerRun(100, func() {

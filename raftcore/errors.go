@@ -2,40 +2,43 @@ package raftcore
 
 import "errors"
 
-// New.
+// Errors returned by New.
 var (
-	// ErrConfig wraps every fault found in a Config, all of them at once.
+	// ErrConfig is wrapped by every error from Config.Validate.
 	ErrConfig = errors.New("raftcore: invalid replica configuration")
-	// ErrState says that what the storage holds cannot be the state of a replica.
+	// ErrState means that Storage holds an inconsistent Raft state.
 	ErrState = errors.New("raftcore: the replica's stored Raft state is inconsistent")
 )
 
-// Propose, ReadIndex, TransferLeader. After each of them nothing was appended and nothing will come back.
+// Errors returned by Propose, ReadIndex and TransferLeader. The failed call has no effect.
 var (
-	// ErrNotLeader is returned by a replica that does not lead its group.
+	// ErrNotLeader means that this replica is not the leader of its group.
 	ErrNotLeader = errors.New("raftcore: not the leader")
-	// ErrDropped says that the leader takes no proposal now: too many uncommitted bytes, leadership being
-	// handed over, or the replica is no member any more. Trying again later may succeed.
+	// ErrDropped means that the leader cannot accept proposals now: it has too many uncommitted
+	// bytes, is transferring leadership, or has been removed from the group. A retry may succeed.
 	ErrDropped = errors.New("raftcore: proposal dropped")
-	// ErrTooLarge says that one entry is above EntryBytesMax. It never succeeds.
+	// ErrTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
 	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
-	// ErrNoSuccessor says that the replica cannot be handed leadership now: unknown, no voter, or not
-	// heard from lately.
+	// ErrNoSuccessor means that the target of a leadership transfer is unknown, not a voter, not
+	// recently active or not caught up.
 	ErrNoSuccessor = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")
 )
 
-// Step, StepLocal and every call after them.
+// Errors returned by Step and StepLocal. Once a replica is quarantined, other methods return
+// ErrQuarantine too.
 var (
-	// ErrQuarantine says that this replica's log ends before what it once acknowledged: its disk went back
-	// in time. Nothing was stepped, and nothing ever will be; the replica must be replaced under a new id.
+	// ErrQuarantine means that this replica's log has lost entries that it acknowledged, for
+	// example because its disk was rolled back. The replica steps no further messages and must be
+	// replaced by one with a new ID.
 	ErrQuarantine = errors.New("raftcore: replica quarantined: its log is missing entries that it acknowledged")
-	// ErrNotLocal says that StepLocal was given a message that is no storage response of this replica.
+	// ErrNotLocal means that the message passed to StepLocal is not a response from this replica's
+	// own storage.
 	ErrNotLocal = errors.New("raftcore: StepLocal was called with a Raft message that is not a response from this replica's own log storage")
 )
 
-// ApplyConfChange.
+// Errors returned by ApplyConfChange.
 var (
-	// ErrConfChange says that a committed membership change is not applicable. Every replica refuses it
-	// alike, and the membership stays what it was.
+	// ErrConfChange means that a committed membership change cannot be applied. All replicas reject
+	// it in the same way, and the membership is unchanged.
 	ErrConfChange = errors.New("raftcore: membership change refused")
 )

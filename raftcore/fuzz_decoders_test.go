@@ -14,8 +14,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// own unmarshals data without what this version does not know.
-func own(data []byte, m proto.Message) bool {
+// unmarshalKnown unmarshals data into m, discarding unknown fields, and reports success.
+func unmarshalKnown(data []byte, m proto.Message) bool {
 	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m) == nil
 }
 
@@ -27,7 +27,7 @@ func marshal(t testing.TB, m proto.Message) []byte {
 	return data
 }
 
-// FuzzFromEnvelope: no envelope makes unpacking panic, and packing gives back what unpacking took.
+// FuzzFromEnvelope checks that FromEnvelope never panics and that ToEnvelope inverts it.
 func FuzzFromEnvelope(f *testing.F) {
 	for _, m := range sampleMessages() {
 		f.Add(marshal(f, ToEnvelope(7, m)))
@@ -36,7 +36,7 @@ func FuzzFromEnvelope(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			var e raftv1.Envelope
-			if !own(data, &e) {
+			if !unmarshalKnown(data, &e) {
 				return
 			}
 			m, err := FromEnvelope(&e)
@@ -47,7 +47,8 @@ func FuzzFromEnvelope(f *testing.F) {
 				return
 			}
 			if s := e.GetSnapshot(); s != nil && s.ConfState == nil {
-				s.ConfState = &raftv1.ConfState{} // raftpb does not tell an absent one
+				// The round trip turns a nil ConfState into an empty one.
+				s.ConfState = &raftv1.ConfState{}
 			}
 			if again := ToEnvelope(GroupID(e.GetGroupId()), m); !proto.Equal(again, &e) {
 				t.Errorf("%v became %v", &e, again)
@@ -56,8 +57,8 @@ func FuzzFromEnvelope(f *testing.F) {
 	})
 }
 
-// FuzzToEnvelope: any message of etcd/raft can be packed, and what a peer unpacks says the same; heartbeats
-// also folded.
+// FuzzToEnvelope checks that any etcd/raft message survives conversion to an envelope and back, and
+// that heartbeats also survive their coalesced form.
 func FuzzToEnvelope(f *testing.F) {
 	for _, m := range sampleMessages() {
 		f.Add(marshal(f, m))
@@ -65,7 +66,7 @@ func FuzzToEnvelope(f *testing.F) {
 	f.Add(marshal(f, &raftpb.Message{Type: raftpb.MsgProp.Enum()}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var m raftpb.Message
-		if !own(data, &m) {
+		if !unmarshalKnown(data, &m) {
 			return
 		}
 		e := ToEnvelope(7, &m)
@@ -90,7 +91,8 @@ func FuzzToEnvelope(f *testing.F) {
 	})
 }
 
-// FuzzDecodeEntry: no panic, and what decodes is the one encoding of what it says.
+// FuzzDecodeEntry checks that DecodeEntry never panics and that a decoded entry encodes to the same
+// bytes.
 func FuzzDecodeEntry(f *testing.F) {
 	for _, e := range sampleEntries() {
 		f.Add(e.AppendTo(nil))
@@ -119,8 +121,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// FuzzCanonicalRequest: the bytes of a canonical RPC become a message that obeys the rules, or a refusal that
-// has changed nothing.
+// FuzzCanonicalRequest checks that any AppendEntries or RequestVote request either converts to a
+// message that is safe to step or is rejected without changing state.
 func FuzzCanonicalRequest(f *testing.F) {
 	fixedElectionTimeouts(f)
 	f.Add(false, marshal(f, &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, LeaderCommit: 3,
@@ -130,44 +132,45 @@ func FuzzCanonicalRequest(f *testing.F) {
 	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: header(2), CandidateId: 2, Term: 5, LastLogIndex: 4, LastLogTerm: 3}))
 	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: header(3), CandidateId: 3, Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}))
 	f.Fuzz(func(t *testing.T, vote bool, data []byte) {
-		h := &hostility{t: t, net: follower(t, 4, 3, 2, 2, 3), votes: map[uint64]uint64{}, checkpoints: []checkpoint{{1, nil}}}
-		h.settle()
-		before := h.standing()
+		h := &stepFuzzer{t: t, net: follower(t, 4, 3, 2, 2, 3), votes: map[uint64]uint64{}, checkpoints: []checkpoint{{1, nil}}}
+		h.drain()
+		before := h.observe()
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
-			m, err := fromCanonical(h.core(), vote, data)
+			m, err := decodeRPC(h.core(), vote, data)
 			if err != nil {
-				h.refused(err, before)
-			} else if m != nil && h.standing() != before {
-				t.Errorf("making the message changed the replica to %+v", h.standing())
+				h.checkRefusal(err, before)
+			} else if m != nil && h.observe() != before {
+				t.Errorf("making the message changed the replica to %+v", h.observe())
 			} else if m != nil && h.step(m) {
-				h.settle()
+				h.drain()
 			}
 		})
 	})
 }
 
-// fromCanonical returns nil, nil for what is no request.
-func fromCanonical(c *Core, vote bool, data []byte) (*raftpb.Message, error) {
+// decodeRPC converts a marshaled request to a message. It returns nil, nil if data cannot be
+// unmarshaled.
+func decodeRPC(c *Core, vote bool, data []byte) (*raftpb.Message, error) {
 	if vote {
 		var req raftv1.RequestVoteRequest
-		if !own(data, &req) {
+		if !unmarshalKnown(data, &req) {
 			return nil, nil
 		}
 		return c.FromRequestVote(&req)
 	}
 	var req raftv1.AppendEntriesRequest
-	if !own(data, &req) {
+	if !unmarshalKnown(data, &req) {
 		return nil, nil
 	}
 	return c.FromAppendEntries(&req)
 }
 
-// FuzzApplyConfChange: whatever is committed as a membership change is applied, and then the membership is one
-// that etcd/raft can restart with and every member has a node; or it is refused and nothing has changed.
+// FuzzApplyConfChange checks that any committed membership change is either rejected without
+// effect, or yields a membership that etcd/raft can restore and in which every member has a node.
 func FuzzApplyConfChange(f *testing.F) {
 	fixedElectionTimeouts(f)
 	for _, text := range []string{"v4", "l4", "v4 r3", "v4 v5 r1 r2", "r1", "v0"} {
-		change := changes(f, text, map[ReplicaID]NodeID{4: 4, 5: 50})
+		change := parseConfChange(f, text, map[ReplicaID]NodeID{4: 4, 5: 50})
 		f.Add(int32(raftpb.EntryConfChangeV2), marshal(f, change))
 		change.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
 		f.Add(int32(raftpb.EntryConfChangeV2), marshal(f, change))
@@ -179,7 +182,7 @@ func FuzzApplyConfChange(f *testing.F) {
 		c := startedNetwork(t, 3, 1).core(1)
 		e := &raftpb.Entry{Type: raftpb.EntryType(kind).Enum(), Index: new(uint64(3)), Term: new(uint64(2)), Data: data}
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
-			for range 3 { // a change that is joint must fit again, or not
+			for range 3 { // repeat, to also apply the change on top of a joint configuration
 				checkApplied(t, c, e)
 			}
 		})

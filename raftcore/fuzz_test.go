@@ -5,9 +5,12 @@ import (
 	"testing"
 )
 
-// FuzzStep: no sequence of messages that passes the allow-list makes etcd/raft panic, whatever the replica
-// does in between; a refused one changes nothing; term, commit and applied never go back; a vote is given once
-// a term, across restarts too; what a canonical RPC is told to be stored, is.
+// FuzzStep interleaves arbitrary peer messages with local actions and checks that:
+//
+//   - No validated message makes etcd/raft panic, and a rejected one changes nothing.
+//   - Term, commit index and applied index never decrease.
+//   - The replica votes at most once per term, even across restarts.
+//   - Entries acknowledged to an AppendEntries RPC are on disk.
 func FuzzStep(f *testing.F) {
 	fixedElectionTimeouts(f)
 	random := rand.New(rand.NewPCG(3, 4))
@@ -15,11 +18,11 @@ func FuzzStep(f *testing.F) {
 		f.Add(randomProgram(random, 800))
 	}
 	f.Fuzz(func(t *testing.T, program []byte) {
-		newHostility(t, program[:min(len(program), programBytesMax)]).run()
+		newStepFuzzer(t, program[:min(len(program), programBytesMax)]).run()
 	})
 }
 
-// programBytesMax keeps the time of one program far from what fuzzing takes for a hang.
+// programBytesMax keeps each run well below the fuzzer's hang timeout.
 const programBytesMax = 4 << 10
 
 func randomProgram(random *rand.Rand, n int) []byte {
@@ -30,22 +33,23 @@ func randomProgram(random *rand.Rand, n int) []byte {
 	return program
 }
 
-func TestNoSequenceOfHostileMessagesPanics(t *testing.T) {
+func TestStepSurvivesRandomMessages(t *testing.T) {
 	fixedElectionTimeouts(t)
 	const programs = 2000
 	random := rand.New(rand.NewPCG(5, 6))
-	var sum hostility
-	refused := [reasonCount]int{ReasonQuarantine: 1} // ends a program
+	var sum stepFuzzer
+	// Preset, because quarantine ends a run and is counted separately.
+	refused := [reasonCount]int{ReasonQuarantine: 1}
 	quarantined := 0
 	for range programs {
-		h := newHostility(t, randomProgram(random, 3000))
+		h := newStepFuzzer(t, randomProgram(random, 3000))
 		h.run()
 		sum.stepped += h.stepped
-		sum.led += h.led
+		sum.termsLed += h.termsLed
 		sum.reconfigured += h.reconfigured
 		sum.restored += h.restored
 		sum.restarted += h.restarted
-		sum.answered += h.answered
+		sum.rpcResponses += h.rpcResponses
 		for r := range reasonCount {
 			refused[r] += h.refusals[r]
 		}
@@ -54,11 +58,11 @@ func TestNoSequenceOfHostileMessagesPanics(t *testing.T) {
 		}
 	}
 	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, %d unary answers, %d replicas quarantined",
-		sum.stepped, sum.led, sum.reconfigured, sum.restored, sum.restarted, sum.answered, quarantined)
-	if sum.stepped < programs*10 || min(sum.led, sum.reconfigured, sum.restored, sum.restarted, sum.answered, quarantined) < programs/50 {
+		sum.stepped, sum.termsLed, sum.reconfigured, sum.restored, sum.restarted, sum.rpcResponses, quarantined)
+	if sum.stepped < programs*10 || min(sum.termsLed, sum.reconfigured, sum.restored, sum.restarted, sum.rpcResponses, quarantined) < programs/50 {
 		t.Error("the programs no longer reach what they should")
 	}
-	for r := admitted + 1; r < reasonCount; r++ {
+	for r := reasonNone + 1; r < reasonCount; r++ {
 		if refused[r] == 0 {
 			t.Errorf("no message was refused for %s", r)
 		}

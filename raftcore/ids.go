@@ -1,26 +1,26 @@
 package raftcore
 
-// GroupID names a Raft group in a cluster; group 1 is the metadata group. Never reused.
+// GroupID identifies a Raft group in a cluster. IDs are never reused.
 type GroupID uint64
 
 // MetadataGroup is the group that holds the cluster's metadata.
 const MetadataGroup GroupID = 1
 
-// ReplicaID names a member of one group; it is etcd/raft's node id. Never reused in its group once removed.
-// In the metadata group the initial replica ids are the node ids.
+// ReplicaID identifies a member of one group, and is etcd/raft's node ID. A group never reuses the
+// ID of a removed replica. The initial replica IDs of the metadata group equal the node IDs.
 type ReplicaID uint64
 
-// NodeID names a node of the cluster.
+// NodeID identifies a node in the cluster.
 type NodeID uint64
 
-// Index is a position in a group's Raft log. It is never shown to users as an Offset: elections and
-// membership changes consume indexes, never offsets.
+// Index is a position in a group's Raft log. It differs from the Offset that users see: elections
+// and membership changes consume indexes but not offsets.
 type Index uint64
 
-// Offset is the position of a record in its partition: dense, from 0.
+// Offset is the position of a record in its partition. Offsets start at 0 and have no gaps.
 type Offset int64
 
-// Position is where an entry stands in a group's log.
+// Position identifies a Raft log entry by index and term.
 type Position struct {
 	Index Index
 	Term  uint64

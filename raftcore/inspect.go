@@ -8,42 +8,43 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// MemberState is how a leader sends entries to a member.
+// MemberState is the leader's replication state for a member (etcd/raft's tracker.StateType).
 type MemberState uint8
 
-// The states; a replica that does not lead knows none.
+// Replication states. A non-leader reports MemberUnknown for all members.
 const (
 	MemberUnknown   MemberState = iota
-	MemberProbe                 // one message at a time, to find out where the member's log ends
-	MemberReplicate             // as fast as they come
-	MemberSnapshot              // after a snapshot, which is on its way
+	MemberProbe                 // sending one message at a time to find the member's last index
+	MemberReplicate             // streaming entries without waiting for responses
+	MemberSnapshot              // waiting for a snapshot transfer to finish
 )
 
-// Member is all that a leader knows about one member. Of another replica's view only Progress's first fields and
-// Voter are set.
+// Member is the leader's detailed view of one member. On a non-leader only Replica, Node and Voter
+// are set.
 type Member struct {
 	Progress
 	State           MemberState
-	Next            Index // entry to send
-	Paused          bool  // nothing is sent until it answers
-	Inflight        int   // messages with entries on their way
-	PendingSnapshot Index // on its way; 0 = none
+	Next            Index // next entry to send
+	Paused          bool  // sending is paused until the member responds
+	Inflight        int   // unacknowledged append messages
+	PendingSnapshot Index // index of the snapshot being sent, or 0
 }
 
-// observer says how the others are.
+// observer provides read-only views of the replica's status and of its members' progress.
 type observer struct {
 	*replica
-	ballots    *ballots
-	membership *membership
+	commitExchange *commitExchange
+	membership     *membership
 
-	// heard is when, by ticks, a leader last had a message of a member.
-	heard map[ReplicaID]int
+	// lastContact holds the tick at which this leader last received a message from each member.
+	lastContact map[ReplicaID]int
 }
 
-// Inspect returns the members by ascending id, for people: it allocates, and nothing may decide by it.
+// Inspect returns the members in ascending ID order. It allocates and is meant for diagnostics
+// only.
 func (o *observer) Inspect() []Member {
 	progress := map[uint64]tracker.Progress{}
-	if o.needLeader() == nil {
+	if o.requireLeader() == nil {
 		progress = o.rn.Status().Progress
 	}
 	var all []Member
@@ -73,16 +74,16 @@ var memberStates = map[tracker.StateType]MemberState{
 	tracker.StateProbe: MemberProbe, tracker.StateReplicate: MemberReplicate, tracker.StateSnapshot: MemberSnapshot,
 }
 
-// EntrySummary is one entry of a log, without what is in it.
+// EntrySummary describes a log entry without its payloads.
 type EntrySummary struct {
 	At      Position
 	Kind    string
 	Appends int
 	Bytes   int
-	Time    int64 // the leader's clock, ms since 1970; 0 = it does not say
+	Time    int64 // the leader's clock, in Unix milliseconds; 0 if the entry has no timestamp
 }
 
-// Summarize returns what there is to say about an entry.
+// Summarize describes e for diagnostics.
 func Summarize(e *raftpb.Entry) EntrySummary {
 	s := EntrySummary{At: Position{Index(e.GetIndex()), e.GetTerm()}, Bytes: len(e.GetData())}
 	switch decoded, err := DecodeEntry(e.GetData()); {

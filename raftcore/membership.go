@@ -13,9 +13,10 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-// EncodeMembership encodes members as a membership change carries them in its context, ascending by replica.
+// EncodeMembership encodes members, sorted by replica ID, in the format of a membership change's
+// Context.
 func EncodeMembership(members map[ReplicaID]NodeID) ([]byte, error) {
-	return proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: replicasOf(members)})
+	return proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: toProtoReplicas(members)})
 }
 
 // DecodeMembership is the inverse of EncodeMembership.
@@ -39,34 +40,37 @@ func decodeContext(data []byte) (_ map[ReplicaID]NodeID, target uint64, err erro
 	return members, m.GetTargetId(), nil
 }
 
-// changeContext encodes what a change carries beside itself. The members are few and valid.
+// changeContext encodes the Context of a membership change: the target ID and the nodes of the
+// added replicas. Marshaling cannot fail for this input.
 func changeContext(target uint64, added map[ReplicaID]NodeID) []byte {
-	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: replicasOf(added), TargetId: target})
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: toProtoReplicas(added), TargetId: target})
 	if err != nil {
 		panic(fmt.Sprintf("raftcore: membership cannot be encoded: %v", err))
 	}
 	return data
 }
 
-func replicasOf(members map[ReplicaID]NodeID) (all []*metav1.Replica) {
+func toProtoReplicas(members map[ReplicaID]NodeID) (all []*metav1.Replica) {
 	for _, r := range slices.Sorted(maps.Keys(members)) {
 		all = append(all, &metav1.Replica{ReplicaId: uint64(r), NodeId: uint64(members[r])})
 	}
 	return all
 }
 
-// membership proposes the next change towards the members that metadata want.
+// membership proposes and applies membership changes.
 type membership struct {
 	*replica
 	observer *observer
 }
 
-// ApplyConfChange applies a committed membership change, before its MsgStorageApplyResp is stepped, and
-// returns the membership in force after it. The change's context names the nodes of the replicas it adds.
-// A change that is not applicable returns an error that wraps ErrConfChange together with the unchanged
-// membership: every replica refuses it alike and goes on.
+// ApplyConfChange applies a committed membership change and returns the resulting membership. Call
+// it before stepping the entry's MsgStorageApplyResp. The change's Context must name the nodes of
+// the replicas that it adds.
+//
+// If the change cannot be applied, ApplyConfChange returns the unchanged membership and an error
+// that wraps ErrConfChange. All replicas skip such a change and continue.
 func (m *membership) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState, map[ReplicaID]NodeID, error) {
-	change, next, err := changeOf(e, m.conf)
+	change, next, err := decodeAndTryChange(e, m.conf)
 	if err != nil {
 		return m.conf, maps.Clone(m.members), err
 	}
@@ -74,21 +78,22 @@ func (m *membership) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState, map[Re
 	if err != nil {
 		return m.conf, maps.Clone(m.members), err
 	}
-	m.steer.target, m.steer.fresh = max(m.steer.target, target), true
+	m.confChange.target, m.confChange.justApplied = max(m.confChange.target, target), true
 	m.conf, m.members = m.rn.ApplyConfChange(change), members
 	return m.conf, maps.Clone(members), nil
 }
 
-// ConfAfter returns the membership that a change in the log makes of conf, if it is committed; conf itself if it is not applicable.
+// ConfAfter returns the membership that results from applying e to conf, or conf itself if e cannot
+// be applied.
 func ConfAfter(conf *raftpb.ConfState, e *raftpb.Entry) *raftpb.ConfState {
-	_, next, err := changeOf(e, conf)
+	_, next, err := decodeAndTryChange(e, conf)
 	if err != nil {
 		return conf
 	}
 	return next
 }
 
-func changeOf(e *raftpb.Entry, conf *raftpb.ConfState) (*raftpb.ConfChangeV2, *raftpb.ConfState, error) {
+func decodeAndTryChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raftpb.ConfChangeV2, *raftpb.ConfState, error) {
 	change, err := decodeConfChange(e)
 	if err != nil {
 		return nil, nil, err
@@ -97,16 +102,16 @@ func changeOf(e *raftpb.Entry, conf *raftpb.ConfState) (*raftpb.ConfChangeV2, *r
 	return change, next, err
 }
 
-// SetMembers replaces the members after a snapshot has been activated: they are part of its machine state.
+// SetMembers replaces the members. Call it after installing a snapshot, whose state includes them.
 func (m *membership) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
 
-// SetFollowedTarget does so for FollowedTarget.
-func (m *membership) SetFollowedTarget(id uint64) { m.steer.target = id }
+// SetFollowedTarget replaces FollowedTarget. Call it after installing a snapshot.
+func (m *membership) SetFollowedTarget(id uint64) { m.confChange.target = id }
 
-// Members returns a copy of the replicas and their nodes.
+// Members returns a copy of the map from replicas to their nodes.
 func (m *membership) Members() map[ReplicaID]NodeID { return maps.Clone(m.members) }
 
-// ConfState returns the membership in force. The caller must not change it.
+// ConfState returns the applied membership. The caller must not modify it.
 func (m *membership) ConfState() *raftpb.ConfState { return m.conf }
 
 func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
@@ -128,15 +133,15 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	}
 }
 
-// confAfter works out on a copy what etcd/raft would do, because etcd/raft itself panics on a change that does
-// not fit.
+// confAfter applies change to a copy of conf. Changes are tried here first because etcd/raft panics
+// on an invalid one.
 func confAfter(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raftpb.ConfState, error) {
-	changer, err := changerOf(conf)
+	changer, err := newChanger(conf)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfChange, err)
 	}
 	for _, one := range change.GetChanges() {
-		if reserved(ReplicaID(one.GetNodeId())) {
+		if isReserved(ReplicaID(one.GetNodeId())) {
 			return nil, fmt.Errorf("%w: replica ID %d is reserved", ErrConfChange, one.GetNodeId())
 		}
 	}
@@ -157,13 +162,14 @@ func confAfter(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raftpb.Con
 	return t.ConfState(), nil
 }
 
-// changerOf restores conf into a scratch tracker, to the same end as etcd/raft does at start and for a snapshot. etcd/raft
-// adds learners one by one and copies everybody each time: a quarter of a second for a thousand.
-func changerOf(conf *raftpb.ConfState) (confchange.Changer, error) {
+// newChanger restores conf into a scratch tracker, with the same result as etcd/raft's own restore.
+// It adds all learners in one step, because etcd/raft copies the whole membership for each learner,
+// which takes 250 ms for a thousand.
+func newChanger(conf *raftpb.ConfState) (confchange.Changer, error) {
 	changer := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}
 	t := &changer.Tracker
 	var err error
-	if len(conf.GetVotersOutgoing()) > 0 { // all that is incoming is one step
+	if len(conf.GetVotersOutgoing()) > 0 { // Restore already adds a joint configuration in one step
 		t.Config, t.Progress, err = confchange.Restore(changer, conf)
 		return changer, err
 	}
@@ -179,24 +185,26 @@ func changerOf(conf *raftpb.ConfState) (confchange.Changer, error) {
 	return changer, err
 }
 
-// confStateValid says whether etcd/raft can restore conf and gets the same back; it panics otherwise.
+// confStateValid reports whether conf is within the size limits and etcd/raft can restore it
+// unchanged. etcd/raft panics if it cannot.
 func confStateValid(conf *raftpb.ConfState) bool {
 	all := [][]uint64{conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()}
 	n := 0
 	for _, ids := range all {
 		n += len(ids)
-		if slices.ContainsFunc(ids, func(id uint64) bool { return reserved(ReplicaID(id)) }) {
+		if slices.ContainsFunc(ids, func(id uint64) bool { return isReserved(ReplicaID(id)) }) {
 			return false
 		}
 	}
 	if n > replicasMax || len(conf.GetVoters()) == 0 || max(len(conf.GetVoters()), len(conf.GetVotersOutgoing())) > votersMax {
 		return false
 	}
-	changer, err := changerOf(conf)
+	changer, err := newChanger(conf)
 	return err == nil && conf.Equivalent(changer.Tracker.ConfState()) == nil
 }
 
-// membersAfter keeps the nodes of the replicas in conf, taking those of new ones from the change's context.
+// membersAfter returns the node of each replica in conf, taken from old or, for a new replica, from
+// the change's context. It also returns the context's target ID.
 func membersAfter(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte) (_ map[ReplicaID]NodeID, target uint64, err error) {
 	added, target, err := decodeContext(context)
 	if err != nil {

@@ -22,7 +22,7 @@ func changeEntry(t testing.TB, change *raftpb.ConfChangeV2) *raftpb.Entry {
 	return &raftpb.Entry{Type: raftpb.EntryConfChangeV2.Enum(), Index: new(uint64(3)), Term: new(uint64(2)), Data: data}
 }
 
-func changes(t testing.TB, text string, context map[ReplicaID]NodeID) *raftpb.ConfChangeV2 {
+func parseConfChange(t testing.TB, text string, context map[ReplicaID]NodeID) *raftpb.ConfChangeV2 {
 	all, err := raftpb.ConfChangesFromString(text)
 	if err != nil {
 		t.Fatal(err)
@@ -34,16 +34,16 @@ func changes(t testing.TB, text string, context map[ReplicaID]NodeID) *raftpb.Co
 	return &raftpb.ConfChangeV2{Changes: all, Context: data}
 }
 
-func TestAMembershipChangeCarriesTheNodesOfNewReplicas(t *testing.T) {
+func TestApplyConfChangeRecordsNodes(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(1)
 	for _, step := range []struct {
 		change  *raftpb.ConfChangeV2
 		conf    string
 		members string
 	}{
-		{changes(t, "l4", map[ReplicaID]NodeID{4: 40}), "[1 2 3] learners [4] outgoing []", "map[1:1 2:2 3:3 4:40]"},
+		{parseConfChange(t, "l4", map[ReplicaID]NodeID{4: 40}), "[1 2 3] learners [4] outgoing []", "map[1:1 2:2 3:3 4:40]"},
 		{func() *raftpb.ConfChangeV2 {
-			joint := changes(t, "v4 r3", nil)
+			joint := parseConfChange(t, "v4 r3", nil)
 			joint.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
 			return joint
 		}(), "[1 2 4] learners [] outgoing [1 2 3]", "map[1:1 2:2 3:3 4:40]"},
@@ -66,17 +66,17 @@ func TestAMembershipChangeCarriesTheNodesOfNewReplicas(t *testing.T) {
 	}
 }
 
-func TestAChangeThatDoesNotFitIsRefusedByAllAlike(t *testing.T) {
-	joint := changes(t, "v4 v5", map[ReplicaID]NodeID{4: 4, 5: 5})
+func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
+	joint := parseConfChange(t, "v4 v5", map[ReplicaID]NodeID{4: 4, 5: 5})
 	joint.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
-	spoilt := changes(t, "v4", nil)
+	spoilt := parseConfChange(t, "v4", nil)
 	spoilt.Context = []byte{0xff}
 	for name, e := range map[string]*raftpb.Entry{
-		"a new replica on no node":      changeEntry(t, changes(t, "v4", nil)),
-		"a replica on node 0":           changeEntry(t, changes(t, "v4", map[ReplicaID]NodeID{4: 0})),
+		"a new replica on no node":      changeEntry(t, parseConfChange(t, "v4", nil)),
+		"a replica on node 0":           changeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
 		"leaving what is not joint":     changeEntry(t, &raftpb.ConfChangeV2{}),
-		"removing everybody":            changeEntry(t, func() *raftpb.ConfChangeV2 { c := changes(t, "r1 r2 r3", nil); return c }()),
-		"replica 0":                     changeEntry(t, changes(t, "v0", nil)),
+		"removing everybody":            changeEntry(t, func() *raftpb.ConfChangeV2 { c := parseConfChange(t, "r1 r2 r3", nil); return c }()),
+		"replica 0":                     changeEntry(t, parseConfChange(t, "v0", nil)),
 		"a context that is none":        changeEntry(t, spoilt),
 		"content that is no change":     {Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}},
 		"old content that is no change": {Type: raftpb.EntryConfChange.Enum(), Data: []byte{0xff}},
@@ -96,32 +96,34 @@ func TestAChangeThatDoesNotFitIsRefusedByAllAlike(t *testing.T) {
 	if _, _, err := c.ApplyConfChange(changeEntry(t, joint)); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.ApplyConfChange(changeEntry(t, changes(t, "r3", nil))); !errors.Is(err, ErrConfChange) {
+	if _, _, err := c.ApplyConfChange(changeEntry(t, parseConfChange(t, "r3", nil))); !errors.Is(err, ErrConfChange) {
 		t.Errorf("a second change before the first has ended: %v", err)
 	}
 }
 
-func upTo(n uint64) (ids []uint64) {
+func idsUpTo(n uint64) (ids []uint64) {
 	for id := uint64(1); id <= n; id++ {
 		ids = append(ids, id)
 	}
 	return ids
 }
 
-// Every node is a member of the metadata group, and whoever joins late is filled by a snapshot that names all of them.
-func TestASnapshotMayNameAThousandNodes(t *testing.T) {
+// Every node is a member of the metadata group, so a node that joins late receives a snapshot that
+// lists all of them.
+func TestSnapshotAllowsThousandMembers(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(2)
 	_, err := c.FromInstallSnapshot(1, &raftv1.InstallSnapshotRequest{
 		Header: &raftv1.Header{FromReplica: 1, ToReplica: 2}, Term: 2, LeaderId: 1, LastIncludedIndex: 100, LastIncludedTerm: 2,
-		ConfState: &raftv1.ConfState{Voters: upTo(5), Learners: upTo(1000)[5:]},
+		ConfState: &raftv1.ConfState{Voters: idsUpTo(5), Learners: idsUpTo(1000)[5:]},
 	})
 	if err != nil {
 		t.Error(err)
 	}
 }
 
-// All memberships of two replicas, also those that can't be: changerOf takes a shorter way than etcd/raft.
-func TestAMembershipIsValidIfEtcdRaftRestoresIt(t *testing.T) {
+// newChanger takes a shortcut, so compare it with etcd/raft on every membership of two replicas,
+// including invalid ones.
+func TestConfStateValidMatchesEtcdRaft(t *testing.T) {
 	sets, valid := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}, 0
 	for i := range 2 * 5 * 5 * 5 * 5 {
 		conf := &raftpb.ConfState{
@@ -143,7 +145,7 @@ func TestAMembershipIsValidIfEtcdRaftRestoresIt(t *testing.T) {
 	}
 }
 
-func TestARemovedLeaderStepsDown(t *testing.T) {
+func TestRemovedLeaderStepsDown(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(1)
 	e := &raftpb.Entry{Type: raftpb.EntryConfChange.Enum()}
 	var err error
@@ -162,7 +164,7 @@ func TestARemovedLeaderStepsDown(t *testing.T) {
 	}
 }
 
-func TestAMembershipSurvivesItsEncoding(t *testing.T) {
+func TestMembershipRoundTrip(t *testing.T) {
 	want := map[ReplicaID]NodeID{3: 30, 1: 10, 2: 20}
 	data, err := EncodeMembership(want)
 	if err != nil {

@@ -16,20 +16,21 @@ import (
 
 const testGroup GroupID = 7
 
-// testLog is a replica's log in memory: entries after (1, 1), as a newborn group has it (rule 23).
+// testLog is an in-memory raft.Storage. Like the log of a new group, it starts after index 1, term
+// 1 (invariant 23).
 type testLog struct {
-	cut     Position
-	entries []*raftpb.Entry
-	hard    *raftpb.HardState
-	conf    *raftpb.ConfState
-	snap    func() (*raftpb.Snapshot, error) // nil = there is none
+	compacted Position
+	entries   []*raftpb.Entry
+	hard      *raftpb.HardState
+	conf      *raftpb.ConfState
+	snap      func() (*raftpb.Snapshot, error) // nil if no snapshot is available
 }
 
 func newTestLog(voters ...uint64) *testLog {
 	return &testLog{
-		cut:  Position{1, 1},
-		hard: &raftpb.HardState{Term: new(uint64(1)), Vote: new(uint64(0)), Commit: new(uint64(1))},
-		conf: &raftpb.ConfState{Voters: voters, AutoLeave: new(false)},
+		compacted: Position{1, 1},
+		hard:      &raftpb.HardState{Term: new(uint64(1)), Vote: new(uint64(0)), Commit: new(uint64(1))},
+		conf:      &raftpb.ConfState{Voters: voters, AutoLeave: new(false)},
 	}
 }
 
@@ -42,9 +43,9 @@ func (l *testLog) clone() *testLog {
 func (l *testLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return l.hard, l.conf, nil
 }
-func (l *testLog) FirstIndex() (uint64, error) { return uint64(l.cut.Index) + 1, nil }
+func (l *testLog) FirstIndex() (uint64, error) { return uint64(l.compacted.Index) + 1, nil }
 func (l *testLog) LastIndex() (uint64, error) {
-	return uint64(l.cut.Index) + uint64(len(l.entries)), nil
+	return uint64(l.compacted.Index) + uint64(len(l.entries)), nil
 }
 func (l *testLog) Snapshot() (*raftpb.Snapshot, error) {
 	if l.snap != nil {
@@ -54,11 +55,11 @@ func (l *testLog) Snapshot() (*raftpb.Snapshot, error) {
 }
 
 func (l *testLog) Term(i uint64) (uint64, error) {
-	switch first := uint64(l.cut.Index); {
+	switch first := uint64(l.compacted.Index); {
 	case i < first:
 		return 0, raft.ErrCompacted
 	case i == first:
-		return l.cut.Term, nil
+		return l.compacted.Term, nil
 	case i > first+uint64(len(l.entries)):
 		return 0, raft.ErrUnavailable
 	default:
@@ -67,7 +68,7 @@ func (l *testLog) Term(i uint64) (uint64, error) {
 }
 
 func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	first := uint64(l.cut.Index) + 1
+	first := uint64(l.compacted.Index) + 1
 	if lo < first {
 		return nil, raft.ErrCompacted
 	}
@@ -84,54 +85,53 @@ func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return part, nil
 }
 
-// append does what a MsgStorageAppend asks for.
+// append applies a MsgStorageAppend to the log.
 func (l *testLog) append(m *raftpb.Message) {
 	if meta := m.GetSnapshot().GetMetadata(); meta != nil {
-		l.cut, l.entries = Position{Index(meta.GetIndex()), meta.GetTerm()}, nil
+		l.compacted, l.entries = Position{Index(meta.GetIndex()), meta.GetTerm()}, nil
 		l.conf = meta.GetConfState()
 	}
 	if m.Term != nil {
 		l.hard = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}
 	if len(m.Entries) > 0 {
-		keep := m.Entries[0].GetIndex() - uint64(l.cut.Index) - 1
+		keep := m.Entries[0].GetIndex() - uint64(l.compacted.Index) - 1
 		l.entries = append(slices.Clone(l.entries[:keep]), m.Entries...)
 	}
 }
 
-// testNode is a replica with a disk that forgets what was not synced, and a machine that is a list.
+// testNode is a replica with a simulated disk that loses unsynced writes on a crash.
 type testNode struct {
-	id      ReplicaID
-	core    *Core    // nil = crashed
-	log     *testLog // as handed out
-	disk    *testLog // as synced
-	writing []testWrite
-	loose   []testWrite // written, and not synced yet
-	applied Index
+	id            ReplicaID
+	core          *Core    // nil while crashed
+	log           *testLog // includes all emitted appends
+	disk          *testLog // includes only synced appends
+	pendingWrites []testWrite
+	unsynced      []testWrite // written to the disk but not yet synced
+	applied       Index
 }
 
-// testWrite is an append on its way to the disk.
+// testWrite is an append that is waiting to be written.
 type testWrite struct {
 	*raftpb.Message
 	sync bool
 }
 
-// testNetwork is a group of nodes, node i hosting replica i, and the messages between them.
+// testNetwork simulates one Raft group and its in-flight messages. Node i hosts replica i.
 type testNetwork struct {
-	t     rapid.TB
-	nodes map[ReplicaID]*testNode
-	queue []*raftpb.Message
-	cut   map[ReplicaID]bool
-	trace strings.Builder
-	// confs are the memberships that were applied, by index: the part of the machine that restarts and
-	// snapshots bring back.
+	t        rapid.TB
+	nodes    map[ReplicaID]*testNode
+	queue    []*raftpb.Message
+	isolated map[ReplicaID]bool
+	trace    strings.Builder
+	// confs holds the applied memberships in index order. Restarts and snapshots restore from it.
 	confs []confAt
-	// configure changes the configuration of every replica before it starts.
+	// configure, if set, adjusts each replica's Config before it starts.
 	configure func(*Config)
 }
 
 func newTestNetwork(t rapid.TB, size int) *testNetwork {
-	n := &testNetwork{t: t, nodes: map[ReplicaID]*testNode{}, cut: map[ReplicaID]bool{}}
+	n := &testNetwork{t: t, nodes: map[ReplicaID]*testNode{}, isolated: map[ReplicaID]bool{}}
 	members := map[ReplicaID]NodeID{}
 	for i := range size {
 		id := ReplicaID(i + 1)
@@ -142,7 +142,7 @@ func newTestNetwork(t rapid.TB, size int) *testNetwork {
 	return n
 }
 
-// confAt is the membership after the entry at index.
+// confAt is the membership after applying the entry at index.
 type confAt struct {
 	index   Index
 	conf    *raftpb.ConfState
@@ -150,7 +150,7 @@ type confAt struct {
 	target  uint64
 }
 
-// confAfter returns the membership in force when i is applied; nothing before the first entry.
+// confAfter returns the membership after applying entry i, or the zero value if i is 0.
 func (n *testNetwork) confAfter(i Index) (at confAt) {
 	for _, c := range n.confs {
 		if c.index <= i {
@@ -160,15 +160,16 @@ func (n *testNetwork) confAfter(i Index) (at confAt) {
 	return at
 }
 
-// join puts an empty replica on node id, which only a snapshot can fill.
+// join starts an empty replica on node id. It needs a snapshot to catch up.
 func (n *testNetwork) join(id ReplicaID) {
 	disk := newTestLog()
-	disk.cut, disk.hard = Position{}, &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
+	disk.compacted, disk.hard = Position{}, &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
 	n.nodes[id] = &testNode{id: id, disk: disk}
 	n.start(id)
 }
 
-// snapshot is what the log of node says when entries are missing: a snapshot at its applied index.
+// snapshot returns the Snapshot function for node's log, which reports a snapshot at the applied
+// index.
 func (n *testNetwork) snapshot(node *testNode) func() (*raftpb.Snapshot, error) {
 	return func() (*raftpb.Snapshot, error) {
 		term, err := node.log.Term(uint64(node.applied))
@@ -190,15 +191,15 @@ func (n *testNetwork) voters(size int) (ids []uint64) {
 
 func (n *testNetwork) ids() []ReplicaID { return slices.Sorted(maps.Keys(n.nodes)) }
 
-func (n *testNetwork) say(format string, args ...any) {
+func (n *testNetwork) tracef(format string, args ...any) {
 	fmt.Fprintf(&n.trace, format+"\n", args...)
 }
 
-// start makes a node's core from what is on its disk.
+// start creates a node's Core from its disk.
 func (n *testNetwork) start(id ReplicaID) {
 	node := n.nodes[id]
 	at := n.confAfter(node.applied)
-	node.log, node.writing = node.disk.clone(), nil
+	node.log, node.pendingWrites = node.disk.clone(), nil
 	node.log.snap = n.snapshot(node)
 	if at.index > 1 {
 		node.log.conf = at.conf
@@ -217,15 +218,16 @@ func (n *testNetwork) start(id ReplicaID) {
 	node.core = core
 }
 
-// crash forgets everything but the disk. The machine is assumed to be as durable as its entries.
+// crash discards all unsynced state. The state machine keeps what the durable commit index covers.
 func (n *testNetwork) crash(id ReplicaID) {
 	node := n.nodes[id]
-	node.core, node.writing, node.loose = nil, nil, nil
+	node.core, node.pendingWrites, node.unsynced = nil, nil, nil
 	node.applied = min(node.applied, Index(node.disk.hard.GetCommit()))
 }
 
-// take takes one Effects: sends, hands the append to the disk, applies.
-func (n *testNetwork) take(id ReplicaID) bool {
+// handleEffects processes one Effects: it queues the messages and the append, and applies entries.
+// It reports whether there was anything to do.
+func (n *testNetwork) handleEffects(id ReplicaID) bool {
 	node := n.nodes[id]
 	if node.core == nil {
 		return false
@@ -235,23 +237,23 @@ func (n *testNetwork) take(id ReplicaID) bool {
 		return false
 	}
 	if st := node.core.Status(); e.LeaderChanged {
-		n.say("%d: %s, term %d, leader %d", id, st.Role, st.Term, st.Leader)
+		n.tracef("%d: %s, term %d, leader %d", id, st.Role, st.Term, st.Leader)
 	}
 	n.queue = append(n.queue, e.Messages...)
 	if e.Append != nil {
-		n.activate(node, e.Append.GetSnapshot())
+		n.installSnapshot(node, e.Append.GetSnapshot())
 		node.log.append(e.Append)
-		node.writing = append(node.writing, testWrite{e.Append, e.Sync})
+		node.pendingWrites = append(node.pendingWrites, testWrite{e.Append, e.Sync})
 	}
 	for _, r := range e.ReadStates {
-		n.say("%d: read %d confirmed at %d", id, r.Context, r.Index)
+		n.tracef("%d: read %d confirmed at %d", id, r.Context, r.Index)
 	}
 	n.apply(node, e.Apply)
 	return true
 }
 
-// activate makes a snapshot's machine the node's.
-func (n *testNetwork) activate(node *testNode, s *raftpb.Snapshot) {
+// installSnapshot replaces the node's applied state with that of s, unless s is nil.
+func (n *testNetwork) installSnapshot(node *testNode, s *raftpb.Snapshot) {
 	if s == nil {
 		return
 	}
@@ -259,14 +261,14 @@ func (n *testNetwork) activate(node *testNode, s *raftpb.Snapshot) {
 	at := n.confAfter(node.applied)
 	node.core.SetMembers(at.members)
 	node.core.SetFollowedTarget(at.target)
-	n.say("%d: has the snapshot at %d", node.id, node.applied)
+	n.tracef("%d: has the snapshot at %d", node.id, node.applied)
 }
 
-// applyChange applies a membership change and compares it with what other replicas made of it.
+// applyChange applies a membership change and checks that all replicas get the same result.
 func (n *testNetwork) applyChange(node *testNode, e *raftpb.Entry) {
 	conf, members, err := node.core.ApplyConfChange(e)
 	if err != nil {
-		n.say("%d: %v", node.id, err)
+		n.tracef("%d: %v", node.id, err)
 		return
 	}
 	at := confAt{Index(e.GetIndex()), conf, members, node.core.FollowedTarget()}
@@ -283,41 +285,42 @@ func (n *testNetwork) apply(node *testNode, m *raftpb.Message) {
 			n.applyChange(node, e)
 		}
 		node.applied = Index(e.GetIndex())
-		n.say("%d: applies %s", node.id, describeEntry(e))
+		n.tracef("%d: applies %s", node.id, describeEntry(e))
 	}
 	for _, r := range m.GetResponses() {
-		n.local(node, r)
+		n.stepLocal(node, r)
 	}
 }
 
-// written writes to a node's disk, and makes it durable with all before it if any of it asks for that.
-func (node *testNode) written(work []testWrite) (synced bool) {
-	node.loose = append(node.loose, work...)
+// write writes work to the node's disk. If any of it requires a sync, all writes so far become
+// durable.
+func (node *testNode) write(work []testWrite) (synced bool) {
+	node.unsynced = append(node.unsynced, work...)
 	if !slices.ContainsFunc(work, func(w testWrite) bool { return w.sync }) {
 		return false
 	}
-	for _, w := range node.loose {
+	for _, w := range node.unsynced {
 		node.disk.append(w.Message)
 	}
-	node.loose = nil
+	node.unsynced = nil
 	return true
 }
 
-// sync writes everything handed to the disk, then releases the responses.
+// sync completes the node's pending writes and then delivers their responses.
 func (n *testNetwork) sync(id ReplicaID) bool {
 	node := n.nodes[id]
-	work, done := node.writing, ""
-	node.writing = nil
-	if !node.written(work) {
+	work, done := node.pendingWrites, ""
+	node.pendingWrites = nil
+	if !node.write(work) {
 		done = ", not synced"
 	}
 	for _, w := range work {
-		n.say("%d: disk %s%s", id, describeAppend(w.Message), done)
+		n.tracef("%d: disk %s%s", id, describeAppend(w.Message), done)
 	}
 	for _, m := range work {
 		for _, r := range m.GetResponses() {
 			if ReplicaID(r.GetTo()) == id {
-				n.local(node, r)
+				n.stepLocal(node, r)
 			} else {
 				n.queue = append(n.queue, r)
 			}
@@ -326,13 +329,13 @@ func (n *testNetwork) sync(id ReplicaID) bool {
 	return len(work) > 0
 }
 
-func (n *testNetwork) local(node *testNode, m *raftpb.Message) {
+func (n *testNetwork) stepLocal(node *testNode, m *raftpb.Message) {
 	if err := node.core.StepLocal(m); err != nil {
 		n.t.Fatalf("replica %d: %v", node.id, err)
 	}
 }
 
-// deliver hands over the messages under way for which want says yes, after a trip over the wire.
+// deliver delivers the queued messages that match want, passing each through the wire encoding.
 func (n *testNetwork) deliver(want func(*raftpb.Message) bool) bool {
 	queue := n.queue
 	n.queue = nil
@@ -343,31 +346,31 @@ func (n *testNetwork) deliver(want func(*raftpb.Message) bool) bool {
 			continue
 		}
 		delivered = true
-		lost := n.cut[ReplicaID(m.GetFrom())] || n.cut[ReplicaID(m.GetTo())]
+		lost := n.isolated[ReplicaID(m.GetFrom())] || n.isolated[ReplicaID(m.GetTo())]
 		to := n.nodes[ReplicaID(m.GetTo())]
 		if lost || to == nil || to.core == nil {
-			n.say("%s  (lost)", describe(m))
+			n.tracef("%s  (lost)", describe(m))
 			n.reportSnapshot(m, false)
 			continue
 		}
-		n.say("%s", describe(m))
-		err := to.core.Step(NodeID(m.GetFrom()), n.wire(m))
+		n.tracef("%s", describe(m))
+		err := to.core.Step(NodeID(m.GetFrom()), n.roundTrip(m))
 		if err != nil {
-			n.say("  %d refuses: %v", to.id, err)
+			n.tracef("  %d refuses: %v", to.id, err)
 		}
 		n.reportSnapshot(m, err == nil)
 	}
 	return delivered
 }
 
-// reportSnapshot tells the sender of a snapshot how it ended.
+// reportSnapshot reports the outcome to the sender if m is a snapshot message.
 func (n *testNetwork) reportSnapshot(m *raftpb.Message, done bool) {
 	if from := n.nodes[ReplicaID(m.GetFrom())]; m.GetType() == raftpb.MsgSnap && from != nil && from.core != nil {
 		from.core.ReportSnapshot(ReplicaID(m.GetTo()), done)
 	}
 }
 
-func (n *testNetwork) wire(m *raftpb.Message) *raftpb.Message {
+func (n *testNetwork) roundTrip(m *raftpb.Message) *raftpb.Message {
 	data, err := proto.Marshal(ToEnvelope(testGroup, m))
 	if err != nil {
 		n.t.Fatal(err)
@@ -383,7 +386,7 @@ func (n *testNetwork) wire(m *raftpb.Message) *raftpb.Message {
 	return got
 }
 
-// run does all that there is to do until nothing is left.
+// run processes effects, writes and messages until the group is idle.
 func (n *testNetwork) run() {
 	const roundsMax = 200
 	for rounds, busy := 0, true; busy; rounds++ {
@@ -391,7 +394,7 @@ func (n *testNetwork) run() {
 			n.t.Fatalf("never quiet: %s", n.trace.String()[:2000])
 		}
 		for _, id := range n.ids() {
-			busy = n.take(id) || busy
+			busy = n.handleEffects(id) || busy
 		}
 		for _, id := range n.ids() {
 			busy = n.sync(id) || busy
@@ -402,7 +405,7 @@ func (n *testNetwork) run() {
 
 func (n *testNetwork) core(id ReplicaID) *Core { return n.nodes[id].core }
 
-// elect starts all replicas and lets one of them become the leader.
+// elect starts all replicas and makes the given one the leader.
 func (n *testNetwork) elect(leader ReplicaID) {
 	for _, id := range n.ids() {
 		n.start(id)

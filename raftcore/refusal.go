@@ -2,38 +2,39 @@ package raftcore
 
 import "sync/atomic"
 
-// Reason says why a message from the wire was refused. Its String is the label of the counter.
+// Reason is the cause for rejecting a peer message. Its String is used as a metric label.
 type Reason uint8
 
-// The reasons. A refused message changed nothing.
+// Rejection reasons. A rejected message changes no state.
 const (
-	admitted               Reason = iota
-	ReasonNil                     // no message, or an entry that is nil
-	ReasonType                    // a type that nodes never send to each other
+	reasonNone             Reason = iota
+	ReasonNil                     // the message or one of its entries is nil
+	ReasonType                    // a message type that peers never send
 	ReasonTo                      // addressed to another replica
-	ReasonFrom                    // no sender, a reserved id, or this replica itself
-	ReasonNode                    // the sending replica does not belong to the connection's node
-	ReasonNotMember               // a response from a replica that is no member
-	ReasonTerm                    // term 0, too far ahead, or near overflow
-	ReasonField                   // a field that this type of message does not have
-	ReasonContext                 // a context of the wrong length or content
-	ReasonIndex                   // an index without a term, a term without an index, or an index near overflow
-	ReasonLogTerm                 // a log term above the message's term
-	ReasonEntryIndex              // entries that are not contiguous from index + 1
-	ReasonEntryTerm               // entry terms that are 0, fall, or are above the message's term
-	ReasonEntryType               // an entry of unknown type, or a membership change that cannot be decoded
+	ReasonFrom                    // the sender ID is zero, reserved, or this replica's own
+	ReasonNode                    // the sender is not hosted on the connection's node
+	ReasonNotMember               // a response from a non-member
+	ReasonTerm                    // the term is 0, too far ahead, or near overflow
+	ReasonField                   // a field is set that this message type does not use
+	ReasonContext                 // the context has the wrong length or content
+	ReasonIndex                   // only one of index and term is 0, or the index is near overflow
+	ReasonLogTerm                 // the log term is above the message's term
+	ReasonEntryIndex              // entries are not contiguous from Index + 1
+	ReasonEntryTerm               // entry terms are 0, decrease, or exceed the message's term
+	ReasonEntryType               // an unknown entry type or an undecodable membership change
 	ReasonEntriesSize             // too many entries, or too many bytes
-	ReasonCommitted               // contradicts entries that are committed here
-	ReasonSecondLeader            // claims to lead a term that another replica leads
-	ReasonNotLeader               // TimeoutNow from a replica that does not lead this term
-	ReasonBeyondLog               // acknowledges or rejects what this leader has never sent
-	ReasonReadRound               // answers a read round that this leader has never started
-	ReasonUnsettled               // arrived behind a change of the log that is not handed out yet; comes again
-	ReasonConfState               // a snapshot whose membership is invalid
-	ReasonSnapshotData            // a snapshot without position, or with data in the message
-	ReasonSnapshotUnstaged        // a snapshot whose data have not been received before
-	ReasonLeaderID                // canonical RPC: leader or candidate is not the replica in the header
-	ReasonQuarantine              // not refused for its content: this replica is quarantined
+	ReasonCommitted               // conflicts with locally committed entries
+	ReasonSecondLeader            // this term already has a different leader
+	ReasonNotLeader               // TimeoutNow from a replica that is not the current leader
+	ReasonBeyondLog               // a response to entries that this leader never sent
+	ReasonReadRound               // a response to a ReadIndex round that was never started
+	ReasonUnsettled               // cannot be checked before the next Effects; the peer will retry
+	ReasonConfState               // the snapshot's membership is invalid
+	ReasonSnapshotData            // the snapshot has an invalid position or carries inline data
+	ReasonSnapshotUnstaged        // the snapshot's data has not been received
+	// An RPC's leader or candidate ID differs from its header's sender.
+	ReasonLeaderID
+	ReasonQuarantine // the replica is quarantined and rejects every message
 	reasonCount
 )
 
@@ -45,8 +46,8 @@ var reasonNames = [reasonCount]string{
 
 func (r Reason) String() string { return reasonNames[r] }
 
-// Refusal is the error for a message that the allow-list stopped. There is one value per reason, so that a
-// flood of bad messages allocates nothing.
+// Refusal is the error for a message that failed validation. One value per reason is preallocated,
+// so that a flood of bad messages causes no allocations.
 type Refusal struct{ Reason Reason }
 
 func (r *Refusal) Error() string {
@@ -62,18 +63,20 @@ var refusals = func() (all [reasonCount]*Refusal) {
 
 func refuse(r Reason) error { return refusals[r] }
 
-// Counters count what reached the allow-lists of all cores that share them. The zero value is ready.
+// Counters holds the message validation metrics of all Cores that share it. The zero value is ready
+// to use.
 type Counters struct {
-	Stepped        atomic.Uint64 // messages from peers that were admitted
-	Quarantines    atomic.Uint64 // replicas that had to be quarantined
-	CommitsLearned atomic.Uint64 // commits that a vote has told of, see votes.go
+	Stepped        atomic.Uint64 // peer messages that passed validation
+	Quarantines    atomic.Uint64 // replicas quarantined
+	CommitsLearned atomic.Uint64 // commit index advances learned from votes (see votes.go)
 	refused        [reasonCount]atomic.Uint64
 }
 
-// Refused returns how often a reason was given.
+// Refused returns the number of messages rejected for reason r.
 func (c *Counters) Refused(r Reason) uint64 { return c.refused[r].Load() }
 
-// Refuse counts a refusal that was made outside a core, such as by FromEnvelope.
+// Refuse counts one rejected message. Callers use it for rejections outside a Core, such as by
+// FromEnvelope.
 func (c *Counters) Refuse(r Reason) { c.refused[r].Add(1) }
 
 // Each calls f for every counter.
@@ -81,7 +84,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
 	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
 	f("raft_commits_learned_from_votes_total", "", "", "Times a replica learned from a vote message, instead of from a leader, that a Raft membership change was committed.", c.CommitsLearned.Load())
-	for r := admitted + 1; r < reasonCount; r++ {
+	for r := reasonNone + 1; r < reasonCount; r++ {
 		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that failed validation and were dropped.", c.Refused(r))
 	}
 }

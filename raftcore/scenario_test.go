@@ -11,23 +11,30 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The scripts in testdata are conversations of one group. Commands:
+// TestScenarios runs the scripts in testdata/scenarios, each of which drives one group. Commands:
 //
-//	group size=N [leader=ID]  N replicas, one of them leading (elected in term 2, unless logs are set); each input
-//	                          line sets a log from index 2: "ID term=T commit=C TERM:DATA ..."
-//	campaign ID | tick ID n=N | propose ID DATA ... | read ID CONTEXT | transfer ID to=ID | unreachable ID peer=ID
-//	steer ID target=N want=(ID,...) [want-learners=(ID,...)]   the next change towards these members
-//	inject TYPE from=ID to=ID term=T [index=I log-term=T] [reject] [commit=I commit-term=T]   a message from nowhere
-//	take ID ...             take the effects once: send, hand to the disk, apply
-//	sync ID ...             the disk has finished what it was handed
-//	deliver [to=ID] [type=T]  hand over the messages under way
-//	drop [to=ID] [type=T] [quiet]   lose them
-//	run                     all of that until nothing is left
-//	cut ID ... | heal | crash ID | restart ID
-//	show                    where every replica stands
+//	group size=N [leader=ID]
+//	    Create N replicas and elect the leader (in term 2, unless logs are preset). Each input
+//	    line presets a log from index 2: "ID term=T commit=C TERM:DATA ...".
+//	campaign ID | tick ID n=N | propose ID DATA ... | read ID CONTEXT
+//	transfer ID to=ID | unreachable ID peer=ID
+//	    Call the corresponding Core method.
+//	steer ID target=N want=(ID,...) [want-learners=(ID,...)]
+//	    Take the next step towards this membership.
+//	inject TYPE from=ID to=ID term=T [index=I log-term=T] [reject] [commit=I commit-term=T]
+//	    Queue a forged message.
+//	take ID ...                     Process one Effects: send, queue the write, apply.
+//	sync ID ...                     Complete the pending writes.
+//	deliver [to=ID] [type=T]        Deliver queued messages.
+//	drop [to=ID] [type=T] [quiet]   Drop queued messages.
+//	run                             Take, sync and deliver until the group is idle.
+//	cut ID ... | heal               Isolate replicas, or reconnect all of them.
+//	crash ID | restart ID           Stop or start a replica.
+//	show                            Print the status of every replica.
 //
-// etcd/raft draws election timeouts from crypto/rand; here every draw is 9, which makes it 19 ticks.
-func TestConversationsFollowTheScripts(t *testing.T) {
+// etcd/raft draws election timeouts from crypto/rand. Here every random byte is 9, which makes the
+// timeout 19 ticks.
+func TestScenarios(t *testing.T) {
 	fixedElectionTimeouts(t)
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		s := &scenario{t: t}
@@ -39,13 +46,13 @@ func TestConversationsFollowTheScripts(t *testing.T) {
 
 func fixedElectionTimeouts(t testing.TB) {
 	real := rand.Reader
-	rand.Reader = nines{}
+	rand.Reader = constantReader{}
 	t.Cleanup(func() { rand.Reader = real })
 }
 
-type nines struct{}
+type constantReader struct{}
 
-func (nines) Read(p []byte) (int, error) {
+func (constantReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = 9
 	}
@@ -64,7 +71,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	}
 	s.net.trace.Reset()
 	if err := s.command(d); err != nil {
-		s.net.say("error: %v", err)
+		s.net.tracef("error: %v", err)
 	}
 	if out := s.net.trace.String(); out != "" {
 		return out
@@ -102,7 +109,7 @@ func (s *scenario) presetLog(words []string) {
 			disk.hard.Commit = new(s.number(value))
 		default:
 			term, data, _ := strings.Cut(w, ":")
-			index := uint64(disk.cut.Index) + uint64(len(disk.entries)) + 1
+			index := uint64(disk.compacted.Index) + uint64(len(disk.entries)) + 1
 			disk.entries = append(disk.entries, &raftpb.Entry{Index: new(index), Term: new(s.number(term)), Data: []byte(data)})
 		}
 	}
@@ -113,16 +120,16 @@ func (s *scenario) command(d *datadriven.TestData) error {
 	case "run":
 		s.net.run()
 	case "deliver":
-		s.net.deliver(s.selection(d))
+		s.net.deliver(s.messageFilter(d))
 	case "drop":
-		s.drop(s.selection(d))
+		s.drop(s.messageFilter(d))
 		if d.HasArg("quiet") {
 			s.net.trace.Reset()
 		}
 	case "inject":
 		s.inject(d)
 	case "heal":
-		clear(s.net.cut)
+		clear(s.net.isolated)
 	case "show":
 		s.show()
 	case "take", "sync", "cut", "crash", "restart":
@@ -138,11 +145,11 @@ func (s *scenario) command(d *datadriven.TestData) error {
 func (s *scenario) lifecycle(cmd string, id ReplicaID) {
 	switch cmd {
 	case "take":
-		s.net.take(id)
+		s.net.handleEffects(id)
 	case "sync":
 		s.net.sync(id)
 	case "cut":
-		s.net.cut[id] = true
+		s.net.isolated[id] = true
 	case "crash":
 		s.net.crash(id)
 	case "restart":
@@ -172,7 +179,7 @@ func (s *scenario) request(d *datadriven.TestData, c *Core) error {
 	case "steer":
 		var target uint64
 		d.ScanArgs(s.t, "target", &target)
-		_, err := c.Steer(Target{ID: target, Voters: onOwnNodes(listArg(s.t, d, "want")), Learners: onOwnNodes(listArg(s.t, d, "want-learners"))})
+		_, err := c.Steer(Target{ID: target, Voters: membersWithIDs(listArg(s.t, d, "want")), Learners: membersWithIDs(listArg(s.t, d, "want-learners"))})
 		return err
 	case "unreachable":
 		c.ReportUnreachable(s.replica(d, "peer"))
@@ -182,7 +189,7 @@ func (s *scenario) request(d *datadriven.TestData, c *Core) error {
 	return nil
 }
 
-// replicas are the arguments that are plain numbers.
+// replicas returns the arguments that are bare numbers, as replica IDs.
 func (s *scenario) replicas(d *datadriven.TestData) (ids []ReplicaID) {
 	for _, arg := range d.CmdArgs {
 		if id, err := strconv.ParseUint(arg.Key, 10, 64); err == nil && len(arg.Vals) == 0 {
@@ -198,7 +205,7 @@ func (s *scenario) replica(d *datadriven.TestData, key string) ReplicaID {
 	return ReplicaID(id)
 }
 
-func (s *scenario) selection(d *datadriven.TestData) func(*raftpb.Message) bool {
+func (s *scenario) messageFilter(d *datadriven.TestData) func(*raftpb.Message) bool {
 	var to uint64
 	var kind string
 	d.MaybeScanArgs(s.t, "to", &to)
@@ -210,7 +217,7 @@ func (s *scenario) selection(d *datadriven.TestData) func(*raftpb.Message) bool 
 
 func (s *scenario) inject(d *datadriven.TestData) {
 	kind := raftpb.MessageType(raftpb.MessageType_value["Msg"+d.CmdArgs[0].Key])
-	var m scalars
+	var m messageFields
 	m.kind = kind
 	m.reject = d.HasArg("reject")
 	for key, field := range map[string]*uint64{
@@ -225,7 +232,7 @@ func (s *scenario) drop(gone func(*raftpb.Message) bool) {
 	var kept []*raftpb.Message
 	for _, m := range s.net.queue {
 		if gone(m) {
-			s.net.say("%s  (lost)", describe(m))
+			s.net.tracef("%s  (lost)", describe(m))
 		} else {
 			kept = append(kept, m)
 		}
@@ -237,11 +244,11 @@ func (s *scenario) show() {
 	for _, id := range s.net.ids() {
 		node := s.net.nodes[id]
 		if node.core == nil {
-			s.net.say("%d: down; disk %s", id, describeEntries(node.disk.entries))
+			s.net.tracef("%d: down; disk %s", id, describeEntries(node.disk.entries))
 			continue
 		}
 		st := node.core.Status()
-		s.net.say("%d: %s, term %d, leader %d, commit %d, log %s", id, st.Role, st.Term, st.Leader, st.Commit, describeEntries(node.log.entries))
+		s.net.tracef("%d: %s, term %d, leader %d, commit %d, log %s", id, st.Role, st.Term, st.Leader, st.Commit, describeEntries(node.log.entries))
 	}
 }
 

@@ -6,63 +6,65 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// FromInstallSnapshot makes the message that announces the snapshot of which req is a chunk, and judges it as Step
-// will, but for the data, which have not all been received. The error is a *Refusal, which has been counted, or
-// ErrQuarantine. It may be older than this replica's term, or than its log: Step then answers without the data.
-func (c *canonical) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
+// FromInstallSnapshot builds the MsgSnap for the snapshot that the chunk req belongs to. It
+// validates the message as Step will, except that the data need not be staged yet. Any error is
+// ErrQuarantine or a *Refusal, and has been counted. The snapshot may be older than this replica's
+// term or log, in which case Step responds without needing the data.
+func (c *rpcAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
 	if c.quarantined {
 		c.cfg.Counters.Refuse(ReasonQuarantine)
 		return nil, ErrQuarantine
 	}
 	h := req.GetHeader()
-	m := newMessage(scalars{kind: raftpb.MsgSnap, from: h.GetFromReplica(), to: h.GetToReplica(), term: req.GetTerm()})
+	m := newMessage(messageFields{kind: raftpb.MsgSnap, from: h.GetFromReplica(), to: h.GetToReplica(), term: req.GetTerm()})
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(req.GetLastIncludedIndex()), Term: new(req.GetLastIncludedTerm()), ConfState: fromConfState(req.GetConfState()),
 	}}
-	if r := c.judgeSnapshot(from, req.GetLeaderId(), m); r != admitted {
+	if r := c.validateInstallSnapshot(from, req.GetLeaderId(), m); r != reasonNone {
 		c.cfg.Counters.Refuse(r)
 		return nil, refuse(r)
 	}
 	return m, nil
 }
 
-func (c *canonical) judgeSnapshot(from NodeID, leader uint64, m *raftpb.Message) Reason {
+func (c *rpcAdapter) validateInstallSnapshot(from NodeID, leader uint64, m *raftpb.Message) Reason {
 	if leader != m.GetFrom() {
 		return ReasonLeaderID
 	}
 	st := c.rn.BasicStatus()
-	if r := c.admission.admitSender(from, m); r != admitted {
+	if r := c.validator.validateSender(from, m); r != reasonNone {
 		return r
 	}
-	if r := admitShape(m, st.GetTerm()); r != admitted {
+	if r := validateFields(m, st.GetTerm()); r != reasonNone {
 		return r
 	}
-	if r := admitAnnounced(m); r != admitted {
+	if r := validateSnapshotMeta(m); r != reasonNone {
 		return r
 	}
-	return c.admission.admitClaim(m, st)
+	return c.validator.validateAgainstState(m, st)
 }
 
-// NeedsSnapshot says whether Step would put the snapshot that m announces in the place of the log, as far as this
-// is known before: not when m is from an older term, or this replica has committed all of it.
-func (c *canonical) NeedsSnapshot(m *raftpb.Message) bool {
+// NeedsSnapshot reports whether Step may replace the log with the snapshot in m. It returns false
+// if m is from an older term or the snapshot's index is already committed here.
+func (c *rpcAdapter) NeedsSnapshot(m *raftpb.Message) bool {
 	st := c.rn.BasicStatus()
 	return m.GetTerm() >= st.GetTerm() && m.GetSnapshot().GetMetadata().GetIndex() > st.GetCommit()
 }
 
-// InstallSnapshotAnswer makes the answer to the message m that stood for a whole snapshot from etcd/raft's
-// response; resp may be nil, and term is this replica's term for that case. The header is the caller's to fill.
+// InstallSnapshotAnswer builds the RPC response for the snapshot message m from etcd/raft's
+// response resp. If resp is nil, it responds with term, this replica's current term. The caller
+// fills in the header.
 func InstallSnapshotAnswer(m, resp *raftpb.Message, term uint64) *raftv1.InstallSnapshotResponse {
 	if resp == nil {
 		return &raftv1.InstallSnapshotResponse{Term: term}
 	}
-	// To an older leader etcd/raft says "index 0, no reject" with its own term.
+	// etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
 	has := resp.GetTerm() == m.GetTerm() && resp.GetIndex() >= m.GetSnapshot().GetMetadata().GetIndex()
 	return &raftv1.InstallSnapshotResponse{Term: resp.GetTerm(), Success: has, MatchIndex: resp.GetIndex()}
 }
 
-// FromInstalled makes the acknowledgement of a replica that has answered a snapshot with success: the message that
-// etcd/raft waits for.
+// FromInstalled converts a successful InstallSnapshot response to the MsgAppResp that the leader's
+// etcd/raft is waiting for.
 func FromInstalled(from, to ReplicaID, a *raftv1.InstallSnapshotResponse) *raftpb.Message {
-	return newMessage(scalars{kind: raftpb.MsgAppResp, from: uint64(from), to: uint64(to), term: a.GetTerm(), index: a.GetMatchIndex()})
+	return newMessage(messageFields{kind: raftpb.MsgAppResp, from: uint64(from), to: uint64(to), term: a.GetTerm(), index: a.GetMatchIndex()})
 }

@@ -8,10 +8,10 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Role is what a replica is in its term.
+// Role is a replica's Raft state in its current term.
 type Role uint8
 
-// The roles.
+// Raft roles.
 const (
 	Follower Role = iota
 	PreCandidate
@@ -23,23 +23,23 @@ var roleNames = [...]string{"follower", "pre-candidate", "candidate", "leader"}
 
 func (r Role) String() string { return roleNames[r] }
 
-// Status is where a replica stands.
+// Status is a point-in-time view of a replica's Raft state.
 type Status struct {
 	Term, Vote  uint64
-	Leader      ReplicaID // 0 = unknown
+	Leader      ReplicaID // 0 if unknown
 	Role        Role
 	Commit      Index
-	Applied     Index // acknowledged by StepLocal
-	Last        Index // end of the log as it was last handed out
+	Applied     Index // last index acknowledged as applied through StepLocal
+	Last        Index // last log index as of the latest Effects
 	Quarantined bool
 }
 
-// Status returns where the replica stands. It allocates nothing.
+// Status returns the replica's current status. It does not allocate.
 func (o *observer) Status() Status {
 	st := o.rn.BasicStatus()
 	return Status{
 		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), Last: o.handedLast, Quarantined: o.quarantined,
+		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), Last: o.emittedLast, Quarantined: o.quarantined,
 	}
 }
 
@@ -56,58 +56,60 @@ func roleOf(s raft.StateType) Role {
 	}
 }
 
-// Progress is what a leader knows about one member.
+// Progress is the leader's view of one member's replication progress.
 type Progress struct {
 	Replica ReplicaID
 	Node    NodeID
-	Match   Index // stored durably there
+	Match   Index // highest index known to be durable on the member
 	Voter   bool
-	Active  bool // heard from within the last election timeout
+	Active  bool // the member responded within the last election timeout
 }
 
-// CaughtUp says that the member was heard of lately and lacks no more than what is under way to it.
+// CaughtUp reports whether the member is active and lags commit by no more than normal in-flight
+// traffic (lagEntriesMax).
 func (p *Progress) CaughtUp(commit Index) bool { return p.caughtUp(commit) }
 
-// Progress returns what this leader knows about the members, itself included, by ascending id.
-// Another replica than the leader knows nothing and returns nil.
+// Progress returns the progress of all members, including the leader, in ascending ID order. It
+// returns nil on a non-leader.
 func (o *observer) Progress() []Progress { return o.AppendProgress(nil) }
 
-// AppendProgress appends to all what Progress returns.
+// AppendProgress is like Progress but appends to all.
 func (o *observer) AppendProgress(all []Progress) []Progress {
-	if o.needLeader() != nil {
+	if o.requireLeader() != nil {
 		return all
 	}
 	o.rn.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
-		all = append(all, Progress{r, o.members[r], Index(p.Match), kind == raft.ProgressTypePeer, p.RecentActive || o.heardLately(r)})
+		all = append(all, Progress{r, o.members[r], Index(p.Match), kind == raft.ProgressTypePeer, p.RecentActive || o.recentlyActive(r)})
 	})
 	return all
 }
 
-// hear notes that a leader has had a message of a member. A replica that does not lead knows nothing of the others, as with
-// Progress.
-func (o *observer) hear(from ReplicaID) {
+// recordContact records that the leader received a message from a member. On a non-leader it clears
+// all records.
+func (o *observer) recordContact(from ReplicaID) {
 	if o.rn.BasicStatus().RaftState != raft.StateLeader {
-		clear(o.heard)
+		clear(o.lastContact)
 		return
 	}
-	if o.heard == nil {
-		o.heard = make(map[ReplicaID]int)
+	if o.lastContact == nil {
+		o.lastContact = make(map[ReplicaID]int)
 	}
-	o.heard[from] = o.ticks
+	o.lastContact[from] = o.ticks
 }
 
-// heardLately says that a message of a member came within the last election timeout. etcd/raft's own mark is not
-// enough: CheckQuorum takes it away from all members once per election timeout, and until they answer the next
-// heartbeat nobody could be handed leadership or be made a voter.
-func (o *observer) heardLately(r ReplicaID) bool {
-	at, ok := o.heard[r]
+// recentlyActive reports whether a message from r arrived within the last election timeout.
+// etcd/raft's RecentActive flag is not enough: CheckQuorum clears it for all members once per
+// election timeout, which would block leadership transfers and promotions until the next heartbeat
+// response.
+func (o *observer) recentlyActive(r ReplicaID) bool {
+	at, ok := o.lastContact[r]
 	return ok && o.ticks-at < o.cfg.ElectionTicks
 }
 
-// FsyncedReplicas returns how many voters this leader knows to hold entry i durably; 0 when it does not lead.
+// FsyncedReplicas returns the number of voters known to have entry i on disk, or 0 on a non-leader.
 func (o *observer) FsyncedReplicas(i Index) int {
-	if o.needLeader() != nil {
+	if o.requireLeader() != nil {
 		return 0
 	}
 	n := 0
@@ -119,10 +121,11 @@ func (o *observer) FsyncedReplicas(i Index) int {
 	return n
 }
 
-// Successor returns the voter that leadership is best handed to: heard from lately, caught up and furthest
-// ahead, the lowest id among equals, and not on a node that is leaving; nil = none is. 0 = nobody.
+// Successor returns the best target for a leadership transfer, or 0 if there is none. Among the
+// active, caught-up voters it picks the highest match index, then the lowest ID. It skips nodes for
+// which leaving, which may be nil, returns true.
 func (o *observer) Successor(leaving func(NodeID) bool) ReplicaID {
-	if o.needLeader() != nil {
+	if o.requireLeader() != nil {
 		return noReplica
 	}
 	voters := o.conf.GetVoters()
@@ -130,10 +133,10 @@ func (o *observer) Successor(leaving func(NodeID) bool) ReplicaID {
 		voters = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return leaving(o.members[ReplicaID(id)]) })
 	}
 	now := o.membership.situation()
-	return now.fittest(voters)
+	return now.bestSuccessor(voters)
 }
 
-// onlyVoter returns r if it is a voter, and remains one when a joint configuration is left.
+// onlyVoter returns a slice holding just r if r is in the incoming voter set, and nil otherwise.
 func onlyVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
 	if !slices.Contains(conf.GetVoters(), uint64(r)) {
 		return nil

@@ -1,291 +1,109 @@
 package raftcore
 
 import (
-	"cmp"
-	"maps"
-	"slices"
+	"errors"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// lagEntriesMax is how far a member may be behind the commit index and still count as caught up: more than
-// is under way to a healthy follower, little enough to be fetched within a few heartbeats.
-const lagEntriesMax = 128
-
-// handoversMax is how often a leader that has to leave tries to hand leadership over first, in one term.
-const handoversMax = 3
-
-// Target is the membership that a group should have, as the cluster's metadata say. Without voters it is none.
-type Target struct {
-	// ID grows with every change of the group's target, so that a leader whose metadata lag cannot undo what
-	// a later target did: a membership change carries it, and from then on older targets are ignored.
-	ID uint64
-	// Voters and Learners are the members and the nodes that host them.
-	Voters, Learners map[ReplicaID]NodeID
+// confChangeState tracks the membership changes that a Core has proposed and applied.
+type confChangeState struct {
+	// target is the highest target ID in any applied membership change.
+	target uint64
+	// pendingIndex must be applied before the next change is proposed; etcd/raft silently turns an
+	// earlier change into an empty entry. proposed is true from a proposal until the next Effects
+	// sets pendingIndex.
+	pendingIndex     Index
+	proposed         bool
+	transferAttempts int // leadership transfers attempted in this term (see Situation.Handovers)
+	// announceIndex is the last log index at the time this replica applied the latest change or, if
+	// later, became leader. justApplied is true from applying a change until the next Effects sets
+	// announceIndex. See Told.
+	announceIndex Index
+	justApplied   bool
 }
 
-// Wait says what a group waits for before it can take its next step.
-type Wait uint8
-
-// A step may wait for one of these.
-const (
-	WaitNothing Wait = iota // there is a step, or the target is reached
-	WaitApply               // an earlier change, or the start of this leader's term, is not applied yet
-	WaitLearner             // a learner has not caught up, or is not heard of
-	WaitQuorum              // too few of the voters to be are caught up and heard of
-	WaitStale               // the group has followed a later target already
-	WaitTold                // too few of the voters know that the target is reached, see Core.Told
-)
-
-var waitNames = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
-
-func (w Wait) String() string { return waitNames[w] }
-
-// Step is the next step towards a target. At most one of Change and Handover is set; neither when the target
-// is reached or something has to happen first, which Wait tells.
-type Step struct {
-	Change   *raftpb.ConfChangeV2
-	Handover ReplicaID // leadership has to go there first: the leader itself is about to leave
-	Wait     Wait
-	For      ReplicaID // the learner of WaitLearner
-}
-
-// Situation is what a leader knows about its group. Next is a function of it and of the target alone: a new
-// leader goes on where an old one was interrupted.
-type Situation struct {
-	Self     ReplicaID
-	Conf     *raftpb.ConfState
-	Progress []Progress // ascending
-	Commit   Index
-	// Target is the id of the latest target that a change in force was made for.
-	Target uint64
-	// Handovers is how often this leader has tried to hand leadership over because it has to leave.
-	Handovers int
-}
-
-// Next returns the step that leads towards t, one at a time:
-//
-//	learners that t does not want leave, missing members come in as learners   one simple change each
-//	learners that have caught up become voters, voters that t does not want leave    one joint change
-//	the joint configuration is left, by whoever leads, whatever t says
-//
-// A target that asks for nothing new is stamped as followed. A voter leaves only when its successor has caught up, and nothing is changed that the voters to be could not
-// commit. A learner that is not heard of holds up only its own promotion.
-func (s *Situation) Next(t Target) Step {
-	if joint(s.Conf) {
-		return s.leave()
+// Steer takes at most one step towards the target membership t. It proposes a membership change, or
+// returns a Step whose Handover asks the caller to transfer leadership first. Call it repeatedly
+// while the replica is leader; a step that did not take effect is retried.
+func (m *membership) Steer(t Target) (Step, error) {
+	if err := m.requireLeader(); err != nil {
+		return Step{}, err
 	}
-	if len(t.Voters) == 0 {
-		return Step{}
+	if m.confChange.proposed || m.leadership() != m.emittedLeadership || m.observer.Status().Applied < m.confChange.pendingIndex {
+		return Step{Wait: WaitApply}, nil
 	}
-	if t.ID < s.Target {
-		return Step{Wait: WaitStale}
+	now := m.situation()
+	step := now.Next(t)
+	if step.Handover != noReplica {
+		m.confChange.transferAttempts++
 	}
-	for _, id := range s.Conf.GetLearners() {
-		if !t.has(ReplicaID(id)) {
-			return s.simple(t, raftpb.ConfChangeRemoveNode, ReplicaID(id))
+	if step.Change == nil {
+		if step == (Step{}) && len(t.Voters) > 0 && !m.Told() {
+			return Step{Wait: WaitTold}, m.announceChange()
 		}
+		return step, nil
 	}
-	for _, r := range t.members() {
-		if !slices.Contains(s.Conf.GetVoters(), uint64(r)) && !slices.Contains(s.Conf.GetLearners(), uint64(r)) {
-			return s.simple(t, raftpb.ConfChangeAddLearnerNode, r)
-		}
-	}
-	return s.exchange(t)
+	return step, m.proposeChange(step.Change)
 }
 
-// Reached says whether the group has exactly the members of t. It is settled when FollowedTarget is t's as well.
-func (t *Target) Reached(conf *raftpb.ConfState) bool {
-	return !joint(conf) && sameIDs(conf.GetVoters(), t.Voters) && sameIDs(conf.GetLearners(), t.Learners)
+// Told reports whether a majority of the current members has durably learned that the latest
+// membership change is committed. Storing any entry proposed after the change was applied has that
+// effect. Removed replicas must not be deleted before then: if the leader fails, they may be the
+// only ones that can inform the remaining members (see votes.go).
+func (m *membership) Told() bool {
+	return m.requireLeader() == nil && !m.confChange.justApplied && m.emittedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.announceIndex
 }
 
-func sameIDs(ids []uint64, members map[ReplicaID]NodeID) bool {
-	for _, id := range ids {
-		if _, ok := members[ReplicaID(id)]; !ok {
-			return false
-		}
+// announceChange proposes an empty entry so that Told becomes true, unless the log already has an
+// entry after announceIndex.
+func (m *membership) announceChange() error {
+	if !m.confChange.justApplied && m.emittedLast > m.confChange.announceIndex {
+		return nil
 	}
-	return len(ids) == len(members)
+	return m.Propose([][]byte{nil})
 }
 
-func joint(conf *raftpb.ConfState) bool { return len(conf.GetVotersOutgoing()) > 0 }
-
-func (t *Target) has(r ReplicaID) bool {
-	_, voter := t.Voters[r]
-	_, learner := t.Learners[r]
-	return voter || learner
-}
-
-// node returns where t places r.
-func (t *Target) node(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
-
-// members returns the members of t, voters first, each ascending.
-func (t *Target) members() []ReplicaID {
-	return append(slices.Sorted(maps.Keys(t.Voters)), slices.Sorted(maps.Keys(t.Learners))...)
-}
-
-// leave leaves the joint configuration. A leader that is no voter afterwards hands over first.
-func (s *Situation) leave() Step {
-	if !slices.Contains(s.Conf.GetVoters(), uint64(s.Self)) && s.Handovers < handoversMax {
-		to := s.fittest(s.Conf.GetVoters())
-		if to == noReplica { // without any of them the leaving could not be committed either
-			return Step{Wait: WaitQuorum}
-		}
-		return Step{Handover: to}
+func (m *membership) situation() Situation {
+	return Situation{
+		Self: m.cfg.Self, Conf: m.conf, Progress: m.observer.Progress(), Commit: m.observer.Status().Commit,
+		Target: m.confChange.target, Handovers: m.confChange.transferAttempts,
 	}
-	return Step{Change: new(raftpb.ConfChangeV2)}
 }
 
-// simple changes one learner.
-func (s *Situation) simple(t Target, kind raftpb.ConfChangeType, r ReplicaID) Step {
-	var added map[ReplicaID]NodeID
-	if kind == raftpb.ConfChangeAddLearnerNode {
-		added = map[ReplicaID]NodeID{r: t.node(r)}
+// proposeChange proposes change after checking that it applies to the current membership.
+func (m *membership) proposeChange(change *raftpb.ConfChangeV2) error {
+	next, err := confAfter(m.conf, change)
+	if err != nil {
+		return err
 	}
-	return Step{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{change(kind, r)}, Context: changeContext(t.ID, added)}}
+	if _, _, err := membersAfter(m.members, next, change.GetContext()); err != nil {
+		return err
+	}
+	err = m.rn.ProposeConfChange(change)
+	if errors.Is(err, raft.ErrProposalDropped) {
+		return ErrDropped
+	}
+	m.confChange.proposed = err == nil
+	return err
 }
 
-// exchange makes the voters those of t, in one joint change, as far as its learners have caught up.
-func (s *Situation) exchange(t Target) Step {
-	next, waiting := s.ready(t)
-	for _, r := range waiting {
-		if s.active(r) { // it is being filled: one change for all is better than two
-			return Step{Wait: WaitLearner, For: r}
-		}
+// updateConfChangeState runs on every Effects. It makes a new leader wait until all inherited
+// entries are applied before proposing a change, and makes each change wait for the previous one.
+func (m *membership) updateConfChangeState(changed bool) {
+	if changed {
+		m.confChange.transferAttempts = 0
 	}
-	next = s.keep(t, next, len(waiting))
-	changes := s.changes(t, next)
-	if len(changes) == 0 {
-		if len(waiting) > 0 {
-			return Step{Wait: WaitLearner, For: waiting[0]}
-		}
-		return s.stamp(t)
+	if changed && m.emittedLeadership.role == raft.StateLeader || m.confChange.proposed {
+		m.confChange.pendingIndex = m.emittedLast
 	}
-	fit := 0
-	for _, id := range next {
-		if s.fit(ReplicaID(id)) {
-			fit++
-		}
+	if changed && m.emittedLeadership.role == raft.StateLeader || m.confChange.justApplied {
+		m.confChange.announceIndex = m.emittedLast
 	}
-	if 2*fit <= len(next) {
-		return Step{Wait: WaitQuorum}
-	}
-	if !slices.Contains(next, uint64(s.Self)) && s.Handovers < handoversMax {
-		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.Conf.GetVoters(), id) })
-		if to := s.fittest(staying); to != noReplica {
-			return Step{Handover: to}
-		}
-	}
-	return Step{Change: &raftpb.ConfChangeV2{
-		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: changeContext(t.ID, nil),
-	}}
+	m.confChange.proposed, m.confChange.justApplied = false, false
 }
 
-// stamp marks a target that needed no change as followed, by one that changes nothing: without it a leader with
-// an older target could still act on that.
-func (s *Situation) stamp(t Target) Step {
-	if s.Target == t.ID {
-		return Step{}
-	}
-	return s.simple(t, raftpb.ConfChangeUpdateNode, s.Self)
-}
-
-// ready returns the voters of t that are voters or could become ones now, and those that could not.
-func (s *Situation) ready(t Target) (next []uint64, waiting []ReplicaID) {
-	for _, r := range slices.Sorted(maps.Keys(t.Voters)) {
-		if slices.Contains(s.Conf.GetVoters(), uint64(r)) || s.fit(r) {
-			next = append(next, uint64(r))
-		} else {
-			waiting = append(waiting, r)
-		}
-	}
-	return next, waiting
-}
-
-// keep adds to next as many of the voters that t does not want as there are missing, so that the group does
-// not become smaller than it is and should be. Those that are fit are kept first, and the leader of them.
-func (s *Situation) keep(t Target, next []uint64, missing int) []uint64 {
-	missing = min(missing, min(len(s.Conf.GetVoters()), len(t.Voters))-len(next))
-	if missing <= 0 {
-		return next
-	}
-	unwanted := slices.DeleteFunc(slices.Clone(s.Conf.GetVoters()), func(id uint64) bool { return slices.Contains(next, id) })
-	rank := func(id uint64) int {
-		switch {
-		case ReplicaID(id) == s.Self:
-			return 0
-		case s.fit(ReplicaID(id)):
-			return 1
-		default:
-			return 2
-		}
-	}
-	slices.SortStableFunc(unwanted, func(a, b uint64) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
-	next = append(next, unwanted[:min(missing, len(unwanted))]...)
-	slices.Sort(next)
-	return next
-}
-
-// changes turns the present voters into next.
-func (s *Situation) changes(t Target, next []uint64) (all []*raftpb.ConfChangeSingle) {
-	for _, id := range next {
-		if !slices.Contains(s.Conf.GetVoters(), id) {
-			all = append(all, change(raftpb.ConfChangeAddNode, ReplicaID(id)))
-		}
-	}
-	for _, id := range s.Conf.GetVoters() {
-		if slices.Contains(next, id) {
-			continue
-		}
-		if _, learner := t.Learners[ReplicaID(id)]; learner {
-			all = append(all, change(raftpb.ConfChangeAddLearnerNode, ReplicaID(id)))
-		} else {
-			all = append(all, change(raftpb.ConfChangeRemoveNode, ReplicaID(id)))
-		}
-	}
-	return all
-}
-
-func change(kind raftpb.ConfChangeType, r ReplicaID) *raftpb.ConfChangeSingle {
-	return &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(r))}
-}
-
-func (s *Situation) progress(r ReplicaID) (Progress, bool) {
-	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int { return cmp.Compare(p.Replica, r) })
-	if !ok {
-		return Progress{}, false
-	}
-	return s.Progress[i], true
-}
-
-func (s *Situation) active(r ReplicaID) bool {
-	p, ok := s.progress(r)
-	return ok && p.Active
-}
-
-// fit says whether r could do a voter's part now.
-func (s *Situation) fit(r ReplicaID) bool {
-	p, ok := s.progress(r)
-	return ok && (r == s.Self || p.caughtUp(s.Commit))
-}
-
-// fittest returns which of ids leadership is best handed to: the fit one furthest ahead, the lowest id among
-// equals, never this replica. 0 = none.
-func (s *Situation) fittest(ids []uint64) ReplicaID {
-	var best Progress
-	for _, p := range s.Progress {
-		if p.Replica == s.Self || !slices.Contains(ids, uint64(p.Replica)) || !p.caughtUp(s.Commit) {
-			continue
-		}
-		if best.Replica == noReplica || p.Match > best.Match {
-			best = p
-		}
-	}
-	return best.Replica
-}
-
-// caughtUp is about another member than the leader. One that has confirmed nothing has not been filled, however
-// short the log is: etcd/raft counts a member as heard of when it adds it.
-func (p *Progress) caughtUp(commit Index) bool {
-	return p.Active && p.Match > 0 && p.Match+lagEntriesMax >= commit
-}
+// FollowedTarget returns the highest target ID in any applied membership change. The caller must
+// persist it along with ConfState and Members.
+func (m *membership) FollowedTarget() uint64 { return m.confChange.target }

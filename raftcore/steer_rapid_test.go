@@ -12,44 +12,44 @@ import (
 	"pgregory.net/rapid"
 )
 
-// movers is a group whose target changes again and again, while replicas crash, messages are lost or come late,
-// and some know only an older target. Replica i is on node i; those that a settled target does not name are
-// deleted, as an order to delete would have it.
-type movers struct {
+// reconfigSim simulates a group whose target membership keeps changing while replicas crash,
+// messages are lost or delayed, and some nodes have stale metadata. Replica i is on node i. When a
+// target is complete, replicas outside it are deleted, as the controller would do.
+type reconfigSim struct {
 	*testNetwork
-	target  Target
-	known   map[ReplicaID]Target // what the metadata of a node say: the target or an earlier one
-	settled []ReplicaID          // members of the last target that was settled
-	gone    map[ReplicaID]bool   // deleted for good
-	placed  ReplicaID            // highest id that was ever placed
-	late    []*raftpb.Message
-	stuck   map[ReplicaID]bool   // their metadata do not get on
-	leaders map[uint64]ReplicaID // by term
-	log     map[Index]string     // what was applied there, by anyone
-	looked  map[ReplicaID]Index
-	moves   int
+	target           Target
+	nodeTargets      map[ReplicaID]Target // the target in each node's metadata, possibly stale
+	completedMembers []ReplicaID          // members of the last completed target
+	deleted          map[ReplicaID]bool   // permanently deleted replicas
+	lastReplicaID    ReplicaID            // highest replica ID assigned so far
+	delayed          []*raftpb.Message
+	staleNodes       map[ReplicaID]bool   // nodes whose metadata is not advancing
+	leaders          map[uint64]ReplicaID // the leader of each term
+	appliedEntries   map[Index]string     // the entry applied at each index, on any replica
+	checkedUpTo      map[ReplicaID]Index
+	targetsCompleted int
 }
 
-func newMovers(t rapid.TB) *movers {
-	m := &movers{
-		testNetwork: newTestNetwork(t, 3), known: map[ReplicaID]Target{}, settled: []ReplicaID{1, 2, 3}, gone: map[ReplicaID]bool{},
-		placed: 3, leaders: map[uint64]ReplicaID{}, log: map[Index]string{}, stuck: map[ReplicaID]bool{}, looked: map[ReplicaID]Index{},
+func newReconfigSim(t rapid.TB) *reconfigSim {
+	m := &reconfigSim{
+		testNetwork: newTestNetwork(t, 3), nodeTargets: map[ReplicaID]Target{}, completedMembers: []ReplicaID{1, 2, 3}, deleted: map[ReplicaID]bool{},
+		lastReplicaID: 3, leaders: map[uint64]ReplicaID{}, appliedEntries: map[Index]string{}, staleNodes: map[ReplicaID]bool{}, checkedUpTo: map[ReplicaID]Index{},
 	}
 	m.configure = func(c *Config) {
 		c.Staged = func(Position) bool { return true }
-		c.Vouch = func(r ReplicaID, n NodeID) bool { return !m.gone[r] && NodeID(r) == n && r <= m.placed }
+		c.Vouch = func(r ReplicaID, n NodeID) bool { return !m.deleted[r] && NodeID(r) == n && r <= m.lastReplicaID }
 	}
 	m.elect(1)
-	m.target = Target{ID: 1, Voters: onOwnNodes([]uint64{1, 2, 3})}
+	m.target = Target{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
 	return m
 }
 
-// retarget wants other members: some of those that there are, some new ones.
-func (m *movers) retarget(t *rapid.T) {
-	if m.placed > 40 {
+// retarget picks a random new target from existing and new replicas.
+func (m *reconfigSim) retarget(t *rapid.T) {
+	if m.lastReplicaID > 40 {
 		return
 	}
-	pool := slices.Clone(m.settled)
+	pool := slices.Clone(m.completedMembers)
 	for _, r := range m.target.members() {
 		if !slices.Contains(pool, r) {
 			pool = append(pool, r)
@@ -57,8 +57,8 @@ func (m *movers) retarget(t *rapid.T) {
 	}
 	want := Target{ID: m.target.ID + 1, Voters: map[ReplicaID]NodeID{}, Learners: map[ReplicaID]NodeID{}}
 	for range rapid.IntRange(0, 2).Draw(t, "new") {
-		m.placed++
-		pool = append(pool, m.placed)
+		m.lastReplicaID++
+		pool = append(pool, m.lastReplicaID)
 	}
 	for _, r := range pool {
 		switch rapid.IntRange(0, 4).Draw(t, "as") {
@@ -78,18 +78,18 @@ func (m *movers) retarget(t *rapid.T) {
 			m.join(r)
 		}
 	}
-	m.say("target %d: %v and %v", want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
+	m.tracef("target %d: %v and %v", want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
 }
 
-// steer lets everyone who leads take a step, with what its node knows.
-func (m *movers) steer() {
+// steer calls Steer on every leader, with the target in its own node's metadata.
+func (m *reconfigSim) steer() {
 	for _, id := range m.ids() {
 		c := m.core(id)
 		if c == nil || c.Status().Role != Leader {
 			continue
 		}
 		before := c.Progress()
-		step, err := c.Steer(m.known[id])
+		step, err := c.Steer(m.nodeTargets[id])
 		if err != nil && err != ErrDropped {
 			m.t.Fatalf("leader %d: %v\n%s", id, err, m.trace.String())
 		}
@@ -97,14 +97,14 @@ func (m *movers) steer() {
 			m.t.Fatalf("leader %d may not hand over to %d, as it was told\n%s", id, step.Handover, m.trace.String())
 		}
 		if step.Change != nil && err == nil {
-			m.say("%d: proposes to %s", id, describeChange(m.t, step.Change))
+			m.tracef("%d: proposes to %s", id, describeChange(m.t, step.Change))
 			m.checkPromoted(c, before, step.Change)
 		}
 	}
 }
 
-// checkPromoted: nobody becomes a voter who has not caught up.
-func (m *movers) checkPromoted(c *Core, members []Progress, change *raftpb.ConfChangeV2) {
+// checkPromoted checks that change promotes only caught-up replicas.
+func (m *reconfigSim) checkPromoted(c *Core, members []Progress, change *raftpb.ConfChangeV2) {
 	for _, one := range change.GetChanges() {
 		if one.GetType() != raftpb.ConfChangeAddNode {
 			continue
@@ -116,29 +116,30 @@ func (m *movers) checkPromoted(c *Core, members []Progress, change *raftpb.ConfC
 	}
 }
 
-// settle is the controller's part: when the leader has reached the newest target, what it does not name is deleted.
-func (m *movers) settle() {
+// completeTarget acts as the controller: once the leader has reached the newest target, it deletes
+// the replicas outside it.
+func (m *reconfigSim) completeTarget() {
 	for _, id := range m.ids() {
 		c := m.core(id)
 		if c == nil || c.Status().Role != Leader || c.FollowedTarget() != m.target.ID || !m.target.Reached(c.ConfState()) || !c.Told() {
 			continue
 		}
-		m.settled = m.target.members()
+		m.completedMembers = m.target.members()
 		for _, r := range m.ids() {
 			if !m.target.has(r) {
-				m.gone[r] = true
+				m.deleted[r] = true
 				delete(m.nodes, r)
-				m.say("%d is deleted", r)
+				m.tracef("%d is deleted", r)
 			}
 		}
-		m.moves++
+		m.targetsCompleted++
 		return
 	}
 }
 
-// step lets a tick pass, on everyone who runs, and everything that follows from it happen; some messages are
-// lost, some come late.
-func (m *movers) step(draw func() int) {
+// step ticks every running replica and processes the results. A message is dropped if draw returns
+// 0 and delayed if it returns 1.
+func (m *reconfigSim) step(draw func() int) {
 	for _, id := range m.ids() {
 		if c := m.core(id); c != nil {
 			c.Tick()
@@ -147,7 +148,7 @@ func (m *movers) step(draw func() int) {
 	m.steer()
 	for range 4 {
 		for _, id := range m.ids() {
-			m.take(id)
+			m.handleEffects(id)
 			m.sync(id)
 		}
 		m.queue = slices.DeleteFunc(m.queue, func(msg *raftpb.Message) bool {
@@ -157,7 +158,7 @@ func (m *movers) step(draw func() int) {
 				return true
 			case 1:
 				if msg.GetType() != raftpb.MsgSnap {
-					m.late = append(m.late, msg)
+					m.delayed = append(m.delayed, msg)
 					return true
 				}
 			}
@@ -168,8 +169,9 @@ func (m *movers) step(draw func() int) {
 	}
 }
 
-// check compares what everyone has applied, and that a term has one leader.
-func (m *movers) check() {
+// check verifies that all replicas applied the same entries and that each term has at most one
+// leader.
+func (m *reconfigSim) check() {
 	for _, id := range m.ids() {
 		node := m.nodes[id]
 		if node.core == nil {
@@ -181,78 +183,79 @@ func (m *movers) check() {
 			}
 			m.leaders[st.Term] = id
 		}
-		for i := max(m.looked[id], node.log.cut.Index) + 1; i <= node.applied; i++ {
-			e := node.log.entries[i-node.log.cut.Index-1]
-			says := fmt.Sprintf("%d %v %x", e.GetTerm(), e.GetType(), e.GetData())
-			if other, ok := m.log[i]; ok && other != says {
+		for i := max(m.checkedUpTo[id], node.log.compacted.Index) + 1; i <= node.applied; i++ {
+			e := node.log.entries[i-node.log.compacted.Index-1]
+			content := fmt.Sprintf("%d %v %x", e.GetTerm(), e.GetType(), e.GetData())
+			if other, ok := m.appliedEntries[i]; ok && other != content {
 				m.t.Fatalf("replica %d applied another entry at %d than somebody before\n%s", id, i, m.trace.String())
 			}
-			m.log[i] = says
+			m.appliedEntries[i] = content
 		}
-		m.looked[id] = node.applied
+		m.checkedUpTo[id] = node.applied
 	}
 	m.checkConfs()
 }
 
-// checkConfs: one change at a time, never a joint configuration upon another, and what was deleted never
-// comes back.
-func (m *movers) checkConfs() {
+// checkConfs verifies that voters change only through a joint configuration, that joint
+// configurations never follow each other, and that deleted replicas never return.
+func (m *reconfigSim) checkConfs() {
 	for i := 1; i < len(m.confs); i++ {
 		before, now := m.confs[i-1].conf, m.confs[i].conf
-		if joint(before) && joint(now) {
+		if isJoint(before) && isJoint(now) {
 			m.t.Fatalf("joint upon joint: %v, then %v", before, now)
 		}
-		if !joint(before) && !joint(now) && !slices.Equal(slices.Sorted(slices.Values(before.GetVoters())), slices.Sorted(slices.Values(now.GetVoters()))) {
+		if !isJoint(before) && !isJoint(now) && !slices.Equal(slices.Sorted(slices.Values(before.GetVoters())), slices.Sorted(slices.Values(now.GetVoters()))) {
 			m.t.Fatalf("voters changed without a joint configuration: %v, then %v", before, now)
 		}
 	}
 	now := m.confs[len(m.confs)-1]
 	for r := range now.members {
-		if m.gone[r] {
+		if m.deleted[r] {
 			m.t.Fatalf("%d was deleted and is a member again: %v\n%s", r, now.conf, m.trace.String())
 		}
 	}
 }
 
-// lag sets what the nodes know of the target.
-func (m *movers) lag(draw func() int) {
+// propagateTarget gives the newest target to each node that is not stale and for which draw returns
+// 0.
+func (m *reconfigSim) propagateTarget(draw func() int) {
 	for _, id := range m.ids() {
-		if m.known[id].ID < m.target.ID && !m.stuck[id] && draw() == 0 {
-			m.known[id] = m.target
+		if m.nodeTargets[id].ID < m.target.ID && !m.staleNodes[id] && draw() == 0 {
+			m.nodeTargets[id] = m.target
 		}
 	}
 }
 
-func (m *movers) actions() map[string]func(*rapid.T) {
-	someone := func(t *rapid.T) ReplicaID { return rapid.SampledFrom(m.ids()).Draw(t, "who") }
+func (m *reconfigSim) actions() map[string]func(*rapid.T) {
+	anyReplica := func(t *rapid.T) ReplicaID { return rapid.SampledFrom(m.ids()).Draw(t, "who") }
 	return map[string]func(*rapid.T){
 		"retarget": m.retarget,
 		"time passes": func(t *rapid.T) {
 			source := mathrand.New(mathrand.NewPCG(rapid.Uint64().Draw(t, "luck"), 0))
 			loss := rapid.SampledFrom([]int{5, 30, 1 << 30}).Draw(t, "loss")
 			for range rapid.IntRange(1, 30).Draw(t, "ticks") {
-				m.lag(func() int { return source.IntN(10) })
+				m.propagateTarget(func() int { return source.IntN(10) })
 				m.step(func() int { return source.IntN(loss) })
 				if source.IntN(4) == 0 {
-					m.settle()
+					m.completeTarget()
 				}
 			}
 		},
 		"crash": func(t *rapid.T) {
-			if id := someone(t); m.core(id) != nil {
+			if id := anyReplica(t); m.core(id) != nil {
 				m.crash(id)
-				m.looked[id] = min(m.looked[id], m.nodes[id].applied)
+				m.checkedUpTo[id] = min(m.checkedUpTo[id], m.nodes[id].applied)
 			}
 		},
 		"restart": func(t *rapid.T) {
-			if id := someone(t); m.core(id) == nil {
+			if id := anyReplica(t); m.core(id) == nil {
 				m.start(id)
 			}
 		},
-		"cut":  func(t *rapid.T) { m.cut[someone(t)] = true },
-		"heal": func(*rapid.T) { clear(m.cut) },
+		"cut":  func(t *rapid.T) { m.isolated[anyReplica(t)] = true },
+		"heal": func(*rapid.T) { clear(m.isolated) },
 		"old messages come": func(*rapid.T) {
-			m.queue, m.late = append(m.queue, m.late...), nil
+			m.queue, m.delayed = append(m.queue, m.delayed...), nil
 		},
 		"propose": func(t *rapid.T) {
 			entries := make([][]byte, rapid.SampledFrom([]int{1, 3, 2 * lagEntriesMax}).Draw(t, "entries"))
@@ -265,42 +268,43 @@ func (m *movers) actions() map[string]func(*rapid.T) {
 				}
 			}
 		},
-		"metadata lag":    func(t *rapid.T) { m.stuck[someone(t)] = true },
-		"metadata get on": func(t *rapid.T) { delete(m.stuck, someone(t)) },
+		"metadata lag":    func(t *rapid.T) { m.staleNodes[anyReplica(t)] = true },
+		"metadata get on": func(t *rapid.T) { delete(m.staleNodes, anyReplica(t)) },
 		"hand over": func(t *rapid.T) {
-			to := someone(t)
+			to := anyReplica(t)
 			for _, id := range m.ids() {
 				if c := m.core(id); c != nil && c.TransferLeader(to) == nil {
-					m.say("%d hands over to %d", id, to)
+					m.tracef("%d hands over to %d", id, to)
 				}
 			}
 		},
 	}
 }
 
-// converge ends the faults: within this many ticks the group has to have the members of the newest target.
-func (m *movers) converge() {
+// converge stops all faults and requires the group to complete the newest target within ticksMax
+// ticks.
+func (m *reconfigSim) converge() {
 	const ticksMax = 600
-	clear(m.cut)
-	clear(m.stuck)
-	m.queue, m.late = append(m.queue, m.late...), nil
+	clear(m.isolated)
+	clear(m.staleNodes)
+	m.queue, m.delayed = append(m.queue, m.delayed...), nil
 	for _, id := range m.ids() {
 		if m.core(id) == nil {
 			m.start(id)
 		}
 	}
 	for range ticksMax {
-		m.lag(func() int { return 0 })
+		m.propagateTarget(func() int { return 0 })
 		m.step(func() int { return -1 })
-		moves := m.moves
-		if m.settle(); m.moves > moves {
+		moves := m.targetsCompleted
+		if m.completeTarget(); m.targetsCompleted > moves {
 			return
 		}
 	}
 	m.t.Fatalf("after %d quiet ticks the group has %v, wanted is %+v\n%s", ticksMax, m.confs[len(m.confs)-1].conf, m.target, m.trace.String())
 }
 
-func TestAGroupFollowsItsTargetThroughCrashesAndChangesOfLeader(t *testing.T) {
+func TestSteerReachesTargetDespiteFaults(t *testing.T) {
 	real := rand.Reader
 	t.Cleanup(func() { rand.Reader = real })
 	moves, changes := 0, 0
@@ -308,22 +312,22 @@ func TestAGroupFollowsItsTargetThroughCrashesAndChangesOfLeader(t *testing.T) {
 		seed := [32]byte{}
 		seed[0] = rapid.Byte().Draw(t, "elections")
 		rand.Reader = mathrand.NewChaCha8(seed)
-		m := newMovers(t)
+		m := newReconfigSim(t)
 		t.Repeat(m.actions())
 		m.converge()
 		m.check()
-		moves, changes = moves+m.moves, changes+len(m.confs)-1
+		moves, changes = moves+m.targetsCompleted, changes+len(m.confs)-1
 	})
 	if t.Logf("%d targets settled, %d membership changes applied", moves, changes); moves < 10 || changes < 10 {
 		t.Errorf("%d targets settled in %d changes: the test did not happen", moves, changes)
 	}
 }
 
-// settleOn moves the group to a target without faults.
-func (m *movers) settleOn(t *testing.T, want Target) {
+// moveTo moves the group to a target without injecting faults.
+func (m *reconfigSim) moveTo(t *testing.T, want Target) {
 	t.Helper()
 	for _, r := range want.members() {
-		if m.placed = max(m.placed, r); m.nodes[r] == nil {
+		if m.lastReplicaID = max(m.lastReplicaID, r); m.nodes[r] == nil {
 			m.join(r)
 		}
 	}
@@ -331,20 +335,21 @@ func (m *movers) settleOn(t *testing.T, want Target) {
 	m.converge()
 }
 
-func TestALeaderWithOldMetadataCannotUndoALaterTarget(t *testing.T) {
+func TestSteerIgnoresStaleTarget(t *testing.T) {
 	fixedElectionTimeouts(t)
-	m := newMovers(t)
-	first := Target{ID: 2, Voters: onOwnNodes([]uint64{1, 2, 4})}
-	m.settleOn(t, Target{ID: 3, Voters: onOwnNodes([]uint64{2, 3, 5})})
+	m := newReconfigSim(t)
+	first := Target{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
+	m.moveTo(t, Target{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
 	asked := 0
-	for _, r := range []ReplicaID{5, 3, 2} { // 5 was filled by a snapshot; all know it after a restart too
+	// 5 joined by snapshot; each must keep the target ID across a restart.
+	for _, r := range []ReplicaID{5, 3, 2} {
 		m.crash(r)
 		m.start(r)
 		if err := m.core(r).Campaign(); err != nil {
 			t.Fatal(err)
 		}
 		m.run()
-		for range 15 { // whoever else leads, lets go after an election timeout
+		for range 15 { // any other leader steps down after an election timeout
 			m.step(func() int { return -1 })
 		}
 		for _, id := range m.ids() {

@@ -10,7 +10,7 @@ type Version uint32
 
 // Cluster versions. Each release adds at most one.
 const (
-	// Version2 is the version of all builds that predate cluster versions. Their stores have format 1.
+	// Version2 is the version of builds that predate cluster versions. Their stores have format 1.
 	Version2 Version = 2
 	Version3 Version = 3
 	Version4 Version = 4
@@ -84,8 +84,8 @@ func (f Feature) Version() Version { return Version(f) }
 // Has reports whether f may be used at version v.
 func (v Version) Has(f Feature) bool { return v >= f.Version() }
 
-// NewerError says that something was made by the rules of a version that this build does not know. Nothing may be guessed
-// about it: a replica that skips what others apply has another state than theirs.
+// NewerError means that data was written under a cluster version that this build does not support.
+// The data must not be skipped, because the replica would diverge from those that apply it.
 type NewerError struct {
 	What string
 	Has  Version

@@ -11,20 +11,21 @@ import (
 	"pgregory.net/rapid"
 )
 
-// bereaved is movers whose leaders die in the middle of it.
-type bereaved struct {
-	*movers
-	counters Counters
-	deaths   int
+// failoverSim extends reconfigSim with leader crashes during membership changes.
+type failoverSim struct {
+	*reconfigSim
+	counters      Counters
+	leaderCrashes int
 }
 
-// spared says whether a majority is there without a replica: in the membership of everyone who is left, and in the
-// last one that anybody has ever applied. Who was deleted counts as there: nobody may depend on it any more.
-func (b *bereaved) spared(without ReplicaID) bool {
+// hasQuorumWithout reports whether a majority stays up without the given replica, in the membership
+// of every other running replica and in the latest applied one. Deleted replicas count as up,
+// because no election may depend on them.
+func (b *failoverSim) hasQuorumWithout(without ReplicaID) bool {
 	enough := func(voters []uint64) bool {
 		up := 0
 		for _, v := range voters {
-			if r := ReplicaID(v); r != without && (b.gone[r] || b.nodes[r] != nil && b.core(r) != nil) {
+			if r := ReplicaID(v); r != without && (b.deleted[r] || b.nodes[r] != nil && b.core(r) != nil) {
 				up++
 			}
 		}
@@ -42,19 +43,19 @@ func (b *bereaved) spared(without ReplicaID) bool {
 	return true
 }
 
-// leaderDies takes the leader away if a majority is there without it, and wants another one to be elected.
-func (b *bereaved) leaderDies() {
-	const ticksMax = 300 // ten elections and more
+// crashLeader crashes the leader if a majority remains, and requires a new leader to be elected.
+func (b *failoverSim) crashLeader() {
+	const ticksMax = 300 // enough for more than ten elections
 	id := b.leader()
-	if id == noReplica || !b.spared(id) {
+	if id == noReplica || !b.hasQuorumWithout(id) {
 		return
 	}
-	b.deaths++
-	b.say("%d dies", id)
+	b.leaderCrashes++
+	b.tracef("%d dies", id)
 	b.crash(id)
-	b.looked[id] = min(b.looked[id], b.nodes[id].applied)
+	b.checkedUpTo[id] = min(b.checkedUpTo[id], b.nodes[id].applied)
 	b.queue = slices.DeleteFunc(b.queue, func(m *raftpb.Message) bool { return m.GetFrom() == uint64(id) })
-	clear(b.cut)
+	clear(b.isolated)
 	for ticks := 0; b.leader() == noReplica; ticks++ {
 		if ticks > ticksMax {
 			b.t.Fatalf("nobody is elected after %d\n%s", id, b.trace.String())
@@ -64,7 +65,7 @@ func (b *bereaved) leaderDies() {
 	b.start(id)
 }
 
-func (b *bereaved) leader() (leads ReplicaID) {
+func (b *failoverSim) leader() (leads ReplicaID) {
 	for _, id := range b.ids() {
 		if c := b.core(id); c != nil && c.Status().Role == Leader && (leads == noReplica || c.Status().Term > b.core(leads).Status().Term) {
 			leads = id
@@ -73,8 +74,8 @@ func (b *bereaved) leader() (leads ReplicaID) {
 	return leads
 }
 
-// differs says that not everybody knows of the same members.
-func (b *bereaved) differs() bool {
+// membershipsDiffer reports whether the running replicas have applied different memberships.
+func (b *failoverSim) membershipsDiffer() bool {
 	var confs []*raftpb.ConfState
 	for _, id := range b.ids() {
 		if c := b.core(id); c != nil {
@@ -84,36 +85,36 @@ func (b *bereaved) differs() bool {
 	return slices.ContainsFunc(confs, func(c *raftpb.ConfState) bool { return c.Equivalent(confs[0]) != nil })
 }
 
-// swap wants one voter to leave, or another one, or both.
-func (b *bereaved) swap(source *mathrand.Rand) {
+// changeTarget sets a new target that removes a voter, adds one, or both.
+func (b *failoverSim) changeTarget(source *mathrand.Rand) {
 	want := Target{ID: b.target.ID + 1, Voters: maps.Clone(b.target.Voters)}
 	voters := b.target.members()
 	if len(voters) > 3 || source.IntN(2) == 0 {
 		delete(want.Voters, voters[source.IntN(len(voters))])
 	}
 	if len(want.Voters) < 3 || source.IntN(2) == 0 {
-		b.placed++
-		want.Voters[b.placed] = NodeID(b.placed)
-		b.join(b.placed)
+		b.lastReplicaID++
+		want.Voters[b.lastReplicaID] = NodeID(b.lastReplicaID)
+		b.join(b.lastReplicaID)
 	}
 	b.target = want
-	b.say("target %d: %v", want.ID, want.members())
+	b.tracef("target %d: %v", want.ID, want.members())
 }
 
-// underWay lets time pass until the change is under way, and everybody is in two minds.
-func (b *bereaved) underWay() {
+// runUntilJoint runs the group until the leader enters a joint configuration, for at most 60 ticks.
+func (b *failoverSim) runUntilJoint() {
 	for range 60 {
-		if l := b.leader(); l != noReplica && joint(b.core(l).ConfState()) {
+		if l := b.leader(); l != noReplica && isJoint(b.core(l).ConfState()) {
 			return
 		}
-		b.lag(func() int { return 0 })
+		b.propagateTarget(func() int { return 0 })
 		b.step(func() int { return -1 })
-		b.settle()
+		b.completeTarget()
 	}
 }
 
-// moment lets one thing happen to somebody: everybody is as far as it happens to be.
-func (b *bereaved) moment(source *mathrand.Rand) {
+// randomEvent performs one random small action, so that replicas progress unevenly.
+func (b *failoverSim) randomEvent(source *mathrand.Rand) {
 	ids := b.ids()
 	who := ids[source.IntN(len(ids))]
 	toWho := func(m *raftpb.Message) bool { return m.GetTo() == uint64(who) }
@@ -122,16 +123,16 @@ func (b *bereaved) moment(source *mathrand.Rand) {
 		for _, id := range ids {
 			b.core(id).Tick()
 		}
-		b.lag(func() int { return 0 })
-		b.settle()
+		b.propagateTarget(func() int { return 0 })
+		b.completeTarget()
 	case n < 15:
 		b.steer()
 	case n < 25:
 		if l := b.leader(); l != noReplica && b.core(l).Propose([][]byte{[]byte("x")}) != nil {
-			b.say("%d takes no proposal", l)
+			b.tracef("%d takes no proposal", l)
 		}
 	case n < 60:
-		b.take(who)
+		b.handleEffects(who)
 		b.sync(who)
 	case n < 62:
 		b.queue = slices.DeleteFunc(b.queue, toWho)
@@ -141,7 +142,7 @@ func (b *bereaved) moment(source *mathrand.Rand) {
 	b.check()
 }
 
-func TestAMajorityElectsALeaderWhateverItKnowsOfTheMembers(t *testing.T) {
+func TestElectionSucceedsDuringConfChange(t *testing.T) {
 	real := rand.Reader
 	t.Cleanup(func() { rand.Reader = real })
 	deaths, changes, learned := 0, 0, uint64(0)
@@ -149,7 +150,7 @@ func TestAMajorityElectsALeaderWhateverItKnowsOfTheMembers(t *testing.T) {
 		seed := [32]byte{}
 		seed[0] = rapid.Byte().Draw(t, "elections")
 		rand.Reader = mathrand.NewChaCha8(seed)
-		b := &bereaved{movers: newMovers(t)}
+		b := &failoverSim{reconfigSim: newReconfigSim(t)}
 		configure := b.configure
 		b.configure = func(c *Config) {
 			configure(c)
@@ -161,16 +162,16 @@ func TestAMajorityElectsALeaderWhateverItKnowsOfTheMembers(t *testing.T) {
 		}
 		source := mathrand.New(mathrand.NewPCG(rapid.Uint64().Draw(t, "luck"), 0))
 		for range 20 {
-			b.swap(source)
-			b.underWay()
+			b.changeTarget(source)
+			b.runUntilJoint()
 			for range 1 + source.IntN(200) {
-				if b.moment(source); b.differs() && source.IntN(20) == 0 {
+				if b.randomEvent(source); b.membershipsDiffer() && source.IntN(20) == 0 {
 					break
 				}
 			}
-			b.leaderDies()
+			b.crashLeader()
 		}
-		deaths, changes, learned = deaths+b.deaths, changes+len(b.confs)-1, learned+b.counters.CommitsLearned.Load()
+		deaths, changes, learned = deaths+b.leaderCrashes, changes+len(b.confs)-1, learned+b.counters.CommitsLearned.Load()
 	})
 	if t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned); deaths < 100 {
 		t.Errorf("%d leaders died: the test did not happen", deaths)

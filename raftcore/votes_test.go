@@ -7,21 +7,22 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// uncertain makes replica 1, alone: voters 1 to 3, learner 4, term 3, committed to 2. Its log goes on with a membership
-// change of term 2 at 3, and an entry of term 3 at 4.
-func uncertain(t *testing.T, role Role) *testNetwork {
+// withUncommittedChange starts only replica 1, in the given role, of a group with voters 1 to 3 and
+// learner 4. It starts in term 3 with commit index 2. Its log continues with a membership change at
+// index 3 (term 2) and a normal entry at index 4 (term 3).
+func withUncommittedChange(t *testing.T, role Role) *testNetwork {
 	n := newTestNetwork(t, 4)
 	node := n.nodes[1]
 	n.confs[0].conf = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}, AutoLeave: new(false)}
 	node.disk.conf = n.confs[0].conf
-	change := changeEntry(t, changes(t, "v4", nil))
+	change := changeEntry(t, parseConfChange(t, "v4", nil))
 	node.disk.entries = []*raftpb.Entry{entryAt(2, 2), change, entryAt(4, 3)}
 	node.disk.hard = &raftpb.HardState{Term: new(uint64(3)), Vote: new(uint64(2)), Commit: new(uint64(2))}
 	n.configure = func(c *Config) {
 		c.Vouch = func(r ReplicaID, _ NodeID) bool { return r == 9 }
 	}
 	n.start(1)
-	n.run() // applies 2
+	n.run() // applies entry 2
 	if role != Follower {
 		if err := n.core(1).Campaign(); err != nil {
 			t.Fatal(err)
@@ -29,10 +30,10 @@ func uncertain(t *testing.T, role Role) *testNetwork {
 		n.run()
 	}
 	if role == Candidate || role == Leader {
-		elect(t, n, raftpb.MsgPreVoteResp)
+		grantVote(t, n, raftpb.MsgPreVoteResp)
 	}
 	if role == Leader {
-		elect(t, n, raftpb.MsgVoteResp)
+		grantVote(t, n, raftpb.MsgVoteResp)
 	}
 	if got := n.core(1).Status().Role; got != role {
 		t.Fatalf("it is a %v", got)
@@ -40,70 +41,71 @@ func uncertain(t *testing.T, role Role) *testNetwork {
 	return n
 }
 
-func elect(t *testing.T, n *testNetwork, kind raftpb.MessageType) {
-	if err := n.core(1).Step(3, newMessage(scalars{kind: kind, from: 3, to: 1, term: 4})); err != nil {
+func grantVote(t *testing.T, n *testNetwork, kind raftpb.MessageType) {
+	if err := n.core(1).Step(3, newMessage(messageFields{kind: kind, from: 3, to: 1, term: 4})); err != nil {
 		t.Fatal(err)
 	}
 	n.run()
 }
 
-// telling is a message to replica 1 which says that an entry is committed.
-func telling(kind raftpb.MessageType, from, term, index, entryTerm uint64) scalars {
-	s := scalars{kind: kind, from: from, to: 1, term: term, commit: index, rejectHint: entryTerm, reject: isVoteAnswer(kind)}
+// voteWithCommit builds a vote request or rejection to replica 1 that reports the entry at index
+// and entryTerm as committed.
+func voteWithCommit(kind raftpb.MessageType, from, term, index, entryTerm uint64) messageFields {
+	s := messageFields{kind: kind, from: from, to: 1, term: term, commit: index, rejectHint: entryTerm, reject: isVoteResponse(kind)}
 	if !s.reject {
 		s.index, s.logTerm = 1, 1
 	}
 	return s
 }
 
-func TestAVoteTellsOnlyWhatTheLogConfirms(t *testing.T) {
-	with := func(s scalars, f func(*scalars)) scalars { f(&s); return s }
+func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
+	with := func(s messageFields, f func(*messageFields)) messageFields { f(&s); return s }
 	for _, row := range []struct {
 		name string
 		role Role
-		m    scalars
-		want Index // committed then
+		m    messageFields
+		want Index // commit index after stepping m
 		why  Reason
 	}{
-		{"the change itself", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 3, 2), 3, admitted},
-		{"all of the log", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 4, admitted},
-		{"by a voter of an earlier term", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 2, 3, 2), 3, admitted},
-		{"by a voter of a later term", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 5, 3, 2), 3, admitted},
-		{"by a voter in the real election", Candidate, telling(raftpb.MsgVoteResp, 2, 4, 4, 3), 4, admitted},
-		{"in another term than here", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 3, 3), 2, admitted},
-		{"in an earlier term than here", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 2), 2, admitted},
-		{"beyond the log", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 5, 3), 2, admitted},
-		{"what is known", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 2, 2), 2, admitted},
-		{"nothing", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 0, 0), 2, admitted},
-		{"by a learner, who was not asked", PreCandidate, telling(raftpb.MsgPreVoteResp, 4, 3, 4, 3), 2, admitted},
-		{"in an election that is over", Candidate, telling(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, admitted},
-		{"in an election that has not begun", PreCandidate, telling(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, admitted},
-		{"to one who has not asked", Follower, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, admitted},
-		{"to the leader", Leader, telling(raftpb.MsgVoteResp, 2, 4, 4, 3), 2, admitted},
-		{"by a stranger", PreCandidate, telling(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonNotMember},
-		{"against what is committed", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonCommitted},
-		{"behind it in an earlier term", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonCommitted},
-		{"in a term that the sender has not reached", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonLogTerm},
-		{"an index without a term", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonIndex},
-		{"a term without an index", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonIndex},
-		{"an index near overflow", PreCandidate, telling(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonIndex},
-		{"with a vote that is granted", PreCandidate, with(telling(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *scalars) { s.reject = false }), 2, ReasonField},
+		{"the change itself", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 2), 3, reasonNone},
+		{"all of the log", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 4, reasonNone},
+		{"by a voter of an earlier term", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 2, 3, 2), 3, reasonNone},
+		{"by a voter of a later term", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 5, 3, 2), 3, reasonNone},
+		{"by a voter in the real election", Candidate, voteWithCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 4, reasonNone},
+		{"in another term than here", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 3), 2, reasonNone},
+		{"in an earlier term than here", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 2), 2, reasonNone},
+		{"beyond the log", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 5, 3), 2, reasonNone},
+		{"what is known", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 2), 2, reasonNone},
+		{"nothing", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 0), 2, reasonNone},
+		{"by a learner, who was not asked", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 4, 3, 4, 3), 2, reasonNone},
+		{"in an election that is over", Candidate, voteWithCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"in an election that has not begun", PreCandidate, voteWithCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"to one who has not asked", Follower, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"to the leader", Leader, voteWithCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 2, reasonNone},
+		{"by a stranger", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonNotMember},
+		{"against what is committed", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonCommitted},
+		{"behind it in an earlier term", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonCommitted},
+		{"in a term that the sender has not reached", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonLogTerm},
+		{"an index without a term", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonIndex},
+		{"a term without an index", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonIndex},
+		{"an index near overflow", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonIndex},
+		{"with a vote that is granted", PreCandidate, with(voteWithCommit(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *messageFields) { s.reject = false }), 2, ReasonField},
 
-		{"by a candidate that is refused", Follower, telling(raftpb.MsgVote, 2, 4, 4, 3), 4, admitted},
-		{"by one that asks for a pre-vote", Follower, telling(raftpb.MsgPreVote, 4, 4, 3, 2), 3, admitted},
-		{"by one that is refused by another candidate", Candidate, telling(raftpb.MsgVote, 2, 4, 4, 3), 4, admitted},
-		{"by a candidate that gets the vote", Follower, with(telling(raftpb.MsgVote, 2, 4, 4, 3), func(s *scalars) { s.index, s.logTerm = 4, 3 }), 2, admitted},
-		{"by a candidate with another entry", Follower, telling(raftpb.MsgVote, 2, 4, 4, 2), 2, admitted},
-		{"by a candidate that is no member", Follower, telling(raftpb.MsgVote, 9, 4, 4, 3), 2, admitted},
-		{"by a candidate, to the leader", Leader, telling(raftpb.MsgVote, 2, 4, 4, 3), 2, admitted},
-		{"by a candidate against what is committed", Follower, telling(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonCommitted},
+		{"by a candidate that is refused", Follower, voteWithCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
+		{"by one that asks for a pre-vote", Follower, voteWithCommit(raftpb.MsgPreVote, 4, 4, 3, 2), 3, reasonNone},
+		{"by one that is refused by another candidate", Candidate, voteWithCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
+		{"by a candidate that gets the vote", Follower, with(voteWithCommit(raftpb.MsgVote, 2, 4, 4, 3), func(s *messageFields) { s.index, s.logTerm = 4, 3 }), 2, reasonNone},
+		{"by a candidate with another entry", Follower, voteWithCommit(raftpb.MsgVote, 2, 4, 4, 2), 2, reasonNone},
+		{"by a candidate that is no member", Follower, voteWithCommit(raftpb.MsgVote, 9, 4, 4, 3), 2, reasonNone},
+		{"by a candidate, to the leader", Leader, voteWithCommit(raftpb.MsgVote, 2, 4, 4, 3), 2, reasonNone},
+		{"by a candidate against what is committed", Follower, voteWithCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonCommitted},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			n := uncertain(t, row.role)
+			n := withUncommittedChange(t, row.role)
 			c := n.core(1)
 			vote := c.Status().Vote
 			err := c.Step(NodeID(row.m.from), newMessage(row.m))
-			if row.why == admitted && err != nil || row.why != admitted && !errors.Is(err, refuse(row.why)) {
+			if row.why == reasonNone && err != nil || row.why != reasonNone && !errors.Is(err, refuse(row.why)) {
 				t.Errorf("got %v", err)
 			}
 			n.run()
@@ -120,14 +122,14 @@ func TestAVoteTellsOnlyWhatTheLogConfirms(t *testing.T) {
 			if hard := n.nodes[1].disk.hard; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hard; Index(hard.GetCommit()) != st.Commit { // the disk may forget that
+			if hard := n.nodes[1].log.hard; Index(hard.GetCommit()) != st.Commit { // need not be synced
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
 	}
 }
 
-// learnedFromVotes says whether the counter of that has moved.
+// learnedFromVotes reports whether raft_commits_learned_from_votes_total is above zero.
 func learnedFromVotes(c *Core) (moved bool) {
 	c.cfg.Counters.Each(func(name, _, _, _ string, v uint64) {
 		moved = moved || name == "raft_commits_learned_from_votes_total" && v > 0
@@ -135,9 +137,10 @@ func learnedFromVotes(c *Core) (moved bool) {
 	return moved
 }
 
-// Without a membership change in between, a campaign is not given up: it may still be won.
-func TestACommitOfRecordsDoesNotEndACampaign(t *testing.T) {
-	n := uncertain(t, Follower)
+// A committed position that covers no membership change does not abort a campaign, which may still
+// succeed.
+func TestVoteCommitIgnoredWithoutConfChange(t *testing.T) {
+	n := withUncommittedChange(t, Follower)
 	n.nodes[1].disk.entries[1] = entryAt(3, 2)
 	n.start(1)
 	n.run()
@@ -147,7 +150,7 @@ func TestACommitOfRecordsDoesNotEndACampaign(t *testing.T) {
 	}
 	n.run()
 	for _, index := range []uint64{3, 4, 4} {
-		if err := c.Step(2, newMessage(telling(raftpb.MsgPreVoteResp, 2, 3, index, index-1))); err != nil {
+		if err := c.Step(2, newMessage(voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, index, index-1))); err != nil {
 			t.Fatal(err)
 		}
 		n.run()
@@ -155,22 +158,22 @@ func TestACommitOfRecordsDoesNotEndACampaign(t *testing.T) {
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
 		t.Errorf("status %+v", st)
 	}
-	if c.plain != 4 {
-		t.Errorf("read to %d: the next refusal reads the log again", c.plain)
+	if c.noConfChangeUpTo != 4 {
+		t.Errorf("read to %d: the next refusal reads the log again", c.noConfChangeUpTo)
 	}
 }
 
-func TestWhatIsKnownOfTheLogEndsWhereItChanges(t *testing.T) {
-	n := uncertain(t, PreCandidate)
+func TestConfChangeScanResetOnTruncation(t *testing.T) {
+	n := withUncommittedChange(t, PreCandidate)
 	c := n.core(1)
-	c.plain = 4
-	app := msg(raftpb.MsgApp, inLog(2, 2, changeEntry(t, changes(t, "v4", nil))))
+	c.noConfChangeUpTo = 4
+	app := msg(raftpb.MsgApp, withEntries(2, 2, changeEntry(t, parseConfChange(t, "v4", nil))))
 	app.Term = new(uint64(5))
 	if err := c.Step(2, app); err != nil {
 		t.Fatal(err)
 	}
 	n.run()
-	if c.plain > 2 {
-		t.Errorf("the log up to %d is known, but is another one", c.plain)
+	if c.noConfChangeUpTo > 2 {
+		t.Errorf("the log up to %d is known, but is another one", c.noConfChangeUpTo)
 	}
 }

@@ -12,22 +12,23 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The scripts in testdata/steer ask for one step:
+// TestSituationNext runs the scripts in testdata/steer. Each command computes one step:
 //
-//	next leader=ID voters=(...) [learners=(...)] [outgoing=(...)] commit=I [behind=(ID:I,...)] [silent=(ID,...)] [followed=T] [handovers=N]
-//	target=T want=(ID,...) [want-learners=(...)]
+//	next leader=ID voters=(...) [learners=(...)] [outgoing=(...)] commit=I
+//	    [behind=(ID:I,...)] [silent=(ID,...)] [followed=T] [handovers=N]
+//	    target=T want=(ID,...) [want-learners=(...)]
 //
-// Members have everything and are heard of, but for those behind and silent. Replica i is on node i.
-func TestTheNextStepIsAsTheScriptsSay(t *testing.T) {
+// Members are caught up and active unless listed in behind or silent. Replica i is on node i.
+func TestSituationNext(t *testing.T) {
 	datadriven.Walk(t, "testdata/steer", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			s, target := situationOf(t, d)
+			s, target := parseSituation(t, d)
 			return describeStep(t, s.Next(target)) + "\n"
 		})
 	})
 }
 
-func situationOf(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
+func parseSituation(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
 	var leader, commit, followed, targetID uint64
 	s := &Situation{Conf: &raftpb.ConfState{}}
 	d.ScanArgs(t, "leader", &leader)
@@ -38,7 +39,7 @@ func situationOf(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
 	s.Self, s.Commit, s.Target = ReplicaID(leader), Index(commit), followed
 	s.Conf.Voters, s.Conf.Learners, s.Conf.VotersOutgoing = listArg(t, d, "voters"), listArg(t, d, "learners"), listArg(t, d, "outgoing")
 	behind := map[uint64]uint64{}
-	for _, pair := range valuesOf(d, "behind") {
+	for _, pair := range argValues(d, "behind") {
 		var id, match uint64
 		if _, err := fmt.Sscanf(pair, "%d:%d", &id, &match); err != nil {
 			t.Fatal(err)
@@ -58,10 +59,10 @@ func situationOf(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
 			Voter: !slices.Contains(s.Conf.Learners, id),
 		})
 	}
-	return s, Target{ID: targetID, Voters: onOwnNodes(listArg(t, d, "want")), Learners: onOwnNodes(listArg(t, d, "want-learners"))}
+	return s, Target{ID: targetID, Voters: membersWithIDs(listArg(t, d, "want")), Learners: membersWithIDs(listArg(t, d, "want-learners"))}
 }
 
-func onOwnNodes(ids []uint64) map[ReplicaID]NodeID {
+func membersWithIDs(ids []uint64) map[ReplicaID]NodeID {
 	members := map[ReplicaID]NodeID{}
 	for _, id := range ids {
 		members[ReplicaID(id)] = NodeID(id)
@@ -69,7 +70,7 @@ func onOwnNodes(ids []uint64) map[ReplicaID]NodeID {
 	return members
 }
 
-func valuesOf(d *datadriven.TestData, key string) []string {
+func argValues(d *datadriven.TestData, key string) []string {
 	for _, arg := range d.CmdArgs {
 		if arg.Key == key {
 			return arg.Vals
@@ -79,7 +80,7 @@ func valuesOf(d *datadriven.TestData, key string) []string {
 }
 
 func listArg(t *testing.T, d *datadriven.TestData, key string) (ids []uint64) {
-	for _, v := range valuesOf(d, key) {
+	for _, v := range argValues(d, key) {
 		var id uint64
 		if _, err := fmt.Sscan(v, &id); err != nil {
 			t.Fatal(err)

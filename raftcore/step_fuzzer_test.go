@@ -13,21 +13,23 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// hostility is a replica in the hands of peers that send whatever a program of bytes tells them. Most fields
-// are drawn close to what the replica has, since far-off ones are refused at the first check.
-type hostility struct {
+// stepFuzzer drives one replica with peer messages and local actions chosen by the bytes of a fuzz
+// input, the program. Most fields are close to the replica's own values, because distant ones would
+// fail the first validation check.
+type stepFuzzer struct {
 	t       testing.TB
 	net     *testNetwork
 	program []byte
-	// checkpoints are where the machine has been, for restarts: it is as durable as its entries.
+	// checkpoints holds the past states of the state machine. A restart resumes from the latest one
+	// that the durable commit index covers.
 	checkpoints []checkpoint
-	// votes are the durable ones, by term. They outlive restarts.
+	// votes maps each term to the candidate that was granted the vote. It survives restarts.
 	votes map[uint64]uint64
-	// released is what has gone out to peers since it was last cleared.
-	released []*raftpb.Message
-	// What the program has reached.
-	stepped, led, reconfigured, restored, restarted, answered int
-	refusals                                                  [reasonCount]int
+	// sent holds the messages that the replica has sent since the slice was last cleared.
+	sent []*raftpb.Message
+	// These counters measure what the program has exercised.
+	stepped, termsLed, reconfigured, restored, restarted, rpcResponses int
+	refusals                                                           [reasonCount]int
 }
 
 type checkpoint struct {
@@ -35,9 +37,9 @@ type checkpoint struct {
 	conf    *raftpb.ConfState
 }
 
-// births are where a program may find the replica's log, and confs the membership that it finds.
+// initialLogs and initialConfs are the log positions and memberships that a run can start from.
 var (
-	births = []struct {
+	initialLogs = []struct {
 		cut  Position
 		term uint64
 	}{
@@ -45,22 +47,22 @@ var (
 		{Position{1 << 40, 1 << 33}, 1 << 33}, {Position{5, termMax - 3}, termMax - 2}, {Position{indexMax - 9, 3}, 4},
 		{Position{indexMax, termMax}, termMax},
 	}
-	confs = []*raftpb.ConfState{
+	initialConfs = []*raftpb.ConfState{
 		{Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {Voters: []uint64{1}},
 		{Voters: []uint64{2, 3}, Learners: []uint64{1}}, {Voters: []uint64{1, 2, 4}, VotersOutgoing: []uint64{1, 2, 3}, LearnersNext: []uint64{3}},
 	}
 )
 
-func newHostility(t testing.TB, program []byte) *hostility {
-	h := &hostility{t: t, net: newTestNetwork(t, 3), program: program, votes: map[uint64]uint64{}}
-	birth, conf := births[int(h.byte())%len(births)], confs[int(h.byte())%len(confs)]
+func newStepFuzzer(t testing.TB, program []byte) *stepFuzzer {
+	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), program: program, votes: map[uint64]uint64{}}
+	birth, conf := initialLogs[int(h.byte())%len(initialLogs)], initialConfs[int(h.byte())%len(initialConfs)]
 	node := h.net.nodes[1]
-	node.disk.cut, node.applied = birth.cut, birth.cut.Index
+	node.disk.compacted, node.applied = birth.cut, birth.cut.Index
 	node.disk.hard = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
 	node.disk.conf = raftpb.EnsureConfState(conf)
 	h.checkpoints = []checkpoint{{birth.cut.Index, node.disk.conf}}
 	h.net.configure = func(c *Config) {
-		c.Members = nodesOf(node.disk.conf)
+		c.Members = membersOf(node.disk.conf)
 		c.EntryBytesMax = 1 << 10
 		c.Staged = func(p Position) bool { return p.Index%8 != 5 }
 		c.Vouch = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
@@ -70,13 +72,13 @@ func newHostility(t testing.TB, program []byte) *hostility {
 	case 1:
 		h.must(h.core().Campaign())
 	case 2, 3:
-		h.beElected()
+		h.winElection()
 	}
 	return h
 }
 
-// nodesOf is the membership of a conf in which every replica lives on the node with its number.
-func nodesOf(conf *raftpb.ConfState) map[ReplicaID]NodeID {
+// membersOf maps each replica in conf to the node with the same number.
+func membersOf(conf *raftpb.ConfState) map[ReplicaID]NodeID {
 	members := map[ReplicaID]NodeID{}
 	for _, ids := range [][]uint64{conf.Voters, conf.Learners, conf.VotersOutgoing, conf.LearnersNext} {
 		for _, id := range ids {
@@ -86,7 +88,7 @@ func nodesOf(conf *raftpb.ConfState) map[ReplicaID]NodeID {
 	return members
 }
 
-func (h *hostility) byte() byte {
+func (h *stepFuzzer) byte() byte {
 	if len(h.program) == 0 {
 		return 0
 	}
@@ -95,12 +97,12 @@ func (h *hostility) byte() byte {
 	return b
 }
 
-func (h *hostility) rarely() bool { return h.byte() == 1 }
+func (h *stepFuzzer) rarely() bool { return h.byte() == 1 }
 
-func (h *hostility) run() {
+func (h *stepFuzzer) run() {
 	for len(h.program) > 0 && !h.core().Status().Quarantined {
 		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restarted
-		h.act()
+		h.randomAction()
 		if h.core().ConfState() != conf {
 			h.reconfigured++
 		}
@@ -110,13 +112,13 @@ func (h *hostility) run() {
 	}
 }
 
-func (h *hostility) core() *Core { return h.net.core(1) }
+func (h *stepFuzzer) core() *Core { return h.net.core(1) }
 
-func (h *hostility) act() {
+func (h *stepFuzzer) randomAction() {
 	c := h.core()
 	switch h.byte() % 24 {
 	case 0:
-		h.take()
+		h.handleEffects()
 	case 1:
 		h.syncOne()
 	case 2:
@@ -134,9 +136,9 @@ func (h *hostility) act() {
 		c.ReportSnapshot(ReplicaID(h.byte()%5), h.byte()%2 == 0)
 		h.tolerate(c.TransferLeader(ReplicaID(h.byte()%5)), ErrNotLeader, ErrNoSuccessor)
 	case 7:
-		h.settle()
+		h.drain()
 	case 8:
-		h.beElected()
+		h.winElection()
 	case 9:
 		h.must(c.ForgetLeader())
 	case 10:
@@ -144,21 +146,22 @@ func (h *hostility) act() {
 			h.restart()
 		}
 	case 11, 12:
-		h.unary()
+		h.sendRPC()
 	default:
 		h.step(h.message())
 	}
 }
 
-// settle does everything that the replica has to do.
-func (h *hostility) settle() {
-	for h.take() || len(h.net.nodes[1].writing) > 0 {
+// drain processes effects and writes until none are left.
+func (h *stepFuzzer) drain() {
+	for h.handleEffects() || len(h.net.nodes[1].pendingWrites) > 0 {
 		h.syncOne()
 	}
 }
 
-// restart loses everything but the disk, and what the machine had applied of it.
-func (h *hostility) restart() {
+// restart crashes and restarts the replica, keeping only its synced log and the state applied from
+// it.
+func (h *stepFuzzer) restart() {
 	node := h.net.nodes[1]
 	h.net.crash(1)
 	last := slices.IndexFunc(h.checkpoints, func(p checkpoint) bool { return p.applied > Index(node.disk.hard.GetCommit()) })
@@ -171,11 +174,11 @@ func (h *hostility) restart() {
 	h.restarted++
 }
 
-// beElected has all members vote for the replica, if it asks them.
-func (h *hostility) beElected() {
+// winElection campaigns and has every member grant its vote.
+func (h *stepFuzzer) winElection() {
 	h.must(h.core().Campaign())
 	for _, kind := range []raftpb.MessageType{raftpb.MsgPreVoteResp, raftpb.MsgVoteResp} {
-		h.settle()
+		h.drain()
 		members := h.core().Members()
 		for _, r := range slices.Sorted(maps.Keys(members)) {
 			st := h.core().Status()
@@ -183,59 +186,61 @@ func (h *hostility) beElected() {
 				if st.Role == PreCandidate {
 					term++
 				}
-				m := newMessage(scalars{kind: kind, from: uint64(r), to: 1, term: term})
+				m := newMessage(messageFields{kind: kind, from: uint64(r), to: 1, term: term})
 				h.tolerate(h.core().Step(members[r], m), refuse(ReasonNotMember), refuse(ReasonTerm))
 			}
 		}
 	}
 	if h.core().Status().Role == Leader {
-		h.led++
+		h.termsLed++
 	}
 }
 
-// take is testNetwork.take, and what the owner of a core does for a snapshot.
-func (h *hostility) take() bool {
+// handleEffects wraps testNetwork.handleEffects. It also installs snapshots, records checkpoints
+// and checks the Core's last index.
+func (h *stepFuzzer) handleEffects() bool {
 	node := h.net.nodes[1]
-	some := h.net.take(1)
-	if n := len(node.writing); some && n > 0 && node.writing[n-1].Snapshot != nil {
-		node.applied = Index(node.writing[n-1].GetSnapshot().GetMetadata().GetIndex())
-		h.core().SetMembers(nodesOf(node.log.conf))
+	some := h.net.handleEffects(1)
+	if n := len(node.pendingWrites); some && n > 0 && node.pendingWrites[n-1].Snapshot != nil {
+		node.applied = Index(node.pendingWrites[n-1].GetSnapshot().GetMetadata().GetIndex())
+		h.core().SetMembers(membersOf(node.log.conf))
 		h.restored++
 	}
 	if node.applied > h.checkpoints[len(h.checkpoints)-1].applied {
 		h.checkpoints = append(h.checkpoints, checkpoint{node.applied, h.core().ConfState()})
 	}
-	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().Last || h.core().lastSure != Index(last) {
-		h.t.Fatalf("the log ends at %d, the core says %d and %d", last, h.core().Status().Last, h.core().lastSure)
+	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().Last || h.core().lastIndexFloor != Index(last) {
+		h.t.Fatalf("the log ends at %d, the core says %d and %d", last, h.core().Status().Last, h.core().lastIndexFloor)
 	}
 	for _, m := range h.net.queue {
-		h.release(m)
+		h.recordSent(m)
 	}
 	h.net.queue = nil
 	h.net.trace.Reset()
 	return some
 }
 
-// syncOne finishes the oldest write.
-func (h *hostility) syncOne() {
+// syncOne completes the oldest pending write.
+func (h *stepFuzzer) syncOne() {
 	node := h.net.nodes[1]
-	if len(node.writing) == 0 {
+	if len(node.pendingWrites) == 0 {
 		return
 	}
-	w := node.writing[0]
-	node.writing = node.writing[1:]
-	node.written([]testWrite{w})
+	w := node.pendingWrites[0]
+	node.pendingWrites = node.pendingWrites[1:]
+	node.write([]testWrite{w})
 	for _, r := range w.GetResponses() {
-		h.release(r)
+		h.recordSent(r)
 		if ReplicaID(r.GetTo()) == 1 {
 			h.must(h.core().StepLocal(r))
 		}
 	}
 }
 
-// release checks what leaves the replica: one vote a term, whatever it has forgotten in between.
-func (h *hostility) release(m *raftpb.Message) {
-	h.released = append(h.released, m)
+// recordSent records an outgoing message and checks that the replica votes at most once per term,
+// even across restarts.
+func (h *stepFuzzer) recordSent(m *raftpb.Message) {
+	h.sent = append(h.sent, m)
 	if m.GetType() != raftpb.MsgVoteResp || m.GetReject() {
 		return
 	}
@@ -245,23 +250,23 @@ func (h *hostility) release(m *raftpb.Message) {
 	h.votes[m.GetTerm()] = m.GetTo()
 }
 
-// standing is all of a replica that can be seen from outside of etcd/raft, short of its log.
-type standing struct {
-	status                   Status
-	busy                     bool
-	sure, last, commit       Index
-	applied                  Position
-	round                    uint64
-	conf                     *raftpb.ConfState
-	members, checked, queued int
-	progress                 [8]tracker.Progress
+// observedState is a comparable copy of the replica's visible state, excluding its log.
+type observedState struct {
+	status                       Status
+	hasReady                     bool
+	lastIndexFloor, last, commit Index
+	applied                      Position
+	round                        uint64
+	conf                         *raftpb.ConfState
+	members, checkpoints, queued int
+	progress                     [8]tracker.Progress
 }
 
-func (h *hostility) standing() standing {
+func (h *stepFuzzer) observe() observedState {
 	c := h.core()
-	s := standing{
-		status: c.Status(), busy: c.rn.HasReady(), sure: c.lastSure, last: c.handedLast, commit: c.handedCommit, applied: c.applied,
-		round: c.readRound, conf: c.conf, members: len(c.members), checked: len(h.checkpoints), queued: len(h.net.nodes[1].writing),
+	s := observedState{
+		status: c.Status(), hasReady: c.rn.HasReady(), lastIndexFloor: c.lastIndexFloor, last: c.emittedLast, commit: c.emittedCommit, applied: c.applied,
+		round: c.readRound, conf: c.conf, members: len(c.members), checkpoints: len(h.checkpoints), queued: len(h.net.nodes[1].pendingWrites),
 	}
 	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id < uint64(len(s.progress)) {
@@ -271,35 +276,36 @@ func (h *hostility) standing() standing {
 	return s
 }
 
-// step steps m as from the node that its sender lives on, and says whether it was admitted.
-func (h *hostility) step(m *raftpb.Message) bool {
-	before := h.standing()
+// step steps m as if it came from its sender's own node, and reports whether it passed validation.
+func (h *stepFuzzer) step(m *raftpb.Message) bool {
+	before := h.observe()
 	err := h.core().Step(NodeID(m.GetFrom()), m)
 	if err == nil {
 		h.stepped++
 		return true
 	}
 	if !errors.Is(err, ErrQuarantine) {
-		h.refused(err, before)
+		h.checkRefusal(err, before)
 	}
 	return false
 }
 
-func (h *hostility) refused(err error, before standing) {
+func (h *stepFuzzer) checkRefusal(err error, before observedState) {
 	var refusal *Refusal
 	if !errors.As(err, &refusal) {
 		h.t.Fatalf("not a refusal: %v", err)
 	}
 	h.refusals[refusal.Reason]++
-	if after := h.standing(); after != before {
+	if after := h.observe(); after != before {
 		h.t.Fatalf("%v, and changed from %+v to %+v", err, before, after)
 	}
 }
 
-// unary sends a canonical RPC, alone in its turn, and holds the answer against the disk.
-func (h *hostility) unary() {
-	h.settle()
-	before, kind := h.standing(), h.byte()%2
+// sendRPC sends one AppendEntries or RequestVote RPC to the idle replica and checks the response
+// against the disk.
+func (h *stepFuzzer) sendRPC() {
+	h.drain()
+	before, kind := h.observe(), h.byte()%2
 	var m *raftpb.Message
 	var err error
 	app, vote := h.appendEntries(), h.requestVote()
@@ -309,18 +315,18 @@ func (h *hostility) unary() {
 		m, err = h.core().FromRequestVote(vote)
 	}
 	if err != nil {
-		h.refused(err, before)
+		h.checkRefusal(err, before)
 		return
 	}
 	if !h.step(m) {
 		return
 	}
-	h.released = nil
-	h.settle()
+	h.sent = nil
+	h.drain()
 	var resp *raftpb.Message
-	if i := slices.IndexFunc(h.released, func(r *raftpb.Message) bool { return IsAnswer(m, r) }); i >= 0 {
-		resp = h.released[i]
-		h.answered++
+	if i := slices.IndexFunc(h.sent, func(r *raftpb.Message) bool { return IsAnswer(m, r) }); i >= 0 {
+		resp = h.sent[i]
+		h.rpcResponses++
 	}
 	if kind == 0 {
 		h.checkAppended(app, h.core().AppendEntriesAnswer(app, m, resp))
@@ -329,8 +335,9 @@ func (h *hostility) unary() {
 	}
 }
 
-// checkAppended: what is acknowledged is on the disk, with the leader's terms; what is not leads the leader back.
-func (h *hostility) checkAppended(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
+// checkAppended checks that acknowledged entries are on disk with the leader's terms, and that a
+// rejection's hint makes the leader back up.
+func (h *stepFuzzer) checkAppended(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
 	if !a.GetSuccess() {
 		if a.GetConflictIndex() > max(1, req.GetPrevLogIndex()) || a.GetConflictTerm() > 0 && a.GetConflictIndex() == 0 {
 			h.t.Fatalf("%v is answered with %v", req, a)
@@ -345,20 +352,20 @@ func (h *hostility) checkAppended(req *raftv1.AppendEntriesRequest, a *raftv1.Ap
 	}
 }
 
-func (h *hostility) checkVoted(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
+func (h *stepFuzzer) checkVoted(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
 	hard := h.net.nodes[1].disk.hard
 	if a.GetVoteGranted() && !req.GetPreVote() && (hard.GetVote() != req.GetCandidateId() || hard.GetTerm() != req.GetTerm()) {
 		h.t.Fatalf("voted as %v asked for; on the disk is %v", req, hard)
 	}
 }
 
-func (h *hostility) must(err error) {
+func (h *stepFuzzer) must(err error) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-func (h *hostility) tolerate(err error, expected ...error) {
+func (h *stepFuzzer) tolerate(err error, expected ...error) {
 	for _, e := range expected {
 		if errors.Is(err, e) {
 			return

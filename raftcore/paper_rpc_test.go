@@ -10,7 +10,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// follower is replica 1 of three, alone, with a log made of terms from index 2.
+// follower starts only replica 1 of a group of three. Its log has one entry for each of terms,
+// starting at index 2.
 func follower(t testing.TB, term, commit uint64, terms ...uint64) *testNetwork {
 	n := newTestNetwork(t, 3)
 	disk := n.nodes[1].disk
@@ -19,7 +20,7 @@ func follower(t testing.TB, term, commit uint64, terms ...uint64) *testNetwork {
 		disk.entries = append(disk.entries, entryAt(uint64(i)+2, et))
 	}
 	n.start(1)
-	n.take(1)
+	n.handleEffects(1)
 	n.sync(1)
 	return n
 }
@@ -28,13 +29,13 @@ func header(from uint64) *raftv1.Header {
 	return &raftv1.Header{GroupId: uint64(testGroup), FromReplica: from, ToReplica: 1, FromNode: from}
 }
 
-// answerOf steps m and returns what etcd/raft answers to it; nil for silence.
-func answerOf(n *testNetwork, m *raftpb.Message) *raftpb.Message {
+// stepAndRespond steps m and returns etcd/raft's response, or nil if there is none.
+func stepAndRespond(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 	if err := n.core(1).Step(NodeID(m.GetFrom()), m); err != nil {
 		n.t.Fatal(err)
 	}
 	n.queue = nil
-	for n.take(1) || n.sync(1) {
+	for n.handleEffects(1) || n.sync(1) {
 	}
 	var answer *raftpb.Message
 	for _, resp := range n.queue {
@@ -53,12 +54,12 @@ func appendEntries(n *testNetwork, req *raftv1.AppendEntriesRequest) (*raftv1.Ap
 	if err != nil {
 		return nil, err
 	}
-	resp := answerOf(n, m)
+	resp := stepAndRespond(n, m)
 	return n.core(1).AppendEntriesAnswer(req, m, resp), nil
 }
 
-func TestAppendEntriesAnswersAsFigureTwoOfThePaper(t *testing.T) {
-	// Terms of the follower's log: 1/1 2/2 3/2 4/3; committed up to 3, in term 4.
+func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
+	// The follower is in term 4 with commit index 3. Its log (index/term) is 1/1 2/2 3/2 4/3.
 	for _, row := range []struct {
 		name           string
 		term           uint64
@@ -98,8 +99,8 @@ func TestAppendEntriesAnswersAsFigureTwoOfThePaper(t *testing.T) {
 	}
 }
 
-// The follower (f) of the paper's figure 7, whose leader has 1 1 1 4 4 5 5 6 6 6.
-func TestARejectionNamesTheConflictingTermAndItsFirstIndex(t *testing.T) {
+// This is follower (f) in figure 7 of the Raft paper, whose leader has terms 1 1 1 4 4 5 5 6 6 6.
+func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 	for _, row := range []struct{ prev, prevTerm, index, term uint64 }{
 		{12, 8, 12, 0}, {11, 6, 7, 3}, {10, 6, 7, 3}, {7, 5, 7, 3}, {6, 5, 4, 2}, {4, 4, 4, 2}, {3, 2, 1, 1}, {2, 2, 1, 1},
 	} {
@@ -112,7 +113,7 @@ func TestARejectionNamesTheConflictingTermAndItsFirstIndex(t *testing.T) {
 	}
 }
 
-func TestAppendEntriesThatNoLeaderSendsIsRefused(t *testing.T) {
+func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 	for name, row := range map[string]struct {
 		change func(*raftv1.AppendEntriesRequest)
 		want   Reason
@@ -142,11 +143,12 @@ func TestAppendEntriesThatNoLeaderSendsIsRefused(t *testing.T) {
 	}
 }
 
-// Committed in this very turn, by an append that is not handed out: whether the two agree cannot be told yet.
-func TestAppendEntriesBehindAnUnsettledCommitIsNotAcknowledged(t *testing.T) {
+// An entry committed since the last Effects is not in Storage yet, so a request that overlaps it
+// cannot be compared and must not be acknowledged.
+func TestAppendEntriesRejectedOnPendingCommit(t *testing.T) {
 	n := follower(t, 4, 3, 2, 2, 3)
 	app := msg(raftpb.MsgApp, func(m *raftpb.Message) {
-		at(4, 3)(m)
+		withPosition(4, 3)(m)
 		m.Term, m.Commit, m.Entries = new(uint64(5)), new(uint64(5)), []*raftpb.Entry{entryAt(5, 5)}
 	})
 	if err := n.core(1).Step(2, app); err != nil {
@@ -158,7 +160,7 @@ func TestAppendEntriesBehindAnUnsettledCommitIsNotAcknowledged(t *testing.T) {
 	}
 }
 
-func TestRequestVoteAnswersAsFigureTwoOfThePaper(t *testing.T) {
+func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		req      *raftv1.RequestVoteRequest
@@ -181,7 +183,7 @@ func TestRequestVoteAnswersAsFigureTwoOfThePaper(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			resp := answerOf(n, m)
+			resp := stepAndRespond(n, m)
 			if got := RequestVoteAnswer(m, resp, n.core(1).Status().Term); got.String() != row.want.String() {
 				t.Errorf("got %v, want %v", got, row.want)
 			}
@@ -192,7 +194,7 @@ func TestRequestVoteAnswersAsFigureTwoOfThePaper(t *testing.T) {
 	}
 }
 
-func TestAVoteDuringALeadersLeaseIsAnsweredWithNo(t *testing.T) {
+func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 	n := follower(t, 4, 3, 2, 2, 3)
 	if _, err := appendEntries(n, &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3}); err != nil {
 		t.Fatal(err)
@@ -201,13 +203,13 @@ func TestAVoteDuringALeadersLeaseIsAnsweredWithNo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp := answerOf(n, m)
+	resp := stepAndRespond(n, m)
 	if got := RequestVoteAnswer(m, resp, n.core(1).Status().Term); resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
 		t.Errorf("got %v from %v", got, resp)
 	}
 }
 
-func TestRequestVoteThatNoCandidateSendsIsRefused(t *testing.T) {
+func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
 	c := follower(t, 4, 3, 2, 2, 3).core(1)
 	for want, req := range map[Reason]*raftv1.RequestVoteRequest{
 		ReasonLeaderID: {Header: header(3), CandidateId: 2, Term: 5},
@@ -221,22 +223,23 @@ func TestRequestVoteThatNoCandidateSendsIsRefused(t *testing.T) {
 	}
 }
 
-// A textbook leader repairs a follower's log through the RPCs, whatever the two logs are, and never takes for
-// acknowledged what the follower does not have.
-func TestATextbookLeaderRepairsAnyFollower(t *testing.T) {
+// A leader that follows the Raft paper repairs any follower log through the RPCs, and never
+// receives an acknowledgement for an entry that the follower lacks.
+func TestAppendEntriesRepairsAnyFollower(t *testing.T) {
 	const pairs = 3000
 	random := rand.New(rand.NewPCG(1, 2))
 	rounds := 0
 	for range pairs {
-		leader, log, commit, term := logPair(random)
+		leader, log, commit, term := randomLogPair(random)
 		n := follower(t, term-1, commit, log...)
-		rounds += repair(t, random, n, leader, term, commit)
+		rounds += repairFollower(t, random, n, leader, term, commit)
 	}
 	t.Logf("%d pairs, %.1f RPCs each", pairs, float64(rounds)/pairs)
 }
 
-// logPair draws a leader's and a follower's log, from index 2, that agree up to commit and perhaps beyond.
-func logPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
+// randomLogPair returns the terms of a leader's and a follower's log, starting at index 2. The logs
+// match at least up to commit.
+func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
 	grow := func(log []uint64, t uint64, n int, jump uint64) ([]uint64, uint64) {
 		for range n {
 			if random.IntN(3) == 0 {
@@ -246,7 +249,8 @@ func logPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
 		}
 		return log, t
 	}
-	// A term has one leader: after the fork the leader's terms are even, the follower's odd.
+	// A term has only one leader, so after the fork the leader's terms are even and the follower's
+	// are odd.
 	shared, t := grow(nil, 1, random.IntN(10), 1)
 	even, odd := t+2-t%2, t+1+t%2
 	commit = 1 + uint64(random.IntN(len(shared)+1))
@@ -255,8 +259,8 @@ func logPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
 	return leader, log, commit, max(last, other) + 2 - max(last, other)%2
 }
 
-func repair(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64) (rounds int) {
-	leader = append(append([]uint64{1}, leader...), term) // from index 1
+func repairFollower(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64) (rounds int) {
+	leader = append(append([]uint64{1}, leader...), term) // now starts at index 1
 	termAt := func(i uint64) uint64 { return leader[i-1] }
 	last := uint64(len(leader))
 	for next := uint64(2 + random.IntN(len(leader)-1)); ; rounds++ {
@@ -287,7 +291,8 @@ func repair(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, te
 	}
 }
 
-// backUp is the fast back-up of section 5.3 of the paper.
+// backUp returns the leader's next index after a rejection, using the optimization in section 5.3
+// of the Raft paper.
 func backUp(t *testing.T, leader []uint64, next uint64, got *raftv1.AppendEntriesResponse) uint64 {
 	to := got.GetConflictIndex()
 	for i := uint64(len(leader)); i > 0 && got.GetConflictTerm() != 0; i-- {

@@ -7,18 +7,18 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-var hostileTypes = []raftpb.MessageType{
+var fuzzMessageTypes = []raftpb.MessageType{
 	raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgAppResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp,
 	raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgPreVoteResp,
 	raftpb.MsgSnap, raftpb.MsgTimeoutNow,
 }
 
-// hugeData is more than one message may carry. Shared by all that pretend to.
+// hugeData exceeds the size limit of one message. All oversized entries share it.
 var hugeData = make([]byte, appendBytesMax+1)
 
-func (h *hostility) message() *raftpb.Message {
+func (h *stepFuzzer) message() *raftpb.Message {
 	st := h.core().Status()
-	s := scalars{kind: hostileTypes[int(h.byte())%len(hostileTypes)], from: 2 + uint64(h.byte()%3), to: 1, term: st.Term + uint64(h.byte()%8)/6}
+	s := messageFields{kind: fuzzMessageTypes[int(h.byte())%len(fuzzMessageTypes)], from: 2 + uint64(h.byte()%3), to: 1, term: st.Term + uint64(h.byte()%8)/6}
 	if h.rarely() {
 		s.kind = raftpb.MessageType(h.byte() % 25)
 	}
@@ -36,18 +36,19 @@ func (h *hostility) message() *raftpb.Message {
 		}
 	}
 	if s.kind == raftpb.MsgHeartbeat && h.byte()%32 != 1 {
-		s.commit = min(s.commit, uint64(st.Last)) // else every program ends in quarantine
+		s.commit = min(s.commit, uint64(st.Last)) // otherwise every run would end in quarantine
 	}
 	if isVote(s.kind) && h.byte()%4 != 1 {
-		h.sayCommitted(&s, st)
+		h.setCommitted(&s, st)
 	}
 	m := newMessage(s)
-	h.fill(m, st)
+	h.fillPayload(m, st)
 	return m
 }
 
-// sayCommitted says that an entry of the replica's log is committed, or nothing.
-func (h *hostility) sayCommitted(s *scalars, st Status) {
+// setCommitted sets the committed position of a vote to an entry near the replica's commit index,
+// or to zero.
+func (h *stepFuzzer) setCommitted(s *messageFields, st Status) {
 	s.commit, s.rejectHint = 0, 0
 	if n := h.byte() % 8; n > 1 {
 		s.commit = uint64(st.Commit) + uint64(n)/2
@@ -57,11 +58,12 @@ func (h *hostility) sayCommitted(s *scalars, st Status) {
 	}
 }
 
-// fill adds what is not a number, mostly to the messages that may have it.
-func (h *hostility) fill(m *raftpb.Message, st Status) {
+// fillPayload adds entries, a snapshot or a context to m, occasionally to a message type that must
+// not have them.
+func (h *stepFuzzer) fillPayload(m *raftpb.Message, st Status) {
 	odd := h.byte()
 	if m.GetType() == raftpb.MsgApp || odd == 1 {
-		h.entries(m)
+		h.addEntries(m)
 	}
 	if m.GetType() == raftpb.MsgSnap || odd == 2 {
 		m.Snapshot = h.snapshot(st)
@@ -76,26 +78,26 @@ func (h *hostility) fill(m *raftpb.Message, st Status) {
 		}
 	case raftpb.MsgVote:
 		if h.byte()%2 == 0 {
-			m.Context = []byte(transferMark)
+			m.Context = []byte(campaignTransferContext)
 		}
 	}
 	switch odd {
 	case 3:
-		m.Context = []byte(transferMark)
+		m.Context = []byte(campaignTransferContext)
 	case 4:
-		m.Context = []byte(transferMark + "12345678")[:h.byte()%25]
+		m.Context = []byte(campaignTransferContext + "12345678")[:h.byte()%25]
 	case 5:
 		m.Vote = new(h.number(st))
 	case 6:
-		m.Responses = []*raftpb.Message{newMessage(scalars{kind: raftpb.MsgAppResp, from: 2, to: 1, term: st.Term})}
+		m.Responses = []*raftpb.Message{newMessage(messageFields{kind: raftpb.MsgAppResp, from: 2, to: 1, term: st.Term})}
 	}
 }
 
-// number is one that matters to the replica, or any.
-func (h *hostility) number(st Status) uint64 {
+// number returns a value near the replica's indexes and term, near a limit, or a small one.
+func (h *stepFuzzer) number(st Status) uint64 {
 	last := uint64(st.Last)
 	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}
-	far := [...]uint64{top, top - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termJumpMax, st.Term + termJumpMax + 1}
+	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termJumpMax, st.Term + termJumpMax + 1}
 	switch pick := int(h.byte()); {
 	case pick < 160:
 		return near[pick%len(near)]
@@ -106,7 +108,7 @@ func (h *hostility) number(st Status) uint64 {
 	}
 }
 
-func (h *hostility) entries(m *raftpb.Message) {
+func (h *stepFuzzer) addEntries(m *raftpb.Message) {
 	term := max(m.GetLogTerm(), 1)
 	for i := range uint64(h.byte() % 5) {
 		if h.byte()%3 == 1 && term < m.GetTerm() {
@@ -121,7 +123,7 @@ func (h *hostility) entries(m *raftpb.Message) {
 		case 3:
 			e = nil
 		case 4, 5:
-			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), h.change()
+			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), h.confChangeData()
 		case 6:
 			e.Type, e.Data = raftpb.EntryConfChange.Enum(), []byte{h.byte(), h.byte(), h.byte(), h.byte()}
 		case 7:
@@ -135,17 +137,17 @@ func (h *hostility) entries(m *raftpb.Message) {
 	}
 }
 
-// replica is the id of one that is a member, may become one, or is nobody's.
-func (h *hostility) replica() uint64 {
-	ids := [...]uint64{1, 2, 3, 4, 5, 6, 0, uint64(reservedAppend), uint64(reservedApply)}
+// replicaID returns the ID of a member or a potential member, or a reserved ID.
+func (h *stepFuzzer) replicaID() uint64 {
+	ids := [...]uint64{1, 2, 3, 4, 5, 6, 0, uint64(localAppendID), uint64(localApplyID)}
 	return ids[int(h.byte()%64)%len(ids)]
 }
 
-func (h *hostility) change() []byte {
+func (h *stepFuzzer) confChangeData() []byte {
 	change := &raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransition(h.byte() % 4).Enum()}
 	for range h.byte() % 4 {
 		change.Changes = append(change.Changes, &raftpb.ConfChangeSingle{
-			Type: raftpb.ConfChangeType(h.byte() % 5).Enum(), NodeId: new(h.replica())})
+			Type: raftpb.ConfChangeType(h.byte() % 5).Enum(), NodeId: new(h.replicaID())})
 	}
 	context, err := EncodeMembership(map[ReplicaID]NodeID{4: 4, 5: 5, 6: 6})
 	h.must(err)
@@ -155,10 +157,10 @@ func (h *hostility) change() []byte {
 	return data
 }
 
-func (h *hostility) snapshot(st Status) *raftpb.Snapshot {
+func (h *stepFuzzer) snapshot(st Status) *raftpb.Snapshot {
 	ids := func() (ids []uint64) {
 		for range h.byte() % 4 {
-			ids = append(ids, h.replica())
+			ids = append(ids, h.replicaID())
 		}
 		return ids
 	}
@@ -183,24 +185,24 @@ func (h *hostility) snapshot(st Status) *raftpb.Snapshot {
 	return s
 }
 
-// header is mostly that of a member.
-func (h *hostility) header(m *raftpb.Message) *raftv1.Header {
+// header returns the RPC header that matches m or, rarely, nil.
+func (h *stepFuzzer) header(m *raftpb.Message) *raftv1.Header {
 	if h.rarely() {
 		return nil
 	}
 	return &raftv1.Header{GroupId: uint64(testGroup), FromReplica: m.GetFrom(), ToReplica: m.GetTo(), FromNode: m.GetFrom()}
 }
 
-// appendEntries is an append in the canonical form.
-func (h *hostility) appendEntries() *raftv1.AppendEntriesRequest {
+// appendEntries generates an AppendEntries request.
+func (h *stepFuzzer) appendEntries() *raftv1.AppendEntriesRequest {
 	m := h.message()
 	m.Entries = nil
-	h.entries(m)
+	h.addEntries(m)
 	req := &raftv1.AppendEntriesRequest{
 		Header: h.header(m), Term: m.GetTerm(), LeaderId: m.GetFrom(), PrevLogIndex: m.GetIndex(), PrevLogTerm: m.GetLogTerm(), LeaderCommit: m.GetCommit(),
 	}
 	if h.rarely() {
-		req.LeaderId = h.replica()
+		req.LeaderId = h.replicaID()
 	}
 	for _, e := range m.GetEntries() {
 		if e == nil {
@@ -216,19 +218,19 @@ func (h *hostility) appendEntries() *raftv1.AppendEntriesRequest {
 	return req
 }
 
-// requestVote is a vote or pre-vote in the canonical form.
-func (h *hostility) requestVote() *raftv1.RequestVoteRequest {
+// requestVote generates a RequestVote request for a vote or a pre-vote.
+func (h *stepFuzzer) requestVote() *raftv1.RequestVoteRequest {
 	m := h.message()
 	req := &raftv1.RequestVoteRequest{
 		Header: h.header(m), Term: m.GetTerm(), CandidateId: m.GetFrom(), LastLogIndex: m.GetIndex(), LastLogTerm: m.GetLogTerm(),
 		PreVote: h.byte()%3 == 1, LeadershipTransfer: h.byte()%3 == 1,
 	}
-	if s := (scalars{}); h.byte()%2 == 0 {
-		h.sayCommitted(&s, h.core().Status())
+	if s := (messageFields{}); h.byte()%2 == 0 {
+		h.setCommitted(&s, h.core().Status())
 		req.CommitIndex, req.CommitTerm = s.commit, s.rejectHint
 	}
 	if h.rarely() {
-		req.CandidateId = h.replica()
+		req.CandidateId = h.replicaID()
 	}
 	return req
 }

@@ -8,36 +8,36 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// admission is the allow-list: it judges each message from the wire before etcd/raft sees it.
-type admission struct {
+// validator checks each message from the network before etcd/raft sees it.
+type validator struct {
 	*replica
-	ballots   *ballots
-	canonical *canonical
+	commitExchange *commitExchange
+	rpcAdapter     *rpcAdapter
 }
 
-// admit is the allow-list (rules 16-18): etcd/raft trusts what it is given, so nothing from the wire reaches
-// it unchecked. Order matters: identity first, then shape, then what the message says about this log; a
-// stranger must not be able to quarantine a replica.
-func (a *admission) admit(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
+// validate returns the reason to reject m, or reasonNone (invariants 16 to 18). It checks the
+// sender first, then the fields, then consistency with the local log, so that an unknown peer
+// cannot quarantine a replica.
+func (a *validator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
 	if m == nil {
 		return ReasonNil
 	}
-	if r := a.admitSender(from, m); r != admitted {
+	if r := a.validateSender(from, m); r != reasonNone {
 		return r
 	}
-	if r := admitShape(m, st.GetTerm()); r != admitted {
+	if r := validateFields(m, st.GetTerm()); r != reasonNone {
 		return r
 	}
-	if r := a.admitContent(m); r != admitted {
+	if r := a.validatePayload(m); r != reasonNone {
 		return r
 	}
-	return a.admitClaim(m, st)
+	return a.validateAgainstState(m, st)
 }
 
-// admitSender checks that the type is one that nodes send, that it is for us, and that the sending replica
-// lives on the connection's node. Membership is required of responses only: a replica that was down does
-// not know a later leader.
-func (a *admission) admitSender(from NodeID, m *raftpb.Message) Reason {
+// validateSender checks that m has a type that peers may send, is addressed to this replica, and
+// comes from a replica hosted on the connection's node. Only responses must come from a known
+// member, because a replica that was down may not know the current leader.
+func (a *validator) validateSender(from NodeID, m *raftpb.Message) Reason {
 	response := false
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
@@ -50,25 +50,25 @@ func (a *admission) admitSender(from NodeID, m *raftpb.Message) Reason {
 	if m.GetTo() != uint64(a.cfg.Self) {
 		return ReasonTo
 	}
-	if reserved(sender) || sender == a.cfg.Self {
+	if isReserved(sender) || sender == a.cfg.Self {
 		return ReasonFrom
 	}
 	switch node, member := a.members[sender]; {
 	case member && node == from:
-		return admitted
+		return reasonNone
 	case member:
 		return ReasonNode
 	case response:
 		return ReasonNotMember
 	case a.cfg.Vouch != nil && a.cfg.Vouch(sender, from):
-		return admitted
+		return reasonNone
 	default:
 		return ReasonNode
 	}
 }
 
-// admitShape checks what needs no knowledge of this replica but its term.
-func admitShape(m *raftpb.Message, term uint64) Reason {
+// validateFields runs the checks that need no local state other than the current term.
+func validateFields(m *raftpb.Message, term uint64) Reason {
 	if m.GetTerm() == 0 || m.GetTerm() > termMax || m.GetTerm() > term && m.GetTerm()-term > termJumpMax {
 		return ReasonTerm
 	}
@@ -94,37 +94,38 @@ func admitShape(m *raftpb.Message, term uint64) Reason {
 		}
 	}
 	if isVote(m.GetType()) {
-		return admitCommitted(m)
+		return validateVoteCommit(m)
 	}
-	return admitted
+	return reasonNone
 }
 
 func contextAllowed(m *raftpb.Message) bool {
 	n := len(m.GetContext())
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
-		return n == 0 || n == contextBytes
+		return n == 0 || n == readRoundBytes
 	case raftpb.MsgVote:
-		return n == 0 || string(m.GetContext()) == transferMark
+		return n == 0 || string(m.GetContext()) == campaignTransferContext
 	default:
 		return n == 0
 	}
 }
 
-// admitContent checks entries and snapshots.
-func (a *admission) admitContent(m *raftpb.Message) Reason {
+// validatePayload checks the entries of an append or the snapshot of a snapshot message.
+func (a *validator) validatePayload(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		return admitEntries(m, a.cfg.messageBytesMax())
+		return validateEntries(m, a.cfg.messageBytesMax())
 	case raftpb.MsgSnap:
-		return a.admitSnapshot(m)
+		return a.validateSnapshot(m)
 	default:
-		return admitted
+		return reasonNone
 	}
 }
 
-// admitEntries checks that the entries of m are a stretch of a log that a leader of m's term can have.
-func admitEntries(m *raftpb.Message, bytesMax int) Reason {
+// validateEntries checks that the entries of m are within the size limits and could be a contiguous
+// part of the log of a leader in m's term.
+func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	if len(m.Entries) > entriesMax {
 		return ReasonEntriesSize
 	}
@@ -147,11 +148,12 @@ func admitEntries(m *raftpb.Message, bytesMax int) Reason {
 			return ReasonEntriesSize
 		}
 	}
-	return admitted
+	return reasonNone
 }
 
-// entryAllowed says whether e is of a known type and, for a membership change, decodable: once committed it
-// could not be refused any more, and etcd/raft panics on it at the leader.
+// entryAllowed reports whether e has a known type and, if it is a membership change, can be
+// decoded. An undecodable change could not be rejected once committed, and makes etcd/raft panic on
+// the leader.
 func entryAllowed(e *raftpb.Entry) bool {
 	switch e.GetType() {
 	case raftpb.EntryNormal:
@@ -165,20 +167,21 @@ func entryAllowed(e *raftpb.Entry) bool {
 	}
 }
 
-// admitSnapshot asks for the data only where etcd/raft would put them in force.
-func (a *admission) admitSnapshot(m *raftpb.Message) Reason {
-	if r := admitAnnounced(m); r != admitted || !a.canonical.NeedsSnapshot(m) {
+// validateSnapshot checks the snapshot's metadata. It requires the data to be staged only if
+// etcd/raft would install the snapshot.
+func (a *validator) validateSnapshot(m *raftpb.Message) Reason {
+	if r := validateSnapshotMeta(m); r != reasonNone || !a.rpcAdapter.NeedsSnapshot(m) {
 		return r
 	}
 	meta := m.GetSnapshot().GetMetadata()
 	if a.cfg.Staged == nil || !a.cfg.Staged(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
 		return ReasonSnapshotUnstaged
 	}
-	return admitted
+	return reasonNone
 }
 
-// admitAnnounced checks what a snapshot message says without its data.
-func admitAnnounced(m *raftpb.Message) Reason {
+// validateSnapshotMeta checks a snapshot message without looking at the staged data.
+func validateSnapshotMeta(m *raftpb.Message) Reason {
 	meta := m.GetSnapshot().GetMetadata()
 	at := Position{Index(meta.GetIndex()), meta.GetTerm()}
 	if at.Index == 0 || at.Index > indexMax || at.Term == 0 || at.Term > m.GetTerm() || len(m.GetSnapshot().GetData()) > 0 {
@@ -187,18 +190,18 @@ func admitAnnounced(m *raftpb.Message) Reason {
 	if !confStateValid(meta.GetConfState()) {
 		return ReasonConfState
 	}
-	return admitted
+	return reasonNone
 }
 
-// admitClaim checks what m says about this replica's term and log. Terms first: what is older than this
-// replica's term etcd/raft answers or drops without looking at the rest; what is newer cannot be compared
-// with this replica's leader.
-func (a *admission) admitClaim(m *raftpb.Message, st raft.BasicStatus) Reason {
-	if at := committedIn(m); isVote(m.GetType()) && at.Index > 0 && a.ballots.contradicts(at) {
+// validateAgainstState checks m against this replica's term, leader and log. A message from an
+// older term passes, because etcd/raft rejects or drops it without reading the rest. A message from
+// a newer term cannot be compared with the current leader.
+func (a *validator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
+	if at := committedIn(m); isVote(m.GetType()) && at.Index > 0 && a.commitExchange.conflictsWithApplied(at) {
 		return ReasonCommitted
 	}
 	if m.GetTerm() < st.GetTerm() {
-		return admitted
+		return reasonNone
 	}
 	current := m.GetTerm() == st.GetTerm()
 	switch m.GetType() {
@@ -206,34 +209,34 @@ func (a *admission) admitClaim(m *raftpb.Message, st raft.BasicStatus) Reason {
 		if current && st.Lead != raft.None && st.Lead != m.GetFrom() {
 			return ReasonSecondLeader
 		}
-		return a.admitLeader(m)
+		return a.validateFromLeader(m)
 	case raftpb.MsgTimeoutNow:
 		if !current || st.Lead != m.GetFrom() {
 			return ReasonNotLeader
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		if current && st.RaftState == raft.StateLeader {
-			return a.admitAnswer(m)
+			return a.validateResponse(m)
 		}
 	}
-	return admitted
+	return reasonNone
 }
 
-// admitLeader checks what a leader of this or a later term says about the log. Its log contains everything
-// that is committed here; one that contradicts that is none.
-func (a *admission) admitLeader(m *raftpb.Message) Reason {
+// validateFromLeader checks a message from a leader of the current or a later term. A real leader
+// has every entry committed here, so a message that contradicts one is rejected.
+func (a *validator) validateFromLeader(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		// A leader sends at most what this replica has acknowledged in the leader's term, which was on disk.
-		// Clamping the commit index instead would hide a disk that lost it.
-		if Index(m.GetCommit()) > a.handedLast {
+		// A heartbeat's commit index never exceeds what this replica acknowledged, and thus synced,
+		// in the leader's term. Clamping it instead would hide data loss on disk.
+		if Index(m.GetCommit()) > a.emittedLast {
 			return ReasonQuarantine
 		}
-		if Index(m.GetCommit()) > a.lastSure {
+		if Index(m.GetCommit()) > a.lastIndexFloor {
 			return ReasonUnsettled
 		}
 	case raftpb.MsgApp:
-		// Also keeps etcd/raft's search for a common entry from walking the whole log.
+		// This check also keeps etcd/raft from scanning the whole log for a common entry.
 		if Index(m.GetIndex()) >= a.applied.Index && m.GetLogTerm() < a.applied.Term {
 			return ReasonCommitted
 		}
@@ -243,19 +246,20 @@ func (a *admission) admitLeader(m *raftpb.Message) Reason {
 			return ReasonCommitted
 		}
 	}
-	return admitted
+	return reasonNone
 }
 
-// admitAnswer checks an answer to this leader: it can be about what the leader has sent, and nothing else.
-func (a *admission) admitAnswer(m *raftpb.Message) Reason {
+// validateResponse checks that a response to this leader refers only to entries and ReadIndex
+// rounds that the leader has sent.
+func (a *validator) validateResponse(m *raftpb.Message) Reason {
 	if m.GetType() == raftpb.MsgHeartbeatResp {
 		if len(m.GetContext()) > 0 && binary.LittleEndian.Uint64(m.GetContext()) > a.readRound {
 			return ReasonReadRound
 		}
-		return admitted
+		return reasonNone
 	}
-	if Index(m.GetIndex()) > a.lastSure || m.GetReject() && m.GetRejectHint() > m.GetIndex() {
+	if Index(m.GetIndex()) > a.lastIndexFloor || m.GetReject() && m.GetRejectHint() > m.GetIndex() {
 		return ReasonBeyondLog
 	}
-	return admitted
+	return reasonNone
 }

@@ -12,18 +12,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-const top = math.MaxUint64
+const maxUint64 = math.MaxUint64
 
-// msg makes a message to replica 1 from replica 2 in term 2, changed by f.
+// msg builds a message from replica 2 to replica 1 in term 2, and applies f to it if f is not nil.
 func msg(kind raftpb.MessageType, f func(*raftpb.Message)) *raftpb.Message {
-	m := newMessage(scalars{kind: kind, from: 2, to: 1, term: 2})
+	m := newMessage(messageFields{kind: kind, from: 2, to: 1, term: 2})
 	if f != nil {
 		f(m)
 	}
 	return m
 }
 
-func at(index, term uint64) func(*raftpb.Message) {
+func withPosition(index, term uint64) func(*raftpb.Message) {
 	return func(m *raftpb.Message) { m.Index, m.LogTerm = new(index), new(term) }
 }
 
@@ -31,61 +31,62 @@ func entryAt(index, term uint64) *raftpb.Entry {
 	return &raftpb.Entry{Index: new(index), Term: new(term), Data: []byte("x")}
 }
 
-// replicaIn makes replica 1 of three what the row wants it to be. Its log is 2/2; its term 2.
-func replicaIn(t testing.TB, role Role) *testNetwork {
+// networkWithRole returns a group of three in term 2 whose logs end at index 2, term 2. Replica 1
+// is the leader if role is Leader, and a follower otherwise.
+func networkWithRole(t testing.TB, role Role) *testNetwork {
 	leader := ReplicaID(2)
 	if role == Leader {
 		leader = 1
 	}
 	n := startedNetwork(t, 3, leader)
 	if role == Candidate || role == PreCandidate {
-		n.crash(1) // forgets its leader, keeps its term
+		n.crash(1) // a restart clears the leader and keeps the term
 		n.start(1)
 	}
 	return n
 }
 
-type hostileRow struct {
+type invalidMessageCase struct {
 	name string
 	role Role
-	from NodeID // 0 = the sender's
+	from NodeID // the connection's node; 0 means the sender's own node
 	m    *raftpb.Message
 	want Reason
-	// panics says that etcd/raft itself panics on the row: the reason why the row is here.
+	// panics is true if etcd/raft panics when it steps m without validation.
 	panics bool
 }
 
-// inConf is a snapshot at 50/2 with this membership; inLog are entries after index/term.
-func inConf(c *raftpb.ConfState) func(*raftpb.Message) {
+// withSnapshot sets a snapshot at index 50, term 2 with membership c.
+func withSnapshot(c *raftpb.ConfState) func(*raftpb.Message) {
 	return func(m *raftpb.Message) {
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(50)), Term: new(uint64(2)), ConfState: c}}
 	}
 }
 
-func inLog(index, term uint64, es ...*raftpb.Entry) func(*raftpb.Message) {
-	return func(m *raftpb.Message) { at(index, term)(m); m.Entries = es }
+func withEntries(index, term uint64, es ...*raftpb.Entry) func(*raftpb.Message) {
+	return func(m *raftpb.Message) { withPosition(index, term)(m); m.Entries = es }
 }
 
-func hostileRows() []hostileRow {
-	return slices.Concat(rowsRaftBelieves(), rowsRaftPanicsAt(), rowsOfShape(), rowsOfClaims())
+func invalidMessageCases() []invalidMessageCase {
+	return slices.Concat(casesHarmingRaft(), casesCrashingRaft(), casesWithBadFields(), casesConflictingWithState())
 }
 
-// rowsRaftBelieves are what etcd/raft takes by itself, to its harm.
-func rowsRaftBelieves() []hostileRow {
-	return []hostileRow{
+// casesHarmingRaft returns messages that etcd/raft would not reject safely on its own.
+func casesHarmingRaft() []invalidMessageCase {
+	return []invalidMessageCase{
 		{name: "a stranger's heartbeat with a high commit", from: 99, want: ReasonNode, panics: true,
 			m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
 		{name: "a heartbeat for another replica", want: ReasonTo, m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
 		{name: "a stranger's vote in the last term, by transfer", from: 99, want: ReasonNode, m: msg(raftpb.MsgVote, func(m *raftpb.Message) {
-			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(top)), new(uint64(top)), new(uint64(top)), []byte(transferMark)
+			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
 		})},
-		{name: "a member's vote in the last term", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(top)) })},
+		{name: "a member's vote in the last term", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
 		{name: "a vote just too far ahead", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
-		{name: "an append with a gap", want: ReasonEntryIndex, panics: true, m: msg(raftpb.MsgApp, inLog(2, 2, entryAt(7, 2), entryAt(9, 2)))},
-		{name: "an append at the end of all indexes", want: ReasonIndex, m: msg(raftpb.MsgApp, inLog(top-1, 1, entryAt(5, 2)))},
+		{name: "an append with a gap", want: ReasonEntryIndex, panics: true, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
+		{name: "an append at the end of all indexes", want: ReasonIndex, m: msg(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
 		{name: "a snapshot without content", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, nil)},
 		{name: "a snapshot whose learner is a voter", want: ReasonConfState, panics: true,
-			m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
+			m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
 		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonType, m: msg(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.From, m.Term = new(uint64(99)), nil
 			m.Entries = []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum()}}
@@ -95,11 +96,11 @@ func rowsRaftBelieves() []hostileRow {
 	}
 }
 
-// rowsRaftPanicsAt are what a peer can send to make etcd/raft panic by itself.
-func rowsRaftPanicsAt() []hostileRow {
-	return []hostileRow{
-		{name: "a vote of term 0", want: ReasonTerm, panics: true, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { at(9, 9)(m); m.Term = nil })},
-		{name: "an append that skips its first entry", want: ReasonEntryIndex, m: msg(raftpb.MsgApp, inLog(2, 2, entryAt(4, 2)))},
+// casesCrashingRaft returns malformed messages of the kinds that can make etcd/raft panic.
+func casesCrashingRaft() []invalidMessageCase {
+	return []invalidMessageCase{
+		{name: "a vote of term 0", want: ReasonTerm, panics: true, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
+		{name: "an append that skips its first entry", want: ReasonEntryIndex, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
 		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonContext, panics: true,
 			m: msg(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = make([]byte, 7) })},
 		{name: "a read round of 9 bytes", want: ReasonContext, m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Context = make([]byte, 9) })},
@@ -107,7 +108,7 @@ func rowsRaftPanicsAt() []hostileRow {
 		{name: "a proposal that is no membership change", role: Leader, want: ReasonType, panics: true, m: msg(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.Term, m.Entries = nil, []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: []byte{0xff}}}
 		})},
-		{name: "an append with a nil entry", want: ReasonNil, m: msg(raftpb.MsgApp, inLog(2, 2, nil))},
+		{name: "an append with a nil entry", want: ReasonNil, m: msg(raftpb.MsgApp, withEntries(2, 2, nil))},
 		{name: "an append from this replica itself", from: 1, want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
 		{name: "an append from nobody", want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
 		{name: "a response from the disk", want: ReasonFrom, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
@@ -115,9 +116,9 @@ func rowsRaftPanicsAt() []hostileRow {
 	}
 }
 
-// rowsOfShape are the rest of rules 16 and 17.
-func rowsOfShape() []hostileRow {
-	return []hostileRow{
+// casesWithBadFields returns the remaining violations of invariants 16 and 17.
+func casesWithBadFields() []invalidMessageCase {
+	return []invalidMessageCase{
 		{name: "nothing", want: ReasonNil, m: nil},
 		{name: "a member's message from another node", from: 3, want: ReasonNode, m: msg(raftpb.MsgHeartbeat, nil)},
 		{name: "a response from a stranger", from: 9, want: ReasonNotMember, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
@@ -126,37 +127,38 @@ func rowsOfShape() []hostileRow {
 		{name: "a transfer from the wire", role: Leader, want: ReasonType, m: msg(raftpb.MsgTransferLeader, nil)},
 		{name: "a storage response from the wire", want: ReasonType, m: msg(raftpb.MsgStorageAppendResp, nil)},
 		{name: "a type that does not exist", want: ReasonType, m: msg(raftpb.MessageType(99), nil)},
-		{name: "a heartbeat with entries", want: ReasonField, m: msg(raftpb.MsgHeartbeat, inLog(0, 0, entryAt(1, 1)))},
-		{name: "an append with a snapshot", want: ReasonField, m: msg(raftpb.MsgApp, inConf(nil))},
+		{name: "a heartbeat with entries", want: ReasonField, m: msg(raftpb.MsgHeartbeat, withEntries(0, 0, entryAt(1, 1)))},
+		{name: "an append with a snapshot", want: ReasonField, m: msg(raftpb.MsgApp, withSnapshot(nil))},
 		{name: "a vote with responses", want: ReasonField, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Responses = []*raftpb.Message{{}} })},
-		{name: "a pre-vote by transfer", want: ReasonContext, m: msg(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(transferMark) })},
+		{name: "a pre-vote by transfer", want: ReasonContext, m: msg(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(campaignTransferContext) })},
 		{name: "a vote with another context", want: ReasonContext, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Context = []byte("x") })},
 		{name: "an append with a context", want: ReasonContext, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.Context = []byte("trace") })},
-		{name: "an index without a term", want: ReasonIndex, m: msg(raftpb.MsgApp, at(2, 0))},
-		{name: "a log term above the term", want: ReasonLogTerm, m: msg(raftpb.MsgVote, at(9, 3))},
-		{name: "entries of falling terms", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, inLog(2, 2, entryAt(3, 1)))},
-		{name: "entries above the term", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, inLog(2, 2, entryAt(3, 3)))},
-		{name: "an entry of term 0 at the start", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, inLog(0, 0, entryAt(1, 0)))},
-		{name: "an entry of unknown type", want: ReasonEntryType, m: msg(raftpb.MsgApp, inLog(2, 2, &raftpb.Entry{
+		{name: "an index without a term", want: ReasonIndex, m: msg(raftpb.MsgApp, withPosition(2, 0))},
+		{name: "a log term above the term", want: ReasonLogTerm, m: msg(raftpb.MsgVote, withPosition(9, 3))},
+		{name: "entries of falling terms", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 1)))},
+		{name: "entries above the term", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 3)))},
+		{name: "an entry of term 0 at the start", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(0, 0, entryAt(1, 0)))},
+		{name: "an entry of unknown type", want: ReasonEntryType, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryType(3).Enum()}))},
-		{name: "a membership change that cannot be decoded", want: ReasonEntryType, m: msg(raftpb.MsgApp, inLog(2, 2, &raftpb.Entry{
+		{name: "a membership change that cannot be decoded", want: ReasonEntryType, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}}))},
-		{name: "an entry above the limit", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, inLog(2, 2, &raftpb.Entry{
+		{name: "an entry above the limit", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Data: make([]byte, entryBytesMax+1)}))},
-		{name: "too many entries", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, inLog(2, 2, make([]*raftpb.Entry, entriesMax+1)...))},
+		{name: "too many entries", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, withEntries(2, 2, make([]*raftpb.Entry, entriesMax+1)...))},
 	}
 }
 
-// rowsOfClaims are about what a message claims of this replica's log, and snapshots.
-func rowsOfClaims() []hostileRow {
-	return []hostileRow{
+// casesConflictingWithState returns messages that contradict the replica's log or leader, and
+// invalid snapshots.
+func casesConflictingWithState() []invalidMessageCase {
+	return []invalidMessageCase{
 		{name: "an append from a second leader of this term", from: 3, want: ReasonSecondLeader, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
 		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonSecondLeader, m: msg(raftpb.MsgHeartbeat, nil)},
 		{name: "an order to campaign from another than the leader", from: 3, want: ReasonNotLeader,
 			m: msg(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
 		{name: "an order to campaign in a later term", want: ReasonNotLeader, m: msg(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
-		{name: "an append that contradicts what is applied", want: ReasonCommitted, m: msg(raftpb.MsgApp, at(2, 1))},
-		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonBeyondLog, m: msg(raftpb.MsgAppResp, at(3, 0))},
+		{name: "an append that contradicts what is applied", want: ReasonCommitted, m: msg(raftpb.MsgApp, withPosition(2, 1))},
+		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonBeyondLog, m: msg(raftpb.MsgAppResp, withPosition(3, 0))},
 		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonBeyondLog, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) {
 			m.Index, m.Reject, m.RejectHint = new(uint64(2)), new(true), new(uint64(3))
 		})},
@@ -165,26 +167,26 @@ func rowsOfClaims() []hostileRow {
 
 		// Snapshots.
 		{name: "a snapshot with data in it", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, func(m *raftpb.Message) {
-			inConf(&raftpb.ConfState{Voters: []uint64{1}})(m)
+			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Data = []byte("x")
 		})},
 		{name: "a snapshot above the term", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, func(m *raftpb.Message) {
-			inConf(&raftpb.ConfState{Voters: []uint64{1}})(m)
+			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Metadata.Term = new(uint64(3))
 		})},
-		{name: "a snapshot without voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Learners: []uint64{1}}))},
-		{name: "a snapshot with one voter twice", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
-		{name: "a snapshot with voter 0", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
-		{name: "a snapshot with too many voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: upTo(votersMax + 1)}))},
-		{name: "a snapshot with too many members", want: ReasonConfState, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: []uint64{1}, Learners: upTo(replicasMax + 1)[1:]}))},
-		{name: "a snapshot that nobody has sent", want: ReasonSnapshotUnstaged, m: msg(raftpb.MsgSnap, inConf(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
+		{name: "a snapshot without voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Learners: []uint64{1}}))},
+		{name: "a snapshot with one voter twice", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
+		{name: "a snapshot with voter 0", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
+		{name: "a snapshot with too many voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
+		{name: "a snapshot with too many members", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
+		{name: "a snapshot that nobody has sent", want: ReasonSnapshotUnstaged, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
 	}
 }
 
-func TestAHostileMessageChangesNothingAndIsCountedByItsReason(t *testing.T) {
-	for _, row := range hostileRows() {
+func TestStepRejectsInvalidMessages(t *testing.T) {
+	for _, row := range invalidMessageCases() {
 		t.Run(row.name, func(t *testing.T) {
-			c := replicaIn(t, row.role).core(1)
+			c := networkWithRole(t, row.role).core(1)
 			before, from := c.Status(), row.from
 			if from == 0 {
 				from = NodeID(row.m.GetFrom())
@@ -207,15 +209,15 @@ func TestAHostileMessageChangesNothingAndIsCountedByItsReason(t *testing.T) {
 	}
 }
 
-// Without this the table could list dangers that are none.
-func TestEtcdRaftPanicsOnTheRowsThatSaySo(t *testing.T) {
-	for _, row := range hostileRows() {
+// The cases marked as panicking really do crash etcd/raft when validation is bypassed.
+func TestEtcdRaftPanicsWithoutValidation(t *testing.T) {
+	for _, row := range invalidMessageCases() {
 		if !row.panics {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
-			c := replicaIn(t, row.role).core(1)
-			if err := stepBare(c, row.m); !errors.Is(err, errPanicked) {
+			c := networkWithRole(t, row.role).core(1)
+			if err := stepUnvalidated(c, row.m); !errors.Is(err, errPanicked) {
 				t.Errorf("etcd/raft took it: %v", err)
 			}
 		})
@@ -224,8 +226,9 @@ func TestEtcdRaftPanicsOnTheRowsThatSaySo(t *testing.T) {
 
 var errPanicked = errors.New("panicked")
 
-// stepBare steps m past the allow-list, and what comes of it.
-func stepBare(c *Core, m *raftpb.Message) (err error) {
+// stepUnvalidated passes m directly to etcd/raft, followed by the resulting local responses. A
+// panic is returned as errPanicked.
+func stepUnvalidated(c *Core, m *raftpb.Message) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v", errPanicked, p)
@@ -245,26 +248,27 @@ func stepBare(c *Core, m *raftpb.Message) (err error) {
 	return err
 }
 
-func TestEveryReasonIsGivenInSomeTestRow(t *testing.T) {
+func TestEveryReasonHasTestCase(t *testing.T) {
 	elsewhere := map[Reason]bool{ReasonUnsettled: true, ReasonLeaderID: true, ReasonQuarantine: true}
-	for _, row := range hostileRows() {
+	for _, row := range invalidMessageCases() {
 		elsewhere[row.want] = true
 	}
-	for r := admitted + 1; r < reasonCount; r++ {
+	for r := reasonNone + 1; r < reasonCount; r++ {
 		if !elsewhere[r] || r.String() == "" {
 			t.Errorf("reason %d (%s) has no row", r, r)
 		}
 	}
 }
 
-// A peer that raises the term as far as it may, again and again, would reach the last one within hours.
-func TestNoPeerLeadsAReplicaToTheLastTerm(t *testing.T) {
+// Without termMax, a peer that repeatedly raised the term by termJumpMax would overflow it within
+// hours.
+func TestStepRejectsTermAboveMax(t *testing.T) {
 	n := newTestNetwork(t, 3)
 	n.nodes[1].disk.hard.Term = new(uint64(termMax - 1))
 	n.start(1)
 	c := n.core(1)
 	vote := func(term uint64) error {
-		return c.Step(2, msg(raftpb.MsgVote, func(m *raftpb.Message) { at(1, 1)(m); m.Term = new(term) }))
+		return c.Step(2, msg(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
 	}
 	if err := vote(termMax + 1); !errors.Is(err, refuse(ReasonTerm)) {
 		t.Errorf("got %v", err)
@@ -272,15 +276,15 @@ func TestNoPeerLeadsAReplicaToTheLastTerm(t *testing.T) {
 	if err := vote(termMax); err != nil {
 		t.Errorf("the highest term: %v", err)
 	}
-	for n.take(1) || n.sync(1) {
+	for n.handleEffects(1) || n.sync(1) {
 	}
 	if err := c.Campaign(); err != nil || c.Status().Term != termMax {
 		t.Errorf("campaign: %v, %+v", err, c.Status())
 	}
 }
 
-func TestAHeartbeatBeyondTheLogQuarantinesTheReplicaForGood(t *testing.T) {
-	c := replicaIn(t, Follower).core(1)
+func TestQuarantineOnCommitBeyondLog(t *testing.T) {
+	c := networkWithRole(t, Follower).core(1)
 	before := c.Status()
 	ahead := msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Commit = new(uint64(3)) })
 	if err := c.Step(2, ahead); !errors.Is(err, ErrQuarantine) {
@@ -311,7 +315,7 @@ func TestAHeartbeatBeyondTheLogQuarantinesTheReplicaForGood(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLeaderOfAValidTermCanQuarantine(t *testing.T) {
+func TestQuarantineRequiresValidLeader(t *testing.T) {
 	high := func(m *raftpb.Message) { m.Commit = new(uint64(1000)) }
 	for name, row := range map[string]struct {
 		from NodeID
@@ -321,23 +325,24 @@ func TestOnlyTheLeaderOfAValidTermCanQuarantine(t *testing.T) {
 		"another node":     {3, msg(raftpb.MsgHeartbeat, high)},
 		"no leader":        {3, msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.From = new(uint64(3)) })},
 		"an answer":        {2, msg(raftpb.MsgHeartbeatResp, high)},
-		"an append's mark": {2, msg(raftpb.MsgApp, func(m *raftpb.Message) { high(m); at(2, 2)(m) })},
+		"an append's mark": {2, msg(raftpb.MsgApp, func(m *raftpb.Message) { high(m); withPosition(2, 2)(m) })},
 	} {
-		c := replicaIn(t, Follower).core(1)
+		c := networkWithRole(t, Follower).core(1)
 		if err := c.Step(row.from, row.m); errors.Is(err, ErrQuarantine) {
 			t.Errorf("%s quarantined the replica", name)
 		}
 	}
 }
 
-// An append that is under way in the core may have cut the log; the core must not guess, neither to the
-// replica's harm (quarantine) nor to etcd/raft's (panic).
-func TestAHeartbeatBehindAnUnsettledAppendWaitsForTheNextOne(t *testing.T) {
-	n := replicaIn(t, Follower)
+// An append that was stepped but not yet emitted may have truncated the log. A heartbeat that
+// depends on the new last index must neither quarantine the replica nor reach etcd/raft, which
+// could panic.
+func TestHeartbeatRejectedAfterPendingAppend(t *testing.T) {
+	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	step := func(m *raftpb.Message) error { return c.Step(2, m) }
 	tail := msg(raftpb.MsgApp, func(m *raftpb.Message) {
-		at(2, 2)(m)
+		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
 	})
 	if err := step(tail); err != nil {
@@ -345,7 +350,7 @@ func TestAHeartbeatBehindAnUnsettledAppendWaitsForTheNextOne(t *testing.T) {
 	}
 	n.run()
 	later := func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(3)), new(uint64(5)) }
-	cut := msg(raftpb.MsgApp, func(m *raftpb.Message) { later(m); at(2, 2)(m); m.Entries = []*raftpb.Entry{entryAt(3, 3)} })
+	cut := msg(raftpb.MsgApp, func(m *raftpb.Message) { later(m); withPosition(2, 2)(m); m.Entries = []*raftpb.Entry{entryAt(3, 3)} })
 	if err := step(cut); err != nil {
 		t.Fatal(err)
 	}
@@ -358,12 +363,12 @@ func TestAHeartbeatBehindAnUnsettledAppendWaitsForTheNextOne(t *testing.T) {
 	}
 }
 
-func TestAHeartbeatBehindAnUnsettledSnapshotWaitsToo(t *testing.T) {
-	n := replicaIn(t, Follower)
+func TestHeartbeatRejectedAfterPendingSnapshot(t *testing.T) {
+	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	c.cfg.Staged = func(Position) bool { return true }
 	tail := msg(raftpb.MsgApp, func(m *raftpb.Message) {
-		at(2, 2)(m)
+		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
 	})
 	if err := c.Step(2, tail); err != nil {
@@ -384,7 +389,7 @@ func TestAHeartbeatBehindAnUnsettledSnapshotWaitsToo(t *testing.T) {
 	}
 }
 
-func TestReadRoundsOfAnEarlierTermAreNotAnswersInThisOne(t *testing.T) {
+func TestStepRejectsReadRoundOfEarlierTerm(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	for context := range uint64(3) {
 		if err := n.core(1).ReadIndex(context); err != nil {
@@ -406,31 +411,31 @@ func TestReadRoundsOfAnEarlierTermAreNotAnswersInThisOne(t *testing.T) {
 	}
 }
 
-func TestAStrangerIsHeardWhenTheMetadataVouchForIt(t *testing.T) {
+func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 	for name, row := range map[string]struct {
 		vouch bool
 		kind  raftpb.MessageType
 		want  Reason
 	}{
-		"an append of a later leader":     {true, raftpb.MsgApp, admitted},
-		"a heartbeat of a later leader":   {true, raftpb.MsgHeartbeat, admitted},
-		"a vote":                          {true, raftpb.MsgVote, admitted},
+		"an append of a later leader":     {true, raftpb.MsgApp, reasonNone},
+		"a heartbeat of a later leader":   {true, raftpb.MsgHeartbeat, reasonNone},
+		"a vote":                          {true, raftpb.MsgVote, reasonNone},
 		"a response, vouched or not":      {true, raftpb.MsgVoteResp, ReasonNotMember},
 		"an append nobody vouches for":    {false, raftpb.MsgApp, ReasonNode},
 		"a response nobody vouches for":   {false, raftpb.MsgVoteResp, ReasonNotMember},
 		"an order to campaign, no leader": {true, raftpb.MsgTimeoutNow, ReasonNotLeader},
 	} {
-		c := replicaIn(t, Follower).core(1)
+		c := networkWithRole(t, Follower).core(1)
 		c.cfg.Vouch = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
-		err := c.Step(80, msg(row.kind, func(m *raftpb.Message) { at(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
-		if row.want == admitted && err != nil || row.want != admitted && !errors.Is(err, refuse(row.want)) {
+		err := c.Step(80, msg(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
+		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, refuse(row.want)) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }
 
-func TestAStagedSnapshotIsTaken(t *testing.T) {
-	n := replicaIn(t, Follower)
+func TestStepInstallsStagedSnapshot(t *testing.T) {
+	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	c.cfg.Staged = func(p Position) bool { return p == Position{50, 2} }
 	m := msg(raftpb.MsgSnap, func(m *raftpb.Message) {

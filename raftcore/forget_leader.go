@@ -1,0 +1,11 @@
+package raftcore
+
+// ForgetLeader makes a follower drop its current leader, so that it grants pre-votes without
+// waiting for an election timeout. Call it when there is direct evidence that the leader is down.
+// Term and vote are unchanged, and if the leader is alive, its next heartbeat restores it.
+func (c *Core) ForgetLeader() error {
+	if c.quarantined {
+		return ErrQuarantine
+	}
+	return c.rn.ForgetLeader()
+}

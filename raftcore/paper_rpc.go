@@ -1,0 +1,218 @@
+package raftcore
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+)
+
+// This file converts the RPCs of the Raft paper to etcd/raft messages and back. The caller must
+// step a converted message before any other, find the response in the next Effects with IsAnswer,
+// and reply once that response is durable. If there is no response, the caller replies immediately,
+// passing nil: etcd/raft ignores stale candidates, and all candidates during a leader's lease.
+
+// rpcAdapter converts the RPCs of the Raft paper to etcd/raft messages, and converts the responses
+// back.
+type rpcAdapter struct {
+	*replica
+	validator *validator
+}
+
+// FromAppendEntries converts req to an etcd/raft message. Any error is a *Refusal.
+//
+// Entries that are already committed here are compared with the log and removed from the message.
+// For an append that starts before its commit index, etcd/raft responds with that index without
+// comparing entries, which could otherwise be mistaken for an acknowledgement of conflicting ones.
+func (c *rpcAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
+	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
+	if req.GetLeaderId() != from {
+		return nil, refuse(ReasonLeaderID)
+	}
+	m := newMessage(messageFields{
+		kind: raftpb.MsgApp, from: from, to: to, term: req.GetTerm(),
+		logTerm: req.GetPrevLogTerm(), index: req.GetPrevLogIndex(), commit: req.GetLeaderCommit(),
+	})
+	for i, e := range req.GetEntries() {
+		index := req.GetPrevLogIndex() + 1 + uint64(i)
+		if e == nil {
+			return nil, refuse(ReasonNil)
+		}
+		if e.GetIndex() != 0 && e.GetIndex() != index {
+			return nil, refuse(ReasonEntryIndex)
+		}
+		m.Entries = append(m.Entries, newEntry(index, e))
+	}
+	// Validate the whole request before its committed prefix is removed.
+	st := c.rn.BasicStatus()
+	if r := validateFields(m, st.GetTerm()); r != reasonNone {
+		return nil, refuse(r)
+	}
+	if r := validateEntries(m, c.cfg.messageBytesMax()); r != reasonNone {
+		return nil, refuse(r)
+	}
+	if m.GetTerm() < st.GetTerm() {
+		// Stale term: etcd/raft responds with the current term and ignores the entries.
+		return m, nil
+	}
+	return c.trimCommitted(m, st)
+}
+
+// trimCommitted removes the locally committed entries from m. If they conflict with the log, it
+// returns a message that etcd/raft will reject instead.
+func (c *rpcAdapter) trimCommitted(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
+	commit := uint64(c.emittedCommit)
+	commitTerm, err := c.cfg.Storage.Term(commit)
+	if err != nil {
+		return nil, refuse(ReasonUnsettled)
+	}
+	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm || !c.matchesCommitted(m.GetIndex(), m.GetLogTerm(), commit)
+	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
+		first := m.Entries[0]
+		differs = !c.matchesCommitted(first.GetIndex(), first.GetTerm(), commit)
+		m.Index, m.LogTerm, m.Entries = first.Index, first.Term, m.Entries[1:]
+	}
+	if differs {
+		return mismatchingAppend(m, commit, commitTerm)
+	}
+	if m.GetIndex() < st.GetCommit() && (len(m.Entries) > 0 || m.GetIndex() > commit) {
+		// Committed since the last Effects, so Storage cannot be compared yet.
+		return nil, refuse(ReasonUnsettled)
+	}
+	return m, nil
+}
+
+// matchesCommitted reports whether the entry at index has the given term. It also returns true if
+// the entry is uncommitted or has been compacted; a compacted entry was compared when it was
+// appended.
+func (c *rpcAdapter) matchesCommitted(index, term, commit uint64) bool {
+	if index > commit {
+		return true
+	}
+	own, err := c.cfg.Storage.Term(index)
+	return err != nil || own == term
+}
+
+// mismatchingAppend builds an append that cannot match at the commit index, so that etcd/raft
+// durably adopts m's term and responds with a rejection, as the paper requires. It returns an error
+// unless m's term is later than the committed entry's, because the leader of that entry's term
+// cannot conflict with it.
+func mismatchingAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
+	if m.GetTerm() <= commitTerm {
+		return nil, refuse(ReasonCommitted)
+	}
+	return newMessage(messageFields{
+		kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: m.GetTerm(), index: commit, logTerm: commitTerm + 1,
+	}), nil
+}
+
+// FromRequestVote converts req to an etcd/raft message. Any error is a *Refusal.
+func (c *rpcAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Message, error) {
+	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
+	if req.GetCandidateId() != from {
+		return nil, refuse(ReasonLeaderID)
+	}
+	kind := raftpb.MsgVote
+	if req.GetPreVote() {
+		kind = raftpb.MsgPreVote
+	}
+	m := newMessage(messageFields{
+		kind: kind, from: from, to: to, term: req.GetTerm(), logTerm: req.GetLastLogTerm(), index: req.GetLastLogIndex(),
+		commit: req.GetCommitIndex(), rejectHint: req.GetCommitTerm(),
+	})
+	if req.GetLeadershipTransfer() {
+		m.Context = []byte(campaignTransferContext)
+	}
+	if r := validateFields(m, c.rn.BasicStatus().GetTerm()); r != reasonNone {
+		return nil, refuse(r)
+	}
+	return m, nil
+}
+
+// IsAnswer reports whether resp is etcd/raft's response to m.
+func IsAnswer(m, resp *raftpb.Message) bool {
+	if resp.GetTo() != m.GetFrom() {
+		return false
+	}
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgSnap:
+		return resp.GetType() == raftpb.MsgAppResp
+	case raftpb.MsgVote:
+		return resp.GetType() == raftpb.MsgVoteResp
+	case raftpb.MsgPreVote:
+		return resp.GetType() == raftpb.MsgPreVoteResp
+	default:
+		return false
+	}
+}
+
+// AppendEntriesAnswer builds the RPC response to req from the converted message m and etcd/raft's
+// response resp, which may be nil. Call it right after the Effects that contain resp. The caller
+// fills in the header.
+func (c *rpcAdapter) AppendEntriesAnswer(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
+	if resp == nil {
+		return &raftv1.AppendEntriesResponse{Term: c.rn.BasicStatus().GetTerm()}
+	}
+	a := &raftv1.AppendEntriesResponse{Term: resp.GetTerm()}
+	if resp.GetTerm() != m.GetTerm() {
+		// Etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
+		return a
+	}
+	prev := req.GetPrevLogIndex()
+	if !resp.GetReject() {
+		a.Success = resp.GetIndex() >= prev+uint64(len(req.GetEntries()))
+		if !a.Success {
+			a.ConflictIndex = min(resp.GetIndex()+1, prev)
+		}
+		return a
+	}
+	a.ConflictIndex, a.ConflictTerm = c.conflictHint(prev, req.GetPrevLogTerm())
+	return a
+}
+
+// conflictHint returns the hint from section 5.3 of the Raft paper: the term of the entry at prev
+// and the first index of that term. If the log ends before prev, it returns the index after the
+// last one and term 0. etcd/raft's own hint is meant for a different search, and would make a
+// textbook leader back up one entry at a time.
+func (c *rpcAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
+	last := uint64(c.emittedLast)
+	if prev > last {
+		return last + 1, 0
+	}
+	own, errOwn := c.cfg.Storage.Term(prev)
+	first, errFirst := c.cfg.Storage.FirstIndex()
+	if errOwn != nil || errFirst != nil || own == prevTerm {
+		// The entry is compacted, or it matches and the new entries conflict with committed ones.
+		return max(1, prev), 0
+	}
+	lo, hi := max(1, first-1), prev // binary search: terms never decrease, and hi has term own
+	for lo < hi {
+		mid := lo + (hi-lo)/2
+		t, err := c.cfg.Storage.Term(mid)
+		if err != nil {
+			return prev, 0
+		}
+		if t < own {
+			lo = mid + 1
+		} else {
+			hi = mid
+		}
+	}
+	return hi, own
+}
+
+// RequestVoteAnswer builds the RPC response to a vote or pre-vote request m from etcd/raft's
+// response resp, which may be nil. term is this replica's current term. It is used if resp is nil
+// or grants a pre-vote, in which case resp carries the prospective term. The caller fills in the
+// header.
+func RequestVoteAnswer(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
+	if resp == nil {
+		return &raftv1.RequestVoteResponse{Term: term}
+	}
+	granted := !resp.GetReject() && resp.GetTerm() == m.GetTerm()
+	if granted && m.GetType() == raftpb.MsgPreVote {
+		return &raftv1.RequestVoteResponse{Term: term, VoteGranted: true}
+	}
+	at := committedIn(resp)
+	return &raftv1.RequestVoteResponse{Term: resp.GetTerm(), VoteGranted: granted, CommitIndex: uint64(at.Index), CommitTerm: at.Term}
+}

@@ -1,0 +1,301 @@
+package raftcore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// lagEntriesMax is how far a member may lag the commit index and still count as caught up. It
+// exceeds what is normally in flight to a healthy follower, but can be replicated within a few
+// heartbeats.
+const lagEntriesMax = 128
+
+// transferAttemptsMax is how many leadership transfers a leader attempts in one term before it
+// removes itself anyway.
+const transferAttemptsMax = 3
+
+// Target is the desired membership of a group according to the cluster metadata. A Target without
+// voters means that there is none.
+type Target struct {
+	// ID increases whenever the group's target changes. Membership changes carry it, and older
+	// targets are then ignored, so that a leader with stale metadata cannot undo a newer target.
+	ID uint64
+	// Voters and Learners map the desired replicas to their nodes.
+	Voters, Learners map[ReplicaID]NodeID
+}
+
+// Wait is the reason why the next membership change cannot be proposed yet.
+type Wait uint8
+
+// Reasons for waiting.
+const (
+	WaitNothing Wait = iota // not waiting: there is a step, or the target is reached
+	WaitApply               // an earlier change or the leader's first entry is not applied yet
+	WaitLearner             // a learner is lagging or inactive
+	WaitQuorum              // too few of the new voters are active and caught up
+	WaitStale               // the group has already acted on a newer target
+	WaitTold                // too few voters know that the change is committed (see Core.Told)
+)
+
+var waitNames = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
+
+func (w Wait) String() string { return waitNames[w] }
+
+// Step is the next action towards a Target. At most one of Change and Handover is set. If neither
+// is, the target is reached or Wait gives the reason for waiting.
+type Step struct {
+	Change *raftpb.ConfChangeV2
+	// Transfer leadership to this replica first, because the leader is being removed.
+	Handover ReplicaID
+	Wait     Wait
+	For      ReplicaID // the learner that WaitLearner refers to
+}
+
+// Situation is the leader's view of its group. Next depends only on it and on the target, so a new
+// leader continues where the previous one stopped.
+type Situation struct {
+	Self     ReplicaID
+	Conf     *raftpb.ConfState
+	Progress []Progress // sorted by replica ID
+	Commit   Index
+	// Target is the highest target ID in any applied membership change.
+	Target uint64
+	// Handovers is the number of leadership transfers that this leader has attempted because it is
+	// being removed.
+	Handovers int
+}
+
+// Next returns the next step towards t. The phases are:
+//
+//  1. Remove unwanted learners and add missing members as learners, one simple change each.
+//  2. Promote caught-up learners and remove unwanted voters in one joint change.
+//  3. Leave the joint configuration. Any leader does this first, regardless of t.
+//
+// If t needs no change, a no-op change records its ID. A voter is removed only when its replacement
+// has caught up, and no change is proposed that the new voters could not commit. An inactive
+// learner delays only its own promotion.
+func (s *Situation) Next(t Target) Step {
+	if isJoint(s.Conf) {
+		return s.leaveJoint()
+	}
+	if len(t.Voters) == 0 {
+		return Step{}
+	}
+	if t.ID < s.Target {
+		return Step{Wait: WaitStale}
+	}
+	for _, id := range s.Conf.GetLearners() {
+		if !t.has(ReplicaID(id)) {
+			return s.simpleChange(t, raftpb.ConfChangeRemoveNode, ReplicaID(id))
+		}
+	}
+	for _, r := range t.members() {
+		if !slices.Contains(s.Conf.GetVoters(), uint64(r)) && !slices.Contains(s.Conf.GetLearners(), uint64(r)) {
+			return s.simpleChange(t, raftpb.ConfChangeAddLearnerNode, r)
+		}
+	}
+	return s.changeVoters(t)
+}
+
+// Reached reports whether conf has exactly the members of t. The target is complete only once
+// FollowedTarget also equals t.ID.
+func (t *Target) Reached(conf *raftpb.ConfState) bool {
+	return !isJoint(conf) && sameIDs(conf.GetVoters(), t.Voters) && sameIDs(conf.GetLearners(), t.Learners)
+}
+
+func sameIDs(ids []uint64, members map[ReplicaID]NodeID) bool {
+	for _, id := range ids {
+		if _, ok := members[ReplicaID(id)]; !ok {
+			return false
+		}
+	}
+	return len(ids) == len(members)
+}
+
+func isJoint(conf *raftpb.ConfState) bool { return len(conf.GetVotersOutgoing()) > 0 }
+
+func (t *Target) has(r ReplicaID) bool {
+	_, voter := t.Voters[r]
+	_, learner := t.Learners[r]
+	return voter || learner
+}
+
+// node returns the node that hosts r in t.
+func (t *Target) node(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
+
+// members returns the sorted voters of t followed by its sorted learners.
+func (t *Target) members() []ReplicaID {
+	return append(slices.Sorted(maps.Keys(t.Voters)), slices.Sorted(maps.Keys(t.Learners))...)
+}
+
+// leaveJoint returns the step that leaves the joint configuration. A leader that would no longer be
+// a voter transfers leadership first.
+func (s *Situation) leaveJoint() Step {
+	if !slices.Contains(s.Conf.GetVoters(), uint64(s.Self)) && s.Handovers < transferAttemptsMax {
+		to := s.bestSuccessor(s.Conf.GetVoters())
+		if to == noReplica { // with no new voter caught up, the change could not commit either
+			return Step{Wait: WaitQuorum}
+		}
+		return Step{Handover: to}
+	}
+	return Step{Change: new(raftpb.ConfChangeV2)}
+}
+
+// simpleChange returns a step that changes one replica without joint consensus.
+func (s *Situation) simpleChange(t Target, kind raftpb.ConfChangeType, r ReplicaID) Step {
+	var added map[ReplicaID]NodeID
+	if kind == raftpb.ConfChangeAddLearnerNode {
+		added = map[ReplicaID]NodeID{r: t.node(r)}
+	}
+	return Step{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{singleChange(kind, r)}, Context: changeContext(t.ID, added)}}
+}
+
+// changeVoters returns the joint change that moves the voter set towards t, promoting only the
+// learners that have caught up.
+func (s *Situation) changeVoters(t Target) Step {
+	next, waiting := s.splitReadyVoters(t)
+	for _, r := range waiting {
+		if s.isActive(r) { // r is catching up: wait, so that one change promotes all learners
+			return Step{Wait: WaitLearner, For: r}
+		}
+	}
+	next = s.retainVoters(t, next, len(waiting))
+	changes := s.voterChanges(t, next)
+	if len(changes) == 0 {
+		if len(waiting) > 0 {
+			return Step{Wait: WaitLearner, For: waiting[0]}
+		}
+		return s.recordTarget(t)
+	}
+	fit := 0
+	for _, id := range next {
+		if s.isCaughtUp(ReplicaID(id)) {
+			fit++
+		}
+	}
+	if 2*fit <= len(next) {
+		return Step{Wait: WaitQuorum}
+	}
+	if !slices.Contains(next, uint64(s.Self)) && s.Handovers < transferAttemptsMax {
+		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.Conf.GetVoters(), id) })
+		if to := s.bestSuccessor(staying); to != noReplica {
+			return Step{Handover: to}
+		}
+	}
+	return Step{Change: &raftpb.ConfChangeV2{
+		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: changeContext(t.ID, nil),
+	}}
+}
+
+// recordTarget returns a no-op change that records the ID of a target that needed no change.
+// Without it, a leader with stale metadata could still act on an older target.
+func (s *Situation) recordTarget(t Target) Step {
+	if s.Target == t.ID {
+		return Step{}
+	}
+	return s.simpleChange(t, raftpb.ConfChangeUpdateNode, s.Self)
+}
+
+// splitReadyVoters divides the voters of t into those that already vote or can be promoted now, and
+// those that must catch up first.
+func (s *Situation) splitReadyVoters(t Target) (next []uint64, waiting []ReplicaID) {
+	for _, r := range slices.Sorted(maps.Keys(t.Voters)) {
+		if slices.Contains(s.Conf.GetVoters(), uint64(r)) || s.isCaughtUp(r) {
+			next = append(next, uint64(r))
+		} else {
+			waiting = append(waiting, r)
+		}
+	}
+	return next, waiting
+}
+
+// retainVoters adds up to missing outgoing voters to next, so that the voter set does not shrink
+// below both its current and its target size. It prefers the leader, then caught-up voters.
+func (s *Situation) retainVoters(t Target, next []uint64, missing int) []uint64 {
+	missing = min(missing, min(len(s.Conf.GetVoters()), len(t.Voters))-len(next))
+	if missing <= 0 {
+		return next
+	}
+	unwanted := slices.DeleteFunc(slices.Clone(s.Conf.GetVoters()), func(id uint64) bool { return slices.Contains(next, id) })
+	rank := func(id uint64) int {
+		switch {
+		case ReplicaID(id) == s.Self:
+			return 0
+		case s.isCaughtUp(ReplicaID(id)):
+			return 1
+		default:
+			return 2
+		}
+	}
+	slices.SortStableFunc(unwanted, func(a, b uint64) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
+	next = append(next, unwanted[:min(missing, len(unwanted))]...)
+	slices.Sort(next)
+	return next
+}
+
+// voterChanges returns the changes that turn the current voter set into next.
+func (s *Situation) voterChanges(t Target, next []uint64) (all []*raftpb.ConfChangeSingle) {
+	for _, id := range next {
+		if !slices.Contains(s.Conf.GetVoters(), id) {
+			all = append(all, singleChange(raftpb.ConfChangeAddNode, ReplicaID(id)))
+		}
+	}
+	for _, id := range s.Conf.GetVoters() {
+		if slices.Contains(next, id) {
+			continue
+		}
+		if _, learner := t.Learners[ReplicaID(id)]; learner {
+			all = append(all, singleChange(raftpb.ConfChangeAddLearnerNode, ReplicaID(id)))
+		} else {
+			all = append(all, singleChange(raftpb.ConfChangeRemoveNode, ReplicaID(id)))
+		}
+	}
+	return all
+}
+
+func singleChange(kind raftpb.ConfChangeType, r ReplicaID) *raftpb.ConfChangeSingle {
+	return &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(r))}
+}
+
+func (s *Situation) progress(r ReplicaID) (Progress, bool) {
+	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int { return cmp.Compare(p.Replica, r) })
+	if !ok {
+		return Progress{}, false
+	}
+	return s.Progress[i], true
+}
+
+func (s *Situation) isActive(r ReplicaID) bool {
+	p, ok := s.progress(r)
+	return ok && p.Active
+}
+
+// isCaughtUp reports whether r is this leader or an active, caught-up member.
+func (s *Situation) isCaughtUp(r ReplicaID) bool {
+	p, ok := s.progress(r)
+	return ok && (r == s.Self || p.caughtUp(s.Commit))
+}
+
+// bestSuccessor returns the caught-up replica in ids with the highest match index, breaking ties by
+// lowest ID and excluding this replica. It returns 0 if there is none.
+func (s *Situation) bestSuccessor(ids []uint64) ReplicaID {
+	var best Progress
+	for _, p := range s.Progress {
+		if p.Replica == s.Self || !slices.Contains(ids, uint64(p.Replica)) || !p.caughtUp(s.Commit) {
+			continue
+		}
+		if best.Replica == noReplica || p.Match > best.Match {
+			best = p
+		}
+	}
+	return best.Replica
+}
+
+// caughtUp implements CaughtUp for members other than the leader. It requires Match > 0 however
+// short the log is, because etcd/raft marks a new member as active before it has responded.
+func (p *Progress) caughtUp(commit Index) bool {
+	return p.Active && p.Match > 0 && p.Match+lagEntriesMax >= commit
+}
