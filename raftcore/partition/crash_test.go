@@ -10,20 +10,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func TestReplayingTheLogAfterACrashGivesTheSameAnswersAndTheSameState(t *testing.T) {
+func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorldWith(t, few, raftcore.Version2)
-		var given [][]string // by entry
+		w := newFixtureWith(t, smallLimits, raftcore.Version2)
+		var given [][]string // the outcomes of each entry
 		for range rapid.IntRange(1, 15).Draw(t, "entries") {
 			var payloads [][]byte
 			for range rapid.IntRange(0, 4).Draw(t, "batches") {
 				payloads = append(payloads, batchOf(anyBatch(t)))
 			}
-			payloads = anyForgetting(t, w, anyTruncation(t, w, payloads))
+			payloads = maybeAddExpiry(t, w, maybeAddTruncation(t, w, payloads))
 			now := rapid.SampledFrom([]int64{1, 2, sessionMillisMax, 2 * sessionMillisMax}).Draw(t, "time")
-			given = append(given, summary(w.apply(now, payloads...)))
+			given = append(given, formatOutcomes(w.apply(now, payloads...)))
 		}
-		before, kept := summaryOfState(w.m), 0
+		before, kept := dumpState(w.m), 0
 		w.kv = w.kv.Crash(func(n int) int {
 			kept = rapid.IntRange(0, n).Draw(t, "commits kept")
 			return kept
@@ -34,14 +34,14 @@ func TestReplayingTheLogAfterACrashGivesTheSameAnswersAndTheSameState(t *testing
 				t.Fatalf("entry %d: %v, before the crash %v", kept+i, got, want)
 			}
 		}
-		if after := summaryOfState(w.m); !slices.Equal(before, after) {
+		if after := dumpState(w.m); !slices.Equal(before, after) {
 			t.Fatalf("state %v, before the crash %v", after, before)
 		}
 	})
 }
 
-// replay applies an entry of the log again.
-func (w *world) replay(i raftcore.Index) []string {
+// replay applies the log entry at index i again and returns its formatted outcomes.
+func (w *fixture) replay(i raftcore.Index) []string {
 	w.t.Helper()
 	e, err := raftcore.DecodeEntry(w.entries[i])
 	if err != nil {
@@ -52,5 +52,5 @@ func (w *world) replay(i raftcore.Index) []string {
 	if err := w.kv.Commit(&b, false); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}
-	return summary(outcomes)
+	return formatOutcomes(outcomes)
 }

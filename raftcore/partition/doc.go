@@ -1,82 +1,110 @@
-// Package partition is the state machine of a partition: it turns committed entries into offsets, recognises
-// retried batches of idempotent producers, and finds records by offset and time.
+// Package partition implements the state machine of a partition. It assigns offsets to the record
+// batches in committed Raft entries, deduplicates retries from idempotent producers, and looks up
+// records by offset and timestamp.
 //
-//	entry {time, payloads} --Apply--> one Outcome per payload, and what must be stored
-//	                                   |
-//	   prefix|0                  machine record: next offset, log start, the log's clock, bytes, last discarded entry,
-//	                             and from raftcore.Version3 on the version and who is forgotten
-//	   prefix|1|first offset     index row, one per entry: Raft index, time, records, bytes before it, what is no record,
-//	                             and from raftcore.Version4 on the largest time of its records
-//	   prefix|2|producer id      session: epoch and the latest five batches
-//	   prefix|3|end offset       block of 1,024 rows: the largest time of their records
+// A Machine belongs to its replica's actor. Read, ReadBounds and OffsetAt do not use the Machine:
+// they take all their data from one store.View, so they see a consistent state.
 //
-// A partition that does not begin at offset 0 is born with a machine record that says so (PutBirth), as if all before had been truncated:
-// so nothing else knows of first offsets.
+// The package does not verify checksums or records, which is the job of the node that admits a
+// batch. It proposes nothing and does no network I/O. Apply never fails; a payload that it cannot
+// decode gets the verdict Invalid.
 //
-// A payload is a record batch, a truncation, a forgetting or a summary. A truncation is "mrtrunc", a version byte (1), and three
-// uvarints: the new log start, the bytes of all batches before the row that holds it, and the last entry without a record from
-// there on. It is shorter than a batch's header can be, so that nothing a node admits from a client is one. Apply moves
-// the log start and deletes the rows before it; the entries go when the replica moves its State.Truncated up to
-// Discarded, as far as it may.
+// # Storage layout
 //
-// Retention truncates to the start of a row. A client may have the records before any offset deleted: from raftcore.Version4 on
-// a truncation of version 2 has a fourth uvarint, how many records before the new log start are in the same row. That stays, with its
-// entry, until its last record goes, and reads begin inside it.
+// Machine.Apply returns one Outcome per payload of an entry, and writes these keys:
 //
-// The records themselves stay where they are, in the Raft log; Read fetches entries by the index of their
-// row, skips the batches that were not accepted, and sets offset and leader epoch in the others.
-// There is one row per entry and not per batch because a key costs about as much as all else in an apply.
+//	prefix|0               Partition state: high watermark, log start, log time, byte counts and
+//	                       last discarded entry. From raftcore.Version3 also the version and the
+//	                       producer expiry offsets.
+//	prefix|1|first offset  Offset index row, one per entry: Raft index, log time, record count,
+//	                       bytes before the row, and payloads to skip. From raftcore.Version4 also
+//	                       the maximum record timestamp.
+//	prefix|2|producer ID   Producer session: epoch and the last five batches.
+//	prefix|3|end offset    Time index block: the maximum record timestamp of 1,024 rows.
 //
-// Machine belongs to the replica's actor. Read, ReadBounds and OffsetAt are functions over one View and have
-// no part in that state: rows, bounds and entries all come from the same image of the store.
+// The records themselves stay in the Raft log. Read fetches the entry that a row points to, skips
+// the batches that were not accepted, and sets the base offset and leader epoch in the rest. There
+// is one row per entry, not per batch, because writing a key costs about as much as the rest of an
+// apply.
 //
-// Time is the log's own clock: the largest time of any entry so far. Retention and OffsetAt go by it.
+// The log time is the largest leader timestamp of any entry so far, so it never decreases.
+// Retention and OffsetAt use it.
 //
-// # The records' own times
+// A partition that starts at a non-zero offset gets an initial state (PutBirth) in which all
+// earlier offsets appear truncated, so no other code needs a special case.
 //
-// Clients give records times in no order, and any: after a restore all are old, and one may be of the year 2099. FirstSince and Latest
-// find records by them (times.go). The largest time so far would say 2099 for good, also when that record is gone. So each row has the
-// largest one of its own records, and each block of rows that of theirs: a search passes over the blocks, over the rows of one, and then
-// looks into the batches of an entry. At an append that costs some bytes in values that are stored anyway, and a small key for each 1,024
-// entries.
+// # Control commands
 //
-// Rows from before Version4 lack it, and their entries have to be read once, for the headers of the batches. That is done when
-// somebody asks for a time, since most partitions never are, and the old rows go by retention: SumUp reads a block of them, and its node
-// proposes a summary, "mrsum", a version byte (1), a uvarint, the offset behind the block, and a varint, its largest time. So it is read
-// once for all replicas, and for good. Until then the answer is ErrNotSummedUp, if it depends on that.
+// A payload is either a record batch or a control command: a Truncation, a Forgetting (producer
+// expiry) or a Summary (time index backfill). Commands are shorter than a batch header, so a
+// client's batch can never be mistaken for one. Each is a magic string, a version byte and varints:
 //
-// EpochEnd finds records by the term of their leader. The entries have it, and no index: it never falls.
+//	"mrtrunc" 1   uvarints To, Bytes, Discard
+//	"mrtrunc" 2   uvarints To, Bytes, Discard, Into (from raftcore.Version4)
+//	"mrforget" 1  uvarints Before, Short (from raftcore.Version3)
+//	"mrsum" 1     uvarint End, varint Latest (from raftcore.Version4)
 //
-// # Who is forgotten
+// # Retention and truncation
 //
-// A retried batch is recognised by its producer's session, and a first batch without one is taken for new: a session that goes
-// too soon is a record stored twice. Most sessions are left by programs that have appended once, and come by the million. How
-// recently one was used is told by the offset of its latest batch, which is stored, and not by the order of some list, so that
-// a replica that has restarted forgets the same ones.
+// Retention computes the Truncation that the leader should propose from a store view, a policy and
+// the current time according to a majority of the voters' clocks. Replicas only apply committed
+// truncations, so all of them delete the same records.
 //
-// From raftcore.Version3 on the leader decides, and orders a forgetting: "mrforget", a version byte (1), and two uvarints, the
-// offset before which a session's latest batch is for the session to go, and the one before which it remembers no other batch.
-// Sessions go when they are 7 days old by the log's clock, or, the least recently used first, when there are more than
-// Limits.Sessions; but none that was used in the last 15 minutes, by the ticks of the leader's replica, since the log's clock
-// may stand still or jump. Beyond Limits.SessionsMost new producers have to wait.
+// Retention deletes whole entries. By age, it deletes those whose log time is too old. By size, it
+// deletes the oldest for as long as the rest is at least the configured size, as Kafka does, so
+// size alone never deletes the newest record. Rejected batches also take up log space and are
+// deleted along with the records before them; Machine.Empty covers the case where there are none.
 //
-// A producer that sends a first batch again may say how long ago it first did. The leader turns that into the offset that the
-// high watermark had reached by then, and notes it in the batch (Repeated). A forgetting names an offset as well: if it is not
-// beyond that one, no session of that batch can have gone, and it is new. Else nobody can tell, and the verdict is
-// UnknownProducer, not an unknown outcome of its own: that word tells clients to send the same again, for ever, and this one
-// to give up what may have been stored, which the Go client then reports as OUTCOME_UNKNOWN. Ids of producers tell nothing,
-// since nodes give them out from ranges of their own. A copy of a first batch that the network, or a process that was stopped,
-// delivers after more than 15 minutes says nothing of this, and may be stored again.
+// Applying a truncation advances the log start and deletes the rows before it. The Raft entries are
+// deleted later, when the replica can advance its State.Truncated up to Machine.Discarded.
 //
-// Before Version3 a session was removed when nothing was stored for it in sessionMillisMax by the log's clock, or when there were
-// more than sessionsMax. Logs from then are judged as they were.
+// From raftcore.Version4 a client can delete the records before any offset (DeleteRecords). The log
+// start may then lie inside a row. That row and its entry are kept until their last record is
+// deleted.
 //
-// Retention is the decision: from an image of the store, a policy and the time, as the clocks of most voters show it, it makes
-// the truncation that the leader has to propose, or none. Replicas follow what is committed and decide nothing, so that all
-// drop the same. Entries go whole: by age, when the log's clock at them is too far back; by bytes, oldest first, as long as
-// what stays is at least as much as is to be kept (as in Kafka), so that the newest record never goes for its size. Refused
-// batches take space in the log as well, and go with the records before them; where there are none Machine.Empty says so.
+// # Searching by record timestamp
 //
-// It does not check checksums or records (the node that admits a batch does), does not propose, does not
-// fetch over a network, and never fails: what it cannot decode it judges Invalid.
+// Clients choose record timestamps, so they are unordered and arbitrary: after a restore all are
+// old, and one may be in the year 2099. An index of the running maximum would stay at 2099 even
+// after that record is deleted. Each row therefore stores the maximum timestamp of its own records,
+// and each block the maximum of its rows. FirstSince and Latest scan the blocks, then the rows of
+// one block, then the batches of one entry. For appends this costs a few bytes in existing values,
+// and one small key per 1,024 entries.
+//
+// Rows written before raftcore.Version4 have no timestamp, so their batch headers must be read
+// once. This happens on the first search, because most partitions are never searched by time and
+// retention removes the old rows. SumUp reads one block of rows, and the leader's node proposes the
+// result as a Summary, which all replicas store. Until then, a search that depends on those rows
+// returns ErrNotSummedUp.
+//
+// EpochEnd searches by leader term. Terms never decrease, so it does a binary search over the
+// entries and needs no index.
+//
+// # Producer expiry
+//
+// A producer's session is what identifies a retried batch, and a first batch (sequence 0) without a
+// session is accepted as new. Expiring a session too early can therefore store a record twice. On
+// the other hand, programs that append only once can leave millions of sessions. Sessions are
+// ordered by the stored offset of their last batch, so a restarted replica expires the same ones as
+// the others.
+//
+// From raftcore.Version3 the leader decides what expires and proposes a Forgetting. A session
+// expires when it is 7 days old by log time, or when it is the least recently used and there are
+// more than Limits.Sessions. A session used in the last 15 minutes never expires. That interval is
+// measured in the leader's ticks, because log time can stall or jump. At Limits.SessionsMost, new
+// producers are rejected until sessions have expired.
+//
+// A producer that retries a first batch can report how long ago it first sent it. The leader
+// converts that to the high watermark at that time and writes it into the batch (Repeated). If
+// expiry has not passed that offset, the first attempt cannot have left a session that has since
+// expired, so the batch is new. Otherwise there is no way to know, and the verdict is
+// UnknownProducer. A generic unknown outcome would make clients retry forever, whereas this verdict
+// makes them give up; the Go client reports it as OUTCOME_UNKNOWN. Producer IDs are of no help
+// here, because each node allocates from its own range. A copy of a first batch that the network or
+// a suspended process delays for more than 15 minutes carries no such mark, and may be stored
+// twice.
+//
+// Before raftcore.Version3, each replica removed a session after sessionMillisMax of log time
+// without a batch, or when there were more than sessionsMax. Entries of that version are still
+// applied that way.
 package partition

@@ -7,16 +7,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// EpochEnd returns where the records end that leaders of a term, or of earlier ones, have stored: the first offset of a later term, or
-// the high watermark. last is the latest of those terms with a record that is still there; 0 = none has any. Terms never fall from
-// one entry to the next, so some entries tell it, the last one first: who asks was as a rule at the end a moment ago.
+// EpochEnd returns the end offset of a leader epoch (Raft term): the first offset written in a
+// later term, or else the high watermark. last is the highest term up to term that still has
+// records, or 0 if there is none.
+//
+// Terms never decrease, so this is a binary search. It probes the last entry first, because most
+// callers were recently at the end of the log.
 func EpochEnd(v store.View, prefix []byte, src Source, term uint64) (last uint64, end raftcore.Offset, err error) {
-	b, err := loadBounds(v, prefix)
-	if err != nil || b.logStart == b.next {
-		return 0, b.next, err
+	b, err := loadState(v, prefix)
+	if err != nil || b.logStart == b.highWatermark {
+		return 0, b.highWatermark, err
 	}
-	termAt := func(o raftcore.Offset) (r row, term uint64, err error) {
-		if r, err = rowAt(v, prefix, o, b.next); err != nil {
+	termAt := func(o raftcore.Offset) (r indexRow, term uint64, err error) {
+		if r, err = rowAt(v, prefix, o, b.highWatermark); err != nil {
 			return r, 0, err
 		}
 		at, _, err := src(r.index)
@@ -25,7 +28,8 @@ func EpochEnd(v store.View, prefix []byte, src Source, term uint64) (last uint64
 		}
 		return r, at.Term, err
 	}
-	lo, hi := b.logStart, b.next // rows before lo are of the term at most, those from hi on of later ones
+	// Rows before lo have a term <= term; rows from hi on have a later one.
+	lo, hi := b.logStart, b.highWatermark
 	for probe := hi - 1; lo < hi; probe = lo + (hi-lo)/2 {
 		r, t, err := termAt(probe)
 		switch {

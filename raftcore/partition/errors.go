@@ -7,18 +7,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Errors of opening and reading.
+// Errors returned when opening or reading a partition.
 var (
-	// ErrOutOfRange: the offset is not between log start and high watermark. See OutOfRangeError.
+	// ErrOutOfRange means that an offset is not between the log start and the high watermark. See
+	// OutOfRangeError.
 	ErrOutOfRange = errors.New("partition: offset out of range")
-	// ErrCorrupt: what is stored contradicts itself. The replica is of no use any more.
+	// ErrCorrupt means that the stored state is inconsistent and the replica is unusable.
 	ErrCorrupt = errors.New("partition: stored state is corrupt")
 )
 
-// ErrTooManyProducers refuses the first batch of a producer: more have written lately than a partition remembers. It passes.
+// ErrTooManyProducers rejects a new producer's first batch because the partition already has
+// Limits.SessionsMost recently used sessions. The condition is temporary.
 var ErrTooManyProducers = errors.New("partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
 
-// OutOfRangeError is an ErrOutOfRange with both ends, from the same view as the failed read.
+// OutOfRangeError wraps ErrOutOfRange and adds the partition's bounds as the failed read saw them.
 type OutOfRangeError struct {
 	Offset, LogStart, HighWatermark raftcore.Offset
 }

@@ -15,15 +15,15 @@ import (
 
 var testPrefix = store.MachinePrefix(5, 1)
 
-// failer is what testing.TB and rapid.T have in common.
-type failer interface {
+// testingT is the subset of methods shared by testing.TB and rapid.T.
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// world is a machine, the store under it, and the Raft log that its entries are in.
-type world struct {
-	t       failer
+// fixture is a Machine with an in-memory store and a fake Raft log.
+type fixture struct {
+	t       testingT
 	kv      *store.MemKV
 	m       *Machine
 	entries map[raftcore.Index][]byte
@@ -31,18 +31,18 @@ type world struct {
 	index   raftcore.Index
 	term    uint64
 	limits  Limits
-	version raftcore.Version // of the entries from now on
+	version raftcore.Version // version of subsequent entries
 }
 
-func newWorld(t failer) *world { return newWorldWith(t, Limits{}, raftcore.Version2) }
+func newFixture(t testingT) *fixture { return newFixtureWith(t, Limits{}, raftcore.Version2) }
 
-func newWorldWith(t failer, l Limits, v raftcore.Version) *world {
-	w := &world{t: t, kv: store.NewMem(), entries: map[raftcore.Index][]byte{}, terms: map[raftcore.Index]uint64{}, index: 1, term: 3, limits: l, version: v}
+func newFixtureWith(t testingT, l Limits, v raftcore.Version) *fixture {
+	w := &fixture{t: t, kv: store.NewMem(), entries: map[raftcore.Index][]byte{}, terms: map[raftcore.Index]uint64{}, index: 1, term: 3, limits: l, version: v}
 	w.reopen()
 	return w
 }
 
-func (w *world) view() store.View {
+func (w *fixture) view() store.View {
 	w.t.Helper()
 	v, err := w.kv.View()
 	if err != nil {
@@ -51,7 +51,7 @@ func (w *world) view() store.View {
 	return v
 }
 
-func (w *world) reopen() {
+func (w *fixture) reopen() {
 	w.t.Helper()
 	v := w.view()
 	m, err := Open(v, testPrefix, w.limits)
@@ -64,10 +64,10 @@ func (w *world) reopen() {
 	w.m = m
 }
 
-// apply applies one entry and stores what it leaves behind.
-func (w *world) apply(timeMillis int64, payloads ...[]byte) []raftcore.Outcome {
+// apply applies one entry and commits its writes.
+func (w *fixture) apply(timeMillis int64, payloads ...[]byte) []raftcore.Outcome {
 	w.t.Helper()
-	w.index += 2 // indexes are not dense: elections and membership changes take some
+	w.index += 2 // leave gaps, as elections and membership changes do
 	e := raftcore.Entry{Time: timeMillis, Version: w.version, Payloads: payloads}
 	w.entries[w.index] = e.AppendTo(nil)
 	if w.terms != nil {
@@ -83,15 +83,16 @@ func (w *world) apply(timeMillis int64, payloads ...[]byte) []raftcore.Outcome {
 
 var errNoEntry = errors.New("no such entry")
 
-func (w *world) source(i raftcore.Index) (raftcore.Position, []byte, error) {
+func (w *fixture) source(i raftcore.Index) (raftcore.Position, []byte, error) {
 	data, ok := w.entries[i]
 	if !ok {
 		return raftcore.Position{}, nil, fmt.Errorf("%w: %d", errNoEntry, i)
 	}
-	return raftcore.Position{Index: i, Term: cmp.Or(w.terms[i], w.term)}, bytes.Clone(data), nil // as a View gives it
+	// A copy, as a real View returns.
+	return raftcore.Position{Index: i, Term: cmp.Or(w.terms[i], w.term)}, bytes.Clone(data), nil
 }
 
-func (w *world) read(from raftcore.Offset, maxBytes int) (Chunk, error) {
+func (w *fixture) read(from raftcore.Offset, maxBytes int) (Chunk, error) {
 	v := w.view()
 	c, err := Read(v, testPrefix, w.source, from, Room{Bytes: maxBytes})
 	if err := v.Close(); err != nil {
@@ -100,7 +101,7 @@ func (w *world) read(from raftcore.Offset, maxBytes int) (Chunk, error) {
 	return c, err
 }
 
-// batchOf encodes count records.
+// batchOf encodes a batch of count empty records from producer p.
 func batchOf(p recordbatch.Producer, count int) []byte {
 	b, err := recordbatch.Encode(nil, p, make([]recordbatch.Record, count))
 	if err != nil {
@@ -109,15 +110,15 @@ func batchOf(p recordbatch.Producer, count int) []byte {
 	return b
 }
 
-// from is a batch of producer id in epoch 0.
-func from(id int64, sequence int32, count int) []byte {
+// producerBatch encodes a batch from producer id in epoch 0.
+func producerBatch(id int64, sequence int32, count int) []byte {
 	return batchOf(recordbatch.Producer{ID: id, Sequence: sequence}, count)
 }
 
-func plain(count int) []byte { return batchOf(recordbatch.None, count) }
+func plainBatch(count int) []byte { return batchOf(recordbatch.None, count) }
 
-// summary writes outcomes as a test's table does.
-func summary(outcomes []raftcore.Outcome) (s []string) {
+// formatOutcomes formats each outcome as "verdict offset".
+func formatOutcomes(outcomes []raftcore.Outcome) (s []string) {
 	for _, o := range outcomes {
 		s = append(s, fmt.Sprintf("%v %d", o.Verdict, o.Offset))
 	}
@@ -126,7 +127,7 @@ func summary(outcomes []raftcore.Outcome) (s []string) {
 
 func expect(t *testing.T, got []raftcore.Outcome, want ...string) {
 	t.Helper()
-	if s := summary(got); !slices.Equal(s, want) {
+	if s := formatOutcomes(got); !slices.Equal(s, want) {
 		t.Fatalf("got %q, want %q", s, want)
 	}
 }

@@ -2,19 +2,23 @@ package partition
 
 import "cmp"
 
-// Limits say how many producers a partition remembers, and how its index is made. All replicas must have the same; other values than those that every
-// node has are for worlds that are made to reach them.
+// Limits bounds a partition's producer state and sets the size of its time index blocks. All
+// replicas must use the same values. Nodes always use the defaults; other values let tests and
+// simulations reach the limits.
 type Limits struct {
-	// Sessions is the room for them: above it the least recently used are forgotten. 0 = a million.
+	// Sessions is the soft limit on producer sessions. Above it, the least recently used expire.
+	// The default is 1,048,576.
 	Sessions int
-	// SessionsMost is where a producer without a session is refused, because none has been idle for long enough to be
-	// forgotten. 0 = four million.
+	// SessionsMost is the hard limit on producer sessions, reached when none has been idle long
+	// enough to expire. New producers are then rejected. The default is 4,194,304.
 	SessionsMost int
-	// Windows is how many sessions remember more than their latest batch before the idle ones have to do without. 0 = 131,072.
+	// Windows is how many sessions may keep more than their last batch. Above it, idle sessions are
+	// trimmed to their last batch. The default is 131,072.
 	Windows int
-	// IdleMillis is for how long a producer must have been silent, at the least, to be forgotten. 0 = 15 minutes.
+	// IdleMillis is how long a producer must be idle before its session may expire. The default is
+	// 15 minutes.
 	IdleMillis int64
-	// BlockRows is how many rows of the index have a block. 0 = 1,024.
+	// BlockRows is the number of offset index rows per time index block. The default is 1,024.
 	BlockRows int
 }
 

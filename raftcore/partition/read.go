@@ -10,55 +10,58 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// rowsPerScan bounds the rows that a read holds at once, unless Room says otherwise.
+// rowsPerScan is the default for Room.Rows.
 const rowsPerScan = 32
 
-// Room is how much a read may take.
+// Room holds the limits and options of one Read.
 type Room struct {
-	Bytes int // of batches, about: the first one always fits
-	Rows  int // held at once; 0 = 32
-	// Times has batches come with the second in which their leader stored them, since 1970, in the place of its epoch.
+	Bytes int // approximate limit on batch bytes; the first batch is always returned
+	Rows  int // index rows to load per scan; 0 means 32
+	// Times replaces each batch's leader epoch with its append time in Unix seconds.
 	Times bool
-	// Expect is told how many bytes of batches the entries have that are read next, about. nil = nobody wants to know.
+	// Expect, if set, is called with the approximate batch bytes of the entries that are about to
+	// be read.
 	Expect func(bytes int)
 }
 
-// Source returns a stored entry's position and data, from the view that the read is about. The data is the reader's own.
+// Source returns the position and data of a Raft entry, from the same view as the read. The caller
+// owns the data and may modify it.
 type Source func(i raftcore.Index) (raftcore.Position, []byte, error)
 
-// Chunk is a run of record batches as they stand in the partition.
+// Chunk is the result of a Read: consecutive record batches and the partition's bounds.
 type Chunk struct {
-	Batches       [][]byte        // with base offset and leader epoch; the caller's own
-	Next          raftcore.Offset // after the last batch; without batches, the offset that was asked for
+	Batches [][]byte // with base offset and leader epoch set; owned by the caller
+	// Offset after the last batch, or the requested offset if there is none.
+	Next          raftcore.Offset
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
 }
 
-// ReadBounds returns what Machine.Bounds returned when the view's state had been applied.
+// ReadBounds returns the log start and the high watermark stored in v. See Machine.Bounds.
 func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.Offset, err error) {
-	b, err := loadBounds(v, prefix)
-	return b.logStart, b.next, err
+	b, err := loadState(v, prefix)
+	return b.logStart, b.highWatermark, err
 }
 
-// Read returns batches from the one that contains from on, up to about room.Bytes: at least one if there is
-// any. The first may begin before from. At the high watermark the chunk is empty; outside the bounds the
-// error is an *OutOfRangeError.
+// Read returns about room.Bytes of batches, and at least one if any exists. The first batch is the
+// one that contains from, so it may begin earlier. At the high watermark the chunk is empty, and
+// outside the bounds the error is an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, room Room) (Chunk, error) {
-	b, err := loadBounds(v, prefix)
+	b, err := loadState(v, prefix)
 	if err != nil {
 		return Chunk{}, err
 	}
-	if from < b.logStart || from > b.next {
-		return Chunk{}, &OutOfRangeError{from, b.logStart, b.next}
+	if from < b.logStart || from > b.highWatermark {
+		return Chunk{}, &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f := filler{chunk: Chunk{Next: from, HighWatermark: b.next, LogStart: b.logStart}, src: src, room: room.Bytes, times: room.Times}
+	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart}, src: src, bytesLeft: room.Bytes, appendTimes: room.Times}
 	scan := cmp.Or(room.Rows, rowsPerScan)
-	for f.chunk.Next < b.next && !f.full && !f.last {
-		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.next, scan)
+	for f.chunk.Next < b.highWatermark && !f.full && !f.rowsDone {
+		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.highWatermark, scan)
 		if err != nil {
 			return Chunk{}, err
 		}
-		rows = f.fitting(rows, &b, room.Expect)
+		rows = f.fittingRows(rows, &b, room.Expect)
 		for i := 0; i < len(rows) && !f.full; i++ {
 			if err := f.addRow(&rows[i]); err != nil {
 				return Chunk{}, err
@@ -68,31 +71,32 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, room Ro
 	return f.chunk, nil
 }
 
-// OffsetAt returns the offset of the first record that was stored at or after a time, by the log's clock;
+// OffsetAt returns the offset of the first record whose log time is at or after timestampMillis, or
 // the high watermark if there is none.
 func OffsetAt(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
-	b, err := loadBounds(v, prefix)
+	b, err := loadState(v, prefix)
 	if err != nil {
 		return 0, err
 	}
-	o, err := b.search(v, prefix, func(r *row, millis int64) bool { return r.timeMillis >= millis }, timestampMillis)
-	return max(o, b.logStart), err // log start may be inside a row
+	o, err := b.search(v, prefix, func(r *indexRow, millis int64) bool { return r.timeMillis >= millis }, timestampMillis)
+	return max(o, b.logStart), err // the log start may be inside a row
 }
 
-// StoredAt returns the log's time of the first record from an offset on; false if there is none.
+// StoredAt returns the log time of the first record at or after from, or false if there is none.
 func StoredAt(v store.View, prefix []byte, from raftcore.Offset) (millis int64, ok bool, err error) {
-	b, err := loadBounds(v, prefix)
+	b, err := loadState(v, prefix)
 	from = max(from, b.logStart)
-	if err != nil || from >= b.next {
+	if err != nil || from >= b.highWatermark {
 		return 0, false, err
 	}
-	r, err := rowAt(v, prefix, from, b.next)
+	r, err := rowAt(v, prefix, from, b.highWatermark)
 	return r.timeMillis, err == nil, err
 }
 
-// rowAt returns the row that holds an offset, and no other from end on.
-func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
-	found := row{}
+// rowAt returns the row that contains offset o. It returns ErrCorrupt if there is none or the row
+// extends past end.
+func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (indexRow, error) {
+	found := indexRow{}
 	var undecodable error
 	err := v.Scan(rowKey(prefix, 0), rowKey(prefix, o+1), true, func(key, value []byte) bool {
 		found, undecodable = decodeRow(prefix, key, value)
@@ -100,24 +104,25 @@ func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (row, error) {
 	})
 	switch {
 	case err != nil:
-		return row{}, fmt.Errorf("partition: look up offset %d in the offset index: %w", o, err)
+		return indexRow{}, fmt.Errorf("partition: look up offset %d in the offset index: %w", o, err)
 	case undecodable != nil:
-		return row{}, undecodable
+		return indexRow{}, undecodable
 	case o < found.first || o >= found.end() || found.end() > end:
-		return row{}, corrupt("the partition ends at offset %d, but its offset index has no valid entry for offset %d", end, o)
+		return indexRow{}, corrupt("the partition ends at offset %d, but its offset index has no valid entry for offset %d", end, o)
 	}
 	return found, nil
 }
 
-// rowsFrom returns some rows, up to most where that is more than one, from the one that holds an offset on, and before end. It finishes the scan
-// before anything else is read, so that a view need not allow both at once.
-func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, most int) ([]row, error) {
+// rowsFrom returns consecutive rows before end, starting with the one that contains o. It returns
+// at most max(limit, 2) rows. The scan finishes before any entry is read, so a view need not
+// support reads during a scan.
+func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit int) ([]indexRow, error) {
 	r, err := rowAt(v, prefix, o, end)
 	if err != nil {
 		return nil, err
 	}
-	rows := []row{r}
-	if r.end() >= end { // the common case of a reader at the end: one seek is enough
+	rows := []indexRow{r}
+	if r.end() >= end { // common case: a reader at the end of the log needs only one seek
 		return rows, nil
 	}
 	var undecodable error
@@ -125,7 +130,7 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, most int) ([]
 		if r, undecodable = decodeRow(prefix, key, value); undecodable == nil {
 			rows = append(rows, r)
 		}
-		return undecodable == nil && len(rows) < most
+		return undecodable == nil && len(rows) < limit
 	})
 	if err != nil {
 		return nil, fmt.Errorf("partition: read the offset index from offset %d: %w", o, err)
@@ -133,24 +138,25 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, most int) ([]
 	return rows, undecodable
 }
 
-// filler fills a chunk.
-type filler struct {
-	chunk Chunk
-	src   Source
-	room  int
-	times bool // see Room.Times
-	full  bool // nothing more is added
-	last  bool // no more rows are looked at
+// chunkBuilder collects the batches of a Chunk, up to a byte limit.
+type chunkBuilder struct {
+	chunk       Chunk
+	src         Source
+	bytesLeft   int
+	appendTimes bool // see Room.Times
+	full        bool // a batch did not fit, so no more are added
+	rowsDone    bool // a row did not fit, so no more are scanned
 }
 
-// fitting returns the rows whose entries are worth reading: one at least in a chunk, and no other that has not room as a whole. It would
-// be read again for what is left of it.
-func (f *filler) fitting(rows []row, b *bounds, expect func(int)) []row {
+// fittingRows returns the leading rows whose batches fit completely, and at least one if the chunk
+// is empty. Reading an entry that fits only partly is wasteful, because the next read would fetch
+// it again.
+func (f *chunkBuilder) fittingRows(rows []indexRow, b *partitionState, expect func(int)) []indexRow {
 	bytes := 0
 	for i := range rows {
 		size := rowBytes(rows[i:], b)
-		if (i > 0 || len(f.chunk.Batches) > 0) && size > f.room-bytes {
-			rows, f.last = rows[:i], true
+		if (i > 0 || len(f.chunk.Batches) > 0) && size > f.bytesLeft-bytes {
+			rows, f.rowsDone = rows[:i], true
 			break
 		}
 		bytes += size
@@ -161,19 +167,20 @@ func (f *filler) fitting(rows []row, b *bounds, expect func(int)) []row {
 	return rows
 }
 
-// rowBytes returns how many bytes of batches the first of some rows has; 0 when the next one is not there to tell.
-func rowBytes(rows []row, b *bounds) int {
+// rowBytes returns the batch bytes of rows[0], or 0 if that cannot be computed because the next row
+// is not loaded.
+func rowBytes(rows []indexRow, b *partitionState) int {
 	end := rows[0].startBytes
 	if len(rows) > 1 {
 		end = rows[1].startBytes
-	} else if rows[0].end() == b.next {
+	} else if rows[0].end() == b.highWatermark {
 		end = b.endBytes
 	}
 	return int(max(end, rows[0].startBytes) - rows[0].startBytes)
 }
 
-// addRow adds the batches of one entry.
-func (f *filler) addRow(r *row) error {
+// addRow adds the accepted batches of the entry that r points to.
+func (f *chunkBuilder) addRow(r *indexRow) error {
 	if f.chunk.Next < r.first || f.chunk.Next >= r.end() || r.end() > f.chunk.HighWatermark {
 		return corrupt("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d", r.first, r.end(), f.chunk.Next)
 	}
@@ -186,10 +193,10 @@ func (f *filler) addRow(r *row) error {
 		return corrupt("cannot read records from Raft entry %d: %v", r.index, err)
 	}
 	epoch := int32(min(at.Term, math.MaxInt32))
-	if f.times {
-		epoch = int32(uint32(r.timeMillis / 1000)) // until 2106
+	if f.appendTimes {
+		epoch = int32(uint32(r.timeMillis / 1000)) // overflows in the year 2106
 	}
-	offset, refused := r.first, r.refused
+	offset, refused := r.first, r.skipped
 	for i, payload := range e.Payloads {
 		if len(refused) > 0 && refused[0] == uint64(i) {
 			refused = refused[1:]
@@ -210,19 +217,20 @@ func (f *filler) addRow(r *row) error {
 	return nil
 }
 
-// add takes one batch, unless it lies before what is wanted or does not fit. It stays where it is in the entry's data: of a chunk
-// only the first and the last entry have others in them that are not wanted.
-func (f *filler) add(payload []byte, offset raftcore.Offset, count int, epoch int32) {
+// add adds one batch, unless it ends before the requested offset or does not fit. The batch aliases
+// the entry's data, which wastes little memory because only a chunk's first and last entry are
+// partly used.
+func (f *chunkBuilder) add(payload []byte, offset raftcore.Offset, count int, epoch int32) {
 	end := offset + raftcore.Offset(count)
 	if end <= f.chunk.Next {
 		return
 	}
-	if len(f.chunk.Batches) > 0 && len(payload) > f.room {
+	if len(f.chunk.Batches) > 0 && len(payload) > f.bytesLeft {
 		f.full = true
 		return
 	}
 	recordbatch.SetBase(payload, int64(offset), epoch)
 	f.chunk.Batches = append(f.chunk.Batches, payload)
 	f.chunk.Next = end
-	f.room -= len(payload)
+	f.bytesLeft -= len(payload)
 }

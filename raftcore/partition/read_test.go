@@ -24,10 +24,10 @@ func offsets(c Chunk) (o []int64) {
 	return o
 }
 
-func TestAReadSkipsWhatWasNotAcceptedAndSetsOffsetAndEpoch(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, from(7, 0, 2), from(7, 0, 2), plain(3))
-	w.apply(1, []byte("rubbish"), plain(1))
+func TestReadSkipsRejectedAndSetsOffsets(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, producerBatch(7, 0, 2), producerBatch(7, 0, 2), plainBatch(3))
+	w.apply(1, []byte("rubbish"), plainBatch(1))
 	c, err := w.read(0, math.MaxInt)
 	if err != nil || c.Next != 6 || c.HighWatermark != 6 || c.LogStart != 0 || len(c.Batches) != 3 {
 		t.Fatalf("%+v, %v", c, err)
@@ -40,10 +40,10 @@ func TestAReadSkipsWhatWasNotAcceptedAndSetsOffsetAndEpoch(t *testing.T) {
 	}
 }
 
-func TestAReadBeginsWithTheBatchThatHoldsItsOffset(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, plain(2), plain(3))
-	w.apply(1, plain(4))
+func TestReadStartsAtContainingBatch(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, plainBatch(2), plainBatch(3))
+	w.apply(1, plainBatch(4))
 	for from, want := range []int64{0, 0, 2, 2, 2, 5, 5, 5, 5} {
 		if c, err := w.read(raftcore.Offset(from), 1); err != nil || len(c.Batches) != 1 || offsets(c)[0] != want {
 			t.Fatalf("from %d: %v, %v, want one batch at %d", from, offsets(c), err, want)
@@ -54,17 +54,17 @@ func TestAReadBeginsWithTheBatchThatHoldsItsOffset(t *testing.T) {
 	}
 }
 
-func TestAReadOutsideTheBoundsNamesBothEnds(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, plain(5))
-	w.apply(1, plain(5))
+func TestReadOutOfRangeReportsBounds(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, plainBatch(5))
+	w.apply(1, plainBatch(5))
 	var b store.Batch
-	b.Set(recordKey(testPrefix), appendRecord(nil, bounds{next: 10, logStart: 7, endBytes: 200, startBytes: uint64(len(plain(5)))}))
+	b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: 10, logStart: 7, endBytes: 200, startBytes: uint64(len(plainBatch(5)))}))
 	b.Delete(rowKey(testPrefix, 0))
 	if err := w.kv.Commit(&b, false); err != nil {
 		t.Fatal(err)
 	}
-	w.reopen() // log start may be inside a batch
+	w.reopen() // the log start may be inside a batch
 	for _, from := range []raftcore.Offset{-1, 0, 6, 11, math.MaxInt64} {
 		_, err := w.read(from, 1)
 		var e *OutOfRangeError
@@ -78,13 +78,14 @@ func TestAReadOutsideTheBoundsNamesBothEnds(t *testing.T) {
 	if o, err := OffsetAt(w.view(), testPrefix, 0); err != nil || o != 7 {
 		t.Fatalf("the first time is at %d, %v", o, err)
 	}
-	if at, ok, err := StoredAt(w.view(), testPrefix, 3); at != 1 || !ok || err != nil { // the first that is left
+	// Resolves to the first retained record.
+	if at, ok, err := StoredAt(w.view(), testPrefix, 3); at != 1 || !ok || err != nil {
 		t.Fatalf("stored at %d, %v, %v", at, ok, err)
 	}
 }
 
-func TestAPartitionThatWasNeverWrittenReadsAsEmpty(t *testing.T) {
-	w := newWorld(t)
+func TestReadEmptyPartition(t *testing.T) {
+	w := newFixture(t)
 	if c, err := w.read(0, 1); err != nil || len(c.Batches) != 0 || c.HighWatermark != 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
@@ -96,20 +97,20 @@ func TestAPartitionThatWasNeverWrittenReadsAsEmpty(t *testing.T) {
 	}
 }
 
-func TestAReadStaysInItsView(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, plain(1))
+func TestReadIgnoresWritesAfterView(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, plainBatch(1))
 	v := w.view()
-	w.apply(1, plain(1))
+	w.apply(1, plainBatch(1))
 	c, err := Read(v, testPrefix, w.source, 0, Room{Bytes: math.MaxInt})
 	if err != nil || c.Next != 1 || c.HighWatermark != 1 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 }
 
-func TestReadsOfAnySizeAddUpToTheLog(t *testing.T) {
+func TestReadsOfAnySizeCoverLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		var want []int64
 		next := int64(0)
 		for range rapid.IntRange(1, 3*rowsPerScan).Draw(t, "entries") {
@@ -119,7 +120,7 @@ func TestReadsOfAnySizeAddUpToTheLog(t *testing.T) {
 					payloads = append(payloads, nil)
 					continue
 				}
-				payloads = append(payloads, plain(count))
+				payloads = append(payloads, plainBatch(count))
 				want = append(want, next)
 				next += int64(count)
 			}
@@ -145,15 +146,15 @@ func TestReadsOfAnySizeAddUpToTheLog(t *testing.T) {
 	})
 }
 
-func TestATimeIsFoundAtTheFirstRecordStoredThenOrLater(t *testing.T) {
+func TestOffsetAtMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
-		var times []int64 // of each record
+		w := newFixture(t)
+		var times []int64 // log time of each record
 		var clock int64
 		for range rapid.IntRange(0, 30).Draw(t, "entries") {
 			now, count := rapid.Int64Range(1, 20).Draw(t, "time"), rapid.IntRange(1, 5).Draw(t, "count")
 			clock = max(clock, now)
-			w.apply(now, plain(count))
+			w.apply(now, plainBatch(count))
 			for range count {
 				times = append(times, clock)
 			}
@@ -175,38 +176,38 @@ func TestATimeIsFoundAtTheFirstRecordStoredThenOrLater(t *testing.T) {
 	})
 }
 
-func TestAnEntryThatIsNotWhatItsRowSaysIsReportedAsCorrupt(t *testing.T) {
+func TestReadDetectsEntryRowMismatch(t *testing.T) {
 	other := func(payloads ...[]byte) []byte { return (&raftcore.Entry{Payloads: payloads}).AppendTo(nil) }
 	for name, data := range map[string][]byte{
 		"not an entry":    []byte("?"),
-		"fewer records":   other(plain(2)),
-		"more records":    other(plain(4)),
+		"fewer records":   other(plainBatch(2)),
+		"more records":    other(plainBatch(4)),
 		"not a batch":     other([]byte("rubbish")),
 		"nothing in it":   other(),
-		"the end is gone": other(plain(3))[:80],
+		"the end is gone": other(plainBatch(3))[:80],
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.apply(1, plain(3))
+			w := newFixture(t)
+			w.apply(1, plainBatch(3))
 			w.entries[w.index] = data
 			if _, err := w.read(0, math.MaxInt); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("got %v", err)
 			}
 		})
 	}
-	w := newWorld(t)
-	w.apply(1, plain(3))
+	w := newFixture(t)
+	w.apply(1, plainBatch(3))
 	delete(w.entries, w.index)
 	if _, err := w.read(0, 1); err == nil || errors.Is(err, ErrCorrupt) {
 		t.Fatalf("a source's error came back as %v", err)
 	}
 }
 
-func TestAReadTakesNoEntryForWhichThereIsNoRoom(t *testing.T) {
-	w := newWorld(t)
-	size := len(plain(5))
+func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
+	w := newFixture(t)
+	size := len(plainBatch(5))
 	for range 2 * rowsPerScan {
-		w.apply(1, plain(5), plain(5))
+		w.apply(1, plainBatch(5), plainBatch(5))
 	}
 	taken, expected := 0, 0
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
@@ -231,10 +232,10 @@ func TestAReadTakesNoEntryForWhichThereIsNoRoom(t *testing.T) {
 	}
 }
 
-func TestAReadTellsWhenBatchesWereStoredWhereThatIsAsked(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1_700_000_000_999, plain(1), plain(2))
-	w.apply(4_200_000_001_000, plain(3)) // in 2103
+func TestReadReturnsAppendTimesOnRequest(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1_700_000_000_999, plainBatch(1), plainBatch(2))
+	w.apply(4_200_000_001_000, plainBatch(3)) // in the year 2103
 	v := w.view()
 	c, err := Read(v, testPrefix, w.source, 0, Room{Bytes: math.MaxInt, Times: true})
 	if err = errors.Join(err, v.Close()); err != nil || len(c.Batches) != 3 {

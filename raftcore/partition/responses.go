@@ -9,11 +9,11 @@ import (
 // This file holds the decisions that turn a partition's state into a response on which a client
 // acts irreversibly. The Kafka listener, the gRPC services and the simulator all use them.
 
-// AppendOutcome returns the outcome that the producer of a batch is given. A duplicate is a success
-// only if its producer id, epoch, sequence and record count match a remembered batch. A batch with
+// AppendOutcome returns the outcome to report to the producer of a batch. A duplicate is a success
+// only if its producer ID, epoch, sequence and record count match a remembered batch. A batch with
 // an older sequence may hold new records, from a producer that restarted its sequence, and is
-// rejected as out of order. A real retry always matches, since producers keep at most
-// windowBatches batches in flight.
+// rejected as out of order. A real retry always matches, since producers keep at most windowBatches
+// batches in flight.
 //
 // The state machine stores neither kind, so this rule does not depend on the cluster version.
 func AppendOutcome(o raftcore.Outcome) raftcore.Outcome {
@@ -30,10 +30,10 @@ const Unconfirmed raftcore.Offset = -1
 // behind what clients have seen. Only a confirmed high watermark can show whether it is valid.
 var ErrUnconfirmed = errors.New("partition: the offset is beyond this replica's stored high watermark")
 
-// CheckOffset reports whether a consumer may read from an offset. logStart and high are the bounds
-// in any replica's store. confirmed is a high watermark that the leader confirmed by ReadIndex after
-// the request arrived, or Unconfirmed. The error is ErrUnconfirmed, or an *OutOfRangeError, on which
-// consumers reset their position.
+// CheckOffset returns nil if a consumer may read from offset. logStart and high are the bounds in
+// any replica's store. confirmed is a high watermark that the leader confirmed by ReadIndex after
+// the request arrived, or Unconfirmed. The error is ErrUnconfirmed, or an *OutOfRangeError, which
+// makes consumers reset their position.
 func CheckOffset(offset, logStart, high, confirmed raftcore.Offset) error {
 	high = max(high, confirmed)
 	if offset > high && confirmed == Unconfirmed {

@@ -7,11 +7,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Retention says how long records are kept. The zero value keeps them for good.
+// Retention is a partition's retention policy. The zero value keeps records forever.
 type Retention struct {
-	Millis int64 // an entry older than this goes, by its time; 0 = none does
-	Bytes  int64 // the oldest go while at least so many bytes of batches stay; 0 = none does
-	// UndeletedMillis is when the topic was last undeleted; 0 = never. See At.
+	Millis int64 // maximum age of an entry, by log time; 0 means no limit
+	Bytes  int64 // old entries are deleted while this many batch bytes remain; 0 means no limit
+	// UndeletedMillis is when the topic was last undeleted, or 0 if never. See At.
 	UndeletedMillis int64
 }
 
@@ -27,55 +27,56 @@ func (r Retention) At(nowMillis int64) Retention {
 	return r
 }
 
-// Oldest is where the first record that is still stored stands. It stays valid until log start moves.
+// Oldest describes the first retained record. It stays valid until the log start moves.
 type Oldest struct {
-	Offset     raftcore.Offset // the log start
-	Index      raftcore.Index  // of its entry; 0 for a partition without records
-	TimeMillis int64           // likewise; the largest there is for a partition without records
+	Offset     raftcore.Offset // the log start offset
+	Index      raftcore.Index  // the record's Raft entry; 0 if the partition is empty
+	TimeMillis int64           // the entry's log time; math.MaxInt64 if the partition is empty
 }
 
-// LoadOldest returns where the log starts.
+// LoadOldest reads the position and log time of the first retained record.
 func LoadOldest(v store.View, prefix []byte) (Oldest, error) {
-	b, err := loadBounds(v, prefix)
-	if err != nil || b.logStart == b.next {
+	b, err := loadState(v, prefix)
+	if err != nil || b.logStart == b.highWatermark {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
-	r, err := rowAt(v, prefix, b.logStart, b.next)
+	r, err := rowAt(v, prefix, b.logStart, b.highWatermark)
 	return Oldest{b.logStart, r.index, r.timeMillis}, err
 }
 
-// slack is the share of a policy's limit by which it may be passed before somebody acts: a truncation for each
-// entry would cost more than the space that it gives back.
-const slack = 32
+// slackDivisor lets a limit be exceeded by 1/32 before it is enforced. Truncating after every entry
+// would cost more than the space it frees.
+const slackDivisor = 32
 
-// Due says whether it is time for a truncation: the oldest record is older, or there is more, than the policy
-// says, by more than a 32nd part. It reads nothing. The truncation then goes up to the limit itself.
+// Due reports whether the oldest record's age or the partition's size exceeds the policy by more
+// than 1/32. It does no I/O. The truncation that follows goes all the way to the limit.
 func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
-	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/slack
-	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/slack
+	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/slackDivisor
+	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/slackDivisor
 }
 
-// Truncation returns what a leader has to propose at a time so that r holds; false when it holds. It is pure:
-// the image and the time decide, and every replica follows what is then committed. A few seeks.
+// Truncation returns the command that the leader should propose to enforce r at nowMillis, or false
+// if none is needed. The result depends only on the view and the time, and takes a few seeks to
+// compute.
 func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Truncation, bool, error) {
-	b, err := loadBounds(v, prefix)
-	if err != nil || b.logStart == b.next {
+	b, err := loadState(v, prefix)
+	if err != nil || b.logStart == b.highWatermark {
 		return Truncation{}, false, err
 	}
 	to := b.logStart
 	if r.Millis > 0 {
-		if to, err = b.search(v, prefix, func(r *row, horizon int64) bool { return r.timeMillis >= horizon }, nowMillis-r.Millis); err != nil {
+		if to, err = b.search(v, prefix, func(r *indexRow, horizon int64) bool { return r.timeMillis >= horizon }, nowMillis-r.Millis); err != nil {
 			return Truncation{}, false, err
 		}
 	}
 	if r.Bytes > 0 && b.bytes() > r.Bytes {
-		// The last row that still leaves enough after its own start: the first one with too little, less one.
+		// Find the first row that would leave too few bytes, and truncate to the row before it.
 		keep := int64(b.endBytes) - r.Bytes
-		after, err := b.search(v, prefix, func(r *row, keep int64) bool { return int64(r.startBytes) > keep }, keep)
+		after, err := b.search(v, prefix, func(r *indexRow, keep int64) bool { return int64(r.startBytes) > keep }, keep)
 		if err != nil {
 			return Truncation{}, false, err
 		}
-		last, err := rowAt(v, prefix, after-1, b.next)
+		last, err := rowAt(v, prefix, after-1, b.highWatermark)
 		if err != nil {
 			return Truncation{}, false, err
 		}
@@ -88,12 +89,13 @@ func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Tru
 	return t, err == nil, err
 }
 
-// TruncationTo returns the truncation that drops the records before an offset, whichever that is, from raftcore.Version4 on. The
-// view must have what is before it. It is false when nothing is left there.
+// TruncationTo returns the command that deletes the records before an arbitrary offset, which
+// requires raftcore.Version4. It returns false if they are already deleted, and an *OutOfRangeError
+// if to is beyond the view's high watermark.
 func TruncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, bool, error) {
-	b, err := loadBounds(v, prefix)
-	if err == nil && to > b.next {
-		err = &OutOfRangeError{to, b.logStart, b.next}
+	b, err := loadState(v, prefix)
+	if err == nil && to > b.highWatermark {
+		err = &OutOfRangeError{to, b.logStart, b.highWatermark}
 	}
 	if err != nil || to <= b.logStart {
 		return Truncation{}, false, err
@@ -102,22 +104,23 @@ func TruncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, 
 	return t, err == nil, err
 }
 
-// truncationTo completes a truncation to an offset behind the log start.
-func (b *bounds) truncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
-	if to < b.next {
-		r, err := rowAt(v, prefix, to, b.next)
+// truncationTo builds the Truncation for an offset after the log start.
+func (b *partitionState) truncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+	if to < b.highWatermark {
+		r, err := rowAt(v, prefix, to, b.highWatermark)
 		return Truncation{To: to, Bytes: r.startBytes, Discard: r.index - 1, Into: int64(to - r.first)}, err
 	}
-	r, err := rowAt(v, prefix, to-1, b.next)
+	r, err := rowAt(v, prefix, to-1, b.highWatermark)
 	return Truncation{To: to, Bytes: b.endBytes, Discard: r.index}, err
 }
 
-// search returns the first offset of the first row, of those stored, for which after holds, as it does for all
-// rows behind it; the high watermark if there is none. Each probe costs one seek.
-func (b *bounds) search(v store.View, prefix []byte, after func(*row, int64) bool, limit int64) (raftcore.Offset, error) {
-	lo, hi := b.logStart, b.next // rows before lo are not after, those from hi on are
+// search returns the first offset of the first row for which after(row, limit) is true, or the high
+// watermark if there is none. It is a binary search, so after must also be true for all later rows.
+// Each probe costs one seek.
+func (b *partitionState) search(v store.View, prefix []byte, after func(*indexRow, int64) bool, limit int64) (raftcore.Offset, error) {
+	lo, hi := b.logStart, b.highWatermark // after is false before lo and true from hi on
 	for lo < hi {
-		r, err := rowAt(v, prefix, lo+(hi-lo)/2, b.next)
+		r, err := rowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
 		if err != nil {
 			return 0, err
 		}

@@ -7,43 +7,49 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Limits of producer sessions. They are part of the state machine: all replicas must have the same, so a
-// change needs a raftcore.Version.
+// Limits of producer sessions. They are part of the replicated state machine, so changing one
+// requires a new raftcore.Version.
 const (
-	windowBatches       = 5                    // remembered per session; clients keep at most as many in flight
-	sessionMillisMax    = 7 * 24 * 3600 * 1000 // without an accepted batch, by the log's clock
-	sessionsMax         = 32_768               // per partition, before Version3; see Limits
+	// Batches remembered per session; also the clients' in-flight limit.
+	windowBatches = 5
+	// Log time without an accepted batch before a session expires.
+	sessionMillisMax = 7 * 24 * 3600 * 1000
+	// Per partition before Version3; later versions use Limits.
+	sessionsMax         = 32_768
 	expiredPerApplyMax  = 64
-	sequenceDistanceMax = 1 << 30 // sequences wrap; further back counts as ahead
+	sequenceDistanceMax = 1 << 30 // sequences wrap, so a greater distance back counts as ahead
 )
 
-// batch is what a session remembers of an accepted batch.
-type batch struct {
+// batchMeta is the base sequence, record count and first offset of an accepted batch.
+type batchMeta struct {
 	base, count int32
 	offset      raftcore.Offset
 }
 
-// session is one producer's. It exists from its first accepted batch on. Most are left by programs that have appended once:
-// what only others need lies elsewhere.
+// session is the deduplication state of one idempotent producer, created by its first accepted
+// batch. Most producers append only once, so earlier batches are stored separately to keep this
+// struct small.
 type session struct {
-	id         int64
-	last       batch  // the latest
-	written    uint64 // records accepted in this epoch: tells old sequences from ones never used
-	timeMillis int64  // the log's clock at the latest batch
+	id   int64
+	last batchMeta // most recently accepted batch
+	// Records accepted in this epoch; distinguishes old sequences from unused ones.
+	written    uint64
+	timeMillis int64 // log time of the last batch
 	epoch      int16
-	length     int8  // how many of earlier there are
-	changed    bool  // listed in sessions.changed
-	earlier    place // in sessions.earlier; 0 = there are none
-	older      place // in sessions.all, likewise newer
-	newer      place
+	windowLen  int8    // number of batches in the window
+	changed    bool    // the session is in sessionTable.changed
+	window     slabRef // slot in sessionTable.windows, or 0 if there are no earlier batches
+	older      slabRef // older and newer link the LRU list in sessionTable.all
+	newer      slabRef
 }
 
-// earlier are the batches of a session before its latest, oldest first.
-type earlier [windowBatches - 1]batch
+// batchWindow holds the batches before a session's last one, oldest first.
+type batchWindow [windowBatches - 1]batchMeta
 
-// judge decides about a batch; s is nil for a producer that has none and does not begin, window what it remembers before its latest batch.
-// The offset belongs to Duplicate.
-func (s *session) judge(window []batch, epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+// checkSequence validates a batch's epoch and sequence against the session and its window of
+// earlier batches. s is nil if the producer has no session and base is not 0. The offset is
+// meaningful only for Duplicate.
+func (s *session) checkSequence(window []batchMeta, epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	switch {
 	case s == nil:
 		return raftcore.UnknownProducer, -1
@@ -51,18 +57,19 @@ func (s *session) judge(window []batch, epoch int16, base int32, count int) (raf
 		return raftcore.Fenced, -1
 	case epoch > s.epoch && base != 0:
 		return raftcore.SequenceGap, -1
-	case epoch > s.epoch || base == s.expected():
+	case epoch > s.epoch || base == s.nextSequence():
 		return raftcore.Accepted, -1
 	}
-	return s.recall(window, base, count)
+	return s.checkDuplicate(window, base, count)
 }
 
-func (s *session) expected() int32 {
+func (s *session) nextSequence() int32 {
 	return recordbatch.NextSequence(s.last.base, int(s.last.count))
 }
 
-// recall judges a batch that does not continue its session: stored before, or out of order.
-func (s *session) recall(window []batch, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+// checkDuplicate classifies a batch with an unexpected sequence as either a duplicate or a sequence
+// gap.
+func (s *session) checkDuplicate(window []batchMeta, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	first := s.last
 	if len(window) > 0 {
 		first = window[0]
@@ -75,14 +82,14 @@ func (s *session) recall(window []batch, base int32, count int) (raftcore.Verdic
 	if s.last.base == base && int(s.last.count) == count {
 		return raftcore.Duplicate, s.last.offset
 	}
-	behind := s.behind(base)
-	if behind <= sequenceDistanceMax && uint64(behind) <= s.written && behind-int64(count) >= s.behind(first.base) {
-		return raftcore.Duplicate, -1 // it was stored; where, is forgotten
+	behind := s.distanceBack(base)
+	if behind <= sequenceDistanceMax && uint64(behind) <= s.written && behind-int64(count) >= s.distanceBack(first.base) {
+		return raftcore.Duplicate, -1 // older than the window, so its offset is unknown
 	}
 	return raftcore.SequenceGap, -1
 }
 
-// behind is how many records back a sequence lies.
-func (s *session) behind(base int32) int64 {
-	return int64((uint32(s.expected()) - uint32(base)) & math.MaxInt32)
+// distanceBack returns how far base is before the next expected sequence, allowing for wraparound.
+func (s *session) distanceBack(base int32) int64 {
+	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }

@@ -9,13 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// BenchmarkApplyNewProducers is what many short programs cost that append a record each: eight batches, each of a producer
-// that nobody has seen before.
+// BenchmarkApplyNewProducers measures applying entries of eight batches, each from a new producer.
 func BenchmarkApplyNewProducers(b *testing.B) {
-	w := newWorld(b)
+	w := newFixture(b)
 	payloads := make([][]byte, 8)
 	for i := range payloads {
-		payloads[i] = from(int64(i+1), 0, 1)
+		payloads[i] = producerBatch(int64(i+1), 0, 1)
 	}
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
 	batch, next := new(store.Batch), uint64(0)
@@ -29,16 +28,17 @@ func BenchmarkApplyNewProducers(b *testing.B) {
 	}
 }
 
-// BenchmarkOpenAMillionSessions is what a partition costs that a million programs have appended a record to: the time that
-// it takes to open, and the memory that a session has from then on.
+// BenchmarkOpenAMillionSessions measures the time to open a partition with a million producer
+// sessions, and the memory per session.
 func BenchmarkOpenAMillionSessions(b *testing.B) {
 	const sessions = 1 << 20
-	w := newWorld(b)
+	w := newFixture(b)
 	stored := new(store.Batch)
-	stored.Set(recordKey(testPrefix), appendRecord(nil, bounds{next: sessions, timeMillis: 5}))
-	stored.Set(rowKey(testPrefix, 0), appendRow(nil, &row{index: 3, timeMillis: 5, records: sessions}))
+	stored.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: sessions, timeMillis: 5}))
+	stored.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{index: 3, timeMillis: 5, records: sessions}))
 	for i := range uint64(sessions) {
-		stored.Set(appendID(nil, testPrefix, sessionSpace, i), storedSession(0, 1, 5, batch{0, 1, raftcore.Offset(i ^ 0x3ff)})) // ids of several nodes' ranges
+		// ID order differs from offset order, as with IDs from several nodes.
+		stored.Set(appendKey(nil, testPrefix, sessionSpace, i), storedSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
 	}
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)
@@ -60,14 +60,15 @@ func heapBytes() uint64 {
 	return s.HeapAlloc
 }
 
-// BenchmarkIndexAMillionSessions is how long one batch has to wait when a partition has twice as many producers as before.
+// BenchmarkIndexAMillionSessions measures the rebuild that stalls one batch whenever the number of
+// producers doubles.
 func BenchmarkIndexAMillionSessions(b *testing.B) {
 	var all slab[session]
 	for i := range int64(1 << 20) {
-		_, s := all.take()
+		_, s := all.alloc()
 		s.id, s.last.count = i, 1
 	}
-	var x index
+	var x sessionIndex
 	for b.Loop() {
 		x.build(&all, 1<<20)
 	}

@@ -11,32 +11,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestARetriedBatchIsADuplicateAndTellsItsOffsetWhileItIsRemembered(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, from(1, 0, 10), from(1, 10, 1), from(1, 11, 2), from(1, 13, 1), from(1, 14, 1))
-	expect(t, w.apply(1, from(1, 0, 10), from(1, 11, 2), from(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
-	w.apply(1, from(1, 15, 1)) // the first is forgotten
-	expect(t, w.apply(1, from(1, 0, 10), from(1, 10, 1)), "duplicate -1", "duplicate 10")
+func TestDuplicateHasOffsetWithinWindow(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1))
+	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
+	w.apply(1, producerBatch(1, 15, 1)) // pushes the first batch out of the window
+	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1", "duplicate 10")
 	w.reopen()
-	expect(t, w.apply(1, from(1, 0, 10), from(1, 10, 1), from(1, 16, 1)), "duplicate -1", "duplicate 10", "accepted 16")
+	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 16, 1)), "duplicate -1", "duplicate 10", "accepted 16")
 }
 
-func TestABatchThatOverlapsWhatIsRememberedInAnotherWayIsAGap(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, from(1, 0, 10), from(1, 10, 1), from(1, 11, 2), from(1, 13, 1), from(1, 14, 1), from(1, 15, 4))
-	expect(t, w.apply(1, from(1, 11, 1), from(1, 15, 5), from(1, 9, 2), from(1, 20, 1), from(1, 14, 2)),
+func TestSequencePartialOverlapIsGap(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1), producerBatch(1, 15, 4))
+	expect(t, w.apply(1, producerBatch(1, 11, 1), producerBatch(1, 15, 5), producerBatch(1, 9, 2), producerBatch(1, 20, 1), producerBatch(1, 14, 2)),
 		"sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1")
-	expect(t, w.apply(1, from(1, 9, 1)), "duplicate -1")
+	expect(t, w.apply(1, producerBatch(1, 9, 1)), "duplicate -1")
 }
 
-func TestASequenceThatWasNeverUsedIsAGapAndNotAnOldOne(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, from(1, 0, 1), from(1, 1, 1), from(1, 2, 1), from(1, 3, 1), from(1, 4, 1), from(1, 5, 1))
-	expect(t, w.apply(1, from(1, math.MaxInt32, 1), from(1, math.MaxInt32-5, 2), from(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
+func TestSequenceNeverUsedIsGap(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(1, 2, 1), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1))
+	expect(t, w.apply(1, producerBatch(1, math.MaxInt32, 1), producerBatch(1, math.MaxInt32-5, 2), producerBatch(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
 }
 
-func TestANewEpochBeginsAtZeroAndFencesTheOldOne(t *testing.T) {
-	w := newWorld(t)
+func TestNewEpochStartsAtZeroAndFences(t *testing.T) {
+	w := newFixture(t)
 	epoch := func(e int16, sequence int32) []byte {
 		return batchOf(recordbatch.Producer{ID: 1, Epoch: e, Sequence: sequence}, 1)
 	}
@@ -47,34 +47,35 @@ func TestANewEpochBeginsAtZeroAndFencesTheOldOne(t *testing.T) {
 }
 
 func TestSequencesWrap(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, from(1, 0, 1))
+	w := newFixture(t)
+	w.apply(1, producerBatch(1, 0, 1))
 	s, _ := w.m.sessions.find(1)
-	s.last, s.written = batch{math.MaxInt32 - 3, 2, 0}, math.MaxInt32-1 // as if it had written that many
-	expect(t, w.apply(1, from(1, math.MaxInt32-1, 4), from(1, 2, 1), from(1, math.MaxInt32-1, 4), from(1, 3, 1), from(1, 4, 1), from(1, 5, 1)),
+	// Pretend that it has written this many records.
+	s.last, s.written = batchMeta{math.MaxInt32 - 3, 2, 0}, math.MaxInt32-1
+	expect(t, w.apply(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1), producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1)),
 		"accepted 1", "accepted 5", "duplicate 1", "accepted 6", "accepted 7", "accepted 8")
-	expect(t, w.apply(1, from(1, math.MaxInt32-3, 2), from(1, 7, 1), from(1, 6, 1), from(1, math.MaxInt32-1, 4)),
+	expect(t, w.apply(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1), producerBatch(1, math.MaxInt32-1, 4)),
 		"duplicate -1", "sequence gap -1", "accepted 9", "duplicate -1")
 }
 
-func TestASessionExpiresByTheTimesOfEntriesAndNotBefore(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1000, from(1, 0, 1), from(2, 0, 1))
-	w.apply(2000, from(2, 1, 1))
-	w.apply(500, from(3, 0, 1)) // a leader with a slow clock: the log's time stands still
+func TestLegacyExpiryUsesLogTime(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
+	w.apply(2000, producerBatch(2, 1, 1))
+	w.apply(500, producerBatch(3, 0, 1)) // a leader with a slow clock does not move log time back
 	if s, _ := w.m.sessions.find(3); s.timeMillis != 2000 {
 		t.Fatalf("time %d", s.timeMillis)
 	}
-	expect(t, w.apply(1000+sessionMillisMax, from(1, 0, 1)), "duplicate 0")
-	expect(t, w.apply(1001+sessionMillisMax, from(1, 1, 1)), "unknown producer -1")
+	expect(t, w.apply(1000+sessionMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
+	expect(t, w.apply(1001+sessionMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
 	w.reopen()
-	expect(t, w.apply(1001+sessionMillisMax, from(1, 0, 1), from(2, 2, 1)), "accepted 4", "accepted 5")
+	expect(t, w.apply(1001+sessionMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)), "accepted 4", "accepted 5")
 }
 
-func TestExpiryAfterAJumpOfTheClockIsSpreadOverEntries(t *testing.T) {
-	w := newWorld(t)
+func TestLegacyExpiryIsBoundedPerEntry(t *testing.T) {
+	w := newFixture(t)
 	for id := range int64(3 * expiredPerApplyMax) {
-		w.apply(1, from(id, 0, 1))
+		w.apply(1, producerBatch(id, 0, 1))
 	}
 	for left := 2; left >= 0; left-- {
 		w.apply(2 + sessionMillisMax)
@@ -88,36 +89,37 @@ func TestExpiryAfterAJumpOfTheClockIsSpreadOverEntries(t *testing.T) {
 	}
 }
 
-func TestTheLeastRecentlyUsedSessionsGoWhenThereAreTooMany(t *testing.T) {
-	w := newWorld(t)
+func TestLegacyExpiryEvictsLeastRecent(t *testing.T) {
+	w := newFixture(t)
 	var payloads [][]byte
 	for id := range int64(sessionsMax) {
-		payloads = append(payloads, from(id, 0, 1))
+		payloads = append(payloads, producerBatch(id, 0, 1))
 	}
 	w.apply(1, payloads...)
-	w.apply(1, from(0, 1, 1), from(sessionsMax, 0, 1), from(sessionsMax+1, 0, 1)) // 0 is recent now: 1 and 2 are next
+	// Producer 0 is now recent, so 1 and 2 expire first.
+	w.apply(1, producerBatch(0, 1, 1), producerBatch(sessionsMax, 0, 1), producerBatch(sessionsMax+1, 0, 1))
 	w.reopen()
-	expect(t, w.apply(1, from(0, 2, 1), from(1, 1, 1), from(2, 1, 1), from(3, 1, 1)),
+	expect(t, w.apply(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
 		"accepted 32771", "unknown producer -1", "unknown producer -1", "accepted 32772")
 	if n := w.m.sessions.len(); n != sessionsMax {
 		t.Fatalf("%d sessions", n)
 	}
 }
 
-// simple is what sessions are supposed to do, by remembering everything.
-type simple struct {
-	accepted map[int64][]simpleBatch // of the present epoch
+// sessionModel is a reference implementation of deduplication that remembers every batch.
+type sessionModel struct {
+	accepted map[int64][]modelBatch // batches of each producer's current epoch
 	epoch    map[int64]int16
 	next     raftcore.Offset
 }
 
-type simpleBatch struct {
+type modelBatch struct {
 	sequence int32
 	count    int
 	offset   raftcore.Offset
 }
 
-func (m *simple) judge(p recordbatch.Producer, count int) raftcore.Outcome {
+func (m *sessionModel) apply(p recordbatch.Producer, count int) raftcore.Outcome {
 	before := m.accepted[p.ID]
 	expected := int32(0)
 	for _, b := range before {
@@ -136,7 +138,7 @@ func (m *simple) judge(p recordbatch.Producer, count int) raftcore.Outcome {
 	case p.Epoch > m.epoch[p.ID]:
 		before = nil
 	case p.Sequence != expected:
-		return m.recall(before, p.Sequence, o)
+		return m.checkDuplicate(before, p.Sequence, o)
 	}
 	if o.Verdict != raftcore.Accepted {
 		return o
@@ -144,12 +146,12 @@ func (m *simple) judge(p recordbatch.Producer, count int) raftcore.Outcome {
 	o.Offset = m.next
 	m.next += raftcore.Offset(count)
 	if p.ID != -1 {
-		m.accepted[p.ID], m.epoch[p.ID] = append(before, simpleBatch{p.Sequence, count, o.Offset}), p.Epoch
+		m.accepted[p.ID], m.epoch[p.ID] = append(before, modelBatch{p.Sequence, count, o.Offset}), p.Epoch
 	}
 	return o
 }
 
-func (m *simple) recall(before []simpleBatch, sequence int32, o raftcore.Outcome) raftcore.Outcome {
+func (m *sessionModel) checkDuplicate(before []modelBatch, sequence int32, o raftcore.Outcome) raftcore.Outcome {
 	o.Verdict = raftcore.SequenceGap
 	window := before[max(0, len(before)-windowBatches):]
 	if int64(sequence)+int64(o.Count) <= int64(window[0].sequence) {
@@ -163,29 +165,29 @@ func (m *simple) recall(before []simpleBatch, sequence int32, o raftcore.Outcome
 	return o
 }
 
-func TestAnyConversationIsJudgedLikeTheSimpleModelOnTwoReplicasAndAcrossRestarts(t *testing.T) {
+func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, restarting := newWorld(t), newWorld(t)
-		model := &simple{accepted: map[int64][]simpleBatch{}, epoch: map[int64]int16{}}
+		steady, restarting := newFixture(t), newFixture(t)
+		model := &sessionModel{accepted: map[int64][]modelBatch{}, epoch: map[int64]int16{}}
 		for range rapid.IntRange(1, 25).Draw(t, "entries") {
 			var payloads [][]byte
 			var want []raftcore.Outcome
 			for range rapid.IntRange(0, 6).Draw(t, "batches") {
 				p, count := anyBatch(t)
 				payloads = append(payloads, batchOf(p, count))
-				want = append(want, model.judge(p, count))
+				want = append(want, model.apply(p, count))
 			}
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopen()
 			}
-			for _, w := range []*world{steady, restarting} {
-				if got := w.apply(int64(len(payloads)), payloads...); !slices.Equal(summary(got), summary(want)) {
-					t.Fatalf("got %v, want %v", summary(got), summary(want))
+			for _, w := range []*fixture{steady, restarting} {
+				if got := w.apply(int64(len(payloads)), payloads...); !slices.Equal(formatOutcomes(got), formatOutcomes(want)) {
+					t.Fatalf("got %v, want %v", formatOutcomes(got), formatOutcomes(want))
 				}
 			}
 		}
 		restarting.reopen()
-		if got, want := summaryOfState(restarting.m), summaryOfState(steady.m); !slices.Equal(got, want) {
+		if got, want := dumpState(restarting.m), dumpState(steady.m); !slices.Equal(got, want) {
 			t.Fatalf("replicas differ: %v, %v", got, want)
 		}
 	})
@@ -200,9 +202,9 @@ func anyBatch(t *rapid.T) (recordbatch.Producer, int) {
 	return recordbatch.Producer{ID: id, Epoch: epoch, Sequence: rapid.Int32Range(0, 14).Draw(t, "sequence")}, rapid.IntRange(1, 2).Draw(t, "count")
 }
 
-// summaryOfState lists bounds and sessions, by recency.
-func summaryOfState(m *Machine) (s []string) {
-	s = append(s, string(appendRecord(nil, m.bounds)))
+// dumpState returns the encoded partition state, followed by the encoded sessions in LRU order.
+func dumpState(m *Machine) (s []string) {
+	s = append(s, string(appendState(nil, m.state)))
 	for p := m.sessions.oldest; p != 0; p = m.sessions.all.at(p).newer {
 		one := m.sessions.all.at(p)
 		s = append(s, string(appendSession(nil, one, m.sessions.window(one))))

@@ -1,21 +1,22 @@
 package partition
 
-// slabChunk is how many values are allocated at once: few, since most partitions have a handful of producers.
+// slabChunk is the number of values per allocation. It is small because most partitions have few
+// producers.
 const slabChunk = 8
 
-// place is where a value lies in a slab; 0 = nowhere.
-type place uint32
+// slabRef is the 1-based position of a value in a slab. Zero means none.
+type slabRef uint32
 
-// slab holds values without pointers in chunks that stay where they are. A million of them cost the garbage collector
-// nothing, half of what a pointer is each time that one refers to another, and no copy when there are more.
+// slab stores pointer-free values in fixed-size chunks that never move. The garbage collector does
+// not scan them, a slabRef is half the size of a pointer, and growing copies no values.
 type slab[T any] struct {
 	chunks []*[slabChunk]T
-	used   place   // the last one ever taken
-	free   []place // of those, given back
+	used   slabRef   // highest slot ever allocated
+	free   []slabRef // released slots, available for reuse
 }
 
-// take returns a place and the zero value in it.
-func (s *slab[T]) take() (place, *T) {
+// alloc returns a free slot and a pointer to its zero value.
+func (s *slab[T]) alloc() (slabRef, *T) {
 	if n := len(s.free); n > 0 {
 		p := s.free[n-1]
 		s.free = s.free[:n-1]
@@ -28,14 +29,15 @@ func (s *slab[T]) take() (place, *T) {
 	return s.used, s.at(s.used)
 }
 
-func (s *slab[T]) at(p place) *T { return &s.chunks[(p-1)/slabChunk][(p-1)%slabChunk] }
+func (s *slab[T]) at(p slabRef) *T { return &s.chunks[(p-1)/slabChunk][(p-1)%slabChunk] }
 
-// give takes back a place; who still has a pointer to it must let go.
-func (s *slab[T]) give(p place) {
+// release zeroes a slot and makes it available for reuse. Existing pointers to it must no longer be
+// used.
+func (s *slab[T]) release(p slabRef) {
 	var zero T
 	*s.at(p) = zero
 	s.free = append(s.free, p)
 }
 
-// taken is how many are in use.
-func (s *slab[T]) taken() int { return int(s.used) - len(s.free) }
+// inUse returns the number of allocated slots.
+func (s *slab[T]) inUse() int { return int(s.used) - len(s.free) }

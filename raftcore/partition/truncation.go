@@ -6,38 +6,42 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// truncationMagic begins a truncation. Its size tells one from a record batch for sure, since it is below that of a batch's
-// header: nothing that a node admits as a batch can be one, whatever its first bytes are, which its sender chooses.
+// truncationMagic is the prefix of an encoded Truncation. A client controls the first bytes of its
+// batches and could imitate the prefix, so it is the size that distinguishes the two: a command is
+// always shorter than a batch header.
 const (
 	truncationMagic    = "mrtrunc"
 	truncationBytesMax = len(truncationMagic) + 1 + 4*binary.MaxVarintLen64
 )
 
-// Versions of a truncation: the byte behind the magic. The second is used from raftcore.Version4 on; earlier builds take it for a
-// batch that is none.
+// Format versions of a Truncation, stored in the byte after the magic. Version 2 requires
+// raftcore.Version4; older builds treat it as an invalid batch.
 const (
 	truncationVersion  = 1
-	truncationVersion2 = 2 // has Into
+	truncationVersion2 = 2 // adds Into
 )
 
-// Truncation is a payload that orders all replicas to drop the records before an offset. Only the leader's
-// replica makes them; no client can.
+// Truncation is the control command that deletes the records before an offset on all replicas. Only
+// the leader creates it; clients cannot.
 type Truncation struct {
-	To      raftcore.Offset // the new log start
-	Bytes   uint64          // in batches before To, over the partition's whole life
-	Discard raftcore.Index  // the last entry that has no record from To on
-	// Into is how many records before To are in the same entry, and so stay until all of it goes. Retention has 0.
+	To      raftcore.Offset // the new log start offset
+	Bytes   uint64          // batch bytes ever written before the row that holds To
+	Discard raftcore.Index  // last Raft entry with no record at or after To
+	// Into is the number of records before To that are in the same entry as To. They stay on disk
+	// until the whole entry is deleted. It is always 0 for retention.
 	Into int64
 }
 
-// emptyEntriesMax is how many entries without a record may lie before the first one with any. Each election leaves one,
-// and so does each truncation: one for every such entry would never end.
+// emptyEntriesMax is how many entries without records may precede the first record before they are
+// truncated. It must allow several, because each election and each truncation adds such an entry,
+// so truncation would otherwise never end.
 const emptyEntriesMax = 8
 
-// Empty returns the truncation that drops no record, only the entries up to last, which hold none: batches that were
-// refused. It is false while they are few.
+// Empty returns a Truncation that deletes no records and only releases the entries up to last,
+// which must hold none (rejected batches, for example). It returns false unless there are more than
+// emptyEntriesMax of them.
 func (m *Machine) Empty(last raftcore.Index) (Truncation, bool) {
-	b := &m.bounds
+	b := &m.state
 	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discarded+emptyEntriesMax
 }
 
@@ -57,12 +61,12 @@ func (t Truncation) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// decodeTruncation says whether a payload is a truncation. One of another version is none.
+// decodeTruncation decodes payload, and returns false unless it is a Truncation of a known version.
 func decodeTruncation(payload []byte) (Truncation, bool) {
 	if len(payload) < len(truncationMagic) || len(payload) > truncationBytesMax || string(payload[:len(truncationMagic)]) != truncationMagic {
 		return Truncation{}, false
 	}
-	f := open(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
+	f := newFieldDecoder(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
 	if f.version >= truncationVersion2 {
 		t.Into = int64(f.upTo(offsetMax))
@@ -71,21 +75,23 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 	return t, f.done()
 }
 
-// truncate moves the log start. A truncation that a deposed leader ordered before another one did is a duplicate. One that no
-// leader can have meant changes nothing: every replica refuses it alike. first is the high watermark before the entry, whose
-// own records a truncation in it can't drop.
+// truncate advances the log start. A command that is already covered, such as a late one from a
+// deposed leader, is a Duplicate. An inconsistent one is Invalid on every replica and changes
+// nothing. first is the high watermark before the entry; a truncation cannot delete records of its
+// own entry.
 func (m *Machine) truncate(t Truncation, at raftcore.Index, first raftcore.Offset) raftcore.Outcome {
-	b := &m.bounds
+	b := &m.state
 	switch {
 	case t.To <= b.logStart && t.Discard <= b.discarded:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
 	case t.To < b.logStart || t.To > first || t.Discard < b.discarded || t.Discard >= at || t.Bytes < b.startBytes || t.Bytes > b.endBytes,
 		t.To == b.logStart && t.Bytes != b.startBytes,
-		t.Into > 0 && (t.To == first || t.Into > int64(t.To)): // the row that it is inside of has another record
+		// A partly truncated row must keep at least one record.
+		t.Into > 0 && (t.To == first || t.Into > int64(t.To)):
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	if t.To > b.logStart {
-		m.rows = t.To - raftcore.Offset(t.Into)
+		m.firstRowOffset = t.To - raftcore.Offset(t.Into)
 	}
 	b.logStart, b.startBytes, b.discarded = t.To, t.Bytes, t.Discard
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// truncation is what a leader would propose at a time.
-func (w *world) truncation(r Retention, nowMillis int64) (Truncation, bool) {
+// truncation returns the command that a leader would propose to enforce r at nowMillis.
+func (w *fixture) truncation(r Retention, nowMillis int64) (Truncation, bool) {
 	w.t.Helper()
 	v := w.view()
 	trunc, ok, err := r.Truncation(v, testPrefix, nowMillis)
@@ -28,8 +28,9 @@ func (w *world) truncation(r Retention, nowMillis int64) (Truncation, bool) {
 	return trunc, ok
 }
 
-// anyTruncation puts what a leader might propose, and sometimes nonsense, at some place among the payloads.
-func anyTruncation(t *rapid.T, w *world, payloads [][]byte) [][]byte {
+// maybeAddTruncation may insert a valid or, occasionally, an invalid Truncation at a random
+// position in payloads.
+func maybeAddTruncation(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 	trunc, ok := w.truncation(Retention{
 		Millis: rapid.SampledFrom([]int64{0, 0, 1, 2, sessionMillisMax}).Draw(t, "retention"),
 		Bytes:  rapid.SampledFrom([]int64{0, 1, 200, 700}).Draw(t, "bytes"),
@@ -43,21 +44,21 @@ func anyTruncation(t *rapid.T, w *world, payloads [][]byte) [][]byte {
 	return slices.Insert(payloads, rapid.IntRange(0, len(payloads)).Draw(t, "place"), trunc.AppendTo(nil))
 }
 
-func TestATruncationDropsTheRowsBeforeItAndReadsBelowItNameBothEnds(t *testing.T) {
-	w := newWorld(t)
-	w.apply(10, plain(2))
-	w.apply(20, plain(3))
-	w.apply(30, plain(4))
+func TestTruncationAdvancesLogStart(t *testing.T) {
+	w := newFixture(t)
+	w.apply(10, plainBatch(2))
+	w.apply(20, plainBatch(3))
+	w.apply(30, plainBatch(4))
 	trunc, ok := w.truncation(Retention{Millis: 10}, 30)
-	if want := (Truncation{To: 2, Bytes: uint64(len(plain(2))), Discard: 4}); !ok || trunc != want {
+	if want := (Truncation{To: 2, Bytes: uint64(len(plainBatch(2))), Discard: 4}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
-	expect(t, w.apply(31, plain(1), trunc.AppendTo(nil), plain(1)), "accepted 9", "accepted 2", "accepted 10")
+	expect(t, w.apply(31, plainBatch(1), trunc.AppendTo(nil), plainBatch(1)), "accepted 9", "accepted 2", "accepted 10")
 	w.reopen()
 	if start, high := w.m.Bounds(); start != 2 || high != 11 || w.m.Discarded() != 4 {
 		t.Fatalf("bounds %d, %d, discarded %d", start, high, w.m.Discarded())
 	}
-	if got, want := w.m.Bytes(), int64(len(plain(3))+len(plain(4))+2*len(plain(1))); got != want {
+	if got, want := w.m.Bytes(), int64(len(plainBatch(3))+len(plainBatch(4))+2*len(plainBatch(1))); got != want {
 		t.Fatalf("%d bytes, want %d", got, want)
 	}
 	if o := offsets(must(w.read(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
@@ -76,12 +77,12 @@ func must(c Chunk, err error) Chunk {
 	return c
 }
 
-func TestATruncationOfAllRecordsKeepsTheOffsets(t *testing.T) {
-	w := newWorld(t)
-	w.apply(10, plain(2))
-	w.apply(20, from(7, 0, 3))
+func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
+	w := newFixture(t)
+	w.apply(10, plainBatch(2))
+	w.apply(20, producerBatch(7, 0, 3))
 	trunc, ok := w.truncation(Retention{Millis: 1}, 1000)
-	if want := (Truncation{To: 5, Bytes: uint64(len(plain(2)) + len(plain(3))), Discard: 5}); !ok || trunc != want {
+	if want := (Truncation{To: 5, Bytes: uint64(len(plainBatch(2)) + len(plainBatch(3))), Discard: 5}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
 	w.apply(1000, trunc.AppendTo(nil))
@@ -95,15 +96,15 @@ func TestATruncationOfAllRecordsKeepsTheOffsets(t *testing.T) {
 	if again, ok := w.truncation(Retention{Millis: 1, Bytes: 1}, 5000); ok {
 		t.Fatalf("nothing is left to drop, yet %+v", again)
 	}
-	expect(t, w.apply(1001, from(7, 0, 3), from(7, 3, 1)), "duplicate 2", "accepted 5")
+	expect(t, w.apply(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2", "accepted 5")
 	w.reopen()
 	if o := offsets(must(w.read(5, 1))); !slices.Equal(o, []int64{5}) {
 		t.Fatalf("batches at %v", o)
 	}
 }
 
-func TestATruncationThatNoLeaderCanMeanChangesNothing(t *testing.T) {
-	size := uint64(len(plain(2)))
+func TestTruncationRejectedIfInvalid(t *testing.T) {
+	size := uint64(len(plainBatch(2)))
 	for name, trunc := range map[string]Truncation{
 		"past the high watermark":         {To: 7, Bytes: 3 * size, Discard: 7},
 		"at its own entry":                {To: 6, Bytes: 3 * size, Discard: 9},
@@ -117,36 +118,36 @@ func TestATruncationThatNoLeaderCanMeanChangesNothing(t *testing.T) {
 		"of bytes without records":        {To: 2, Bytes: 2 * size, Discard: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFixture(t)
 			for range 3 {
-				w.apply(5, plain(2))
+				w.apply(5, plainBatch(2))
 			}
 			first := Truncation{To: 2, Bytes: size, Discard: 4}
 			w.m.truncate(first, 8, 6)
-			before := w.m.bounds
+			before := w.m.state
 			var b store.Batch
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
 			if outcome := w.m.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Invalid {
 				t.Fatalf("%v", outcome)
 			}
-			if w.m.bounds != before || len(b.Ops()) != 0 {
-				t.Fatalf("it changed %+v to %+v in %d operations", before, w.m.bounds, len(b.Ops()))
+			if w.m.state != before || len(b.Ops()) != 0 {
+				t.Fatalf("it changed %+v to %+v in %d operations", before, w.m.state, len(b.Ops()))
 			}
 			e.Payloads[0] = first.AppendTo(nil)
-			if outcome := w.m.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.m.bounds != before {
-				t.Fatalf("the same one again: %v, %+v", outcome, w.m.bounds)
+			if outcome := w.m.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.m.state != before {
+				t.Fatalf("the same one again: %v, %+v", outcome, w.m.state)
 			}
 		})
 	}
 }
 
-func TestEntriesWithoutARecordGoByATruncationThatMovesNoRecord(t *testing.T) {
-	w := newWorld(t)
+func TestTruncationReleasesEmptyEntries(t *testing.T) {
+	w := newFixture(t)
 	for range emptyEntriesMax {
-		expect(t, w.apply(1, from(7, 5, 1)), "unknown producer -1")
+		expect(t, w.apply(1, producerBatch(7, 5, 1)), "unknown producer -1")
 	}
 	before := w.index
-	w.apply(1, plain(2))
+	w.apply(1, plainBatch(2))
 	if trunc, ok := w.m.Empty(emptyEntriesMax); ok {
 		t.Fatalf("%+v for a few entries", trunc)
 	}
@@ -164,15 +165,15 @@ func TestEntriesWithoutARecordGoByATruncationThatMovesNoRecord(t *testing.T) {
 	}
 }
 
-func TestNoRecordBatchIsTakenForATruncation(t *testing.T) {
-	w := newWorld(t)
-	w.apply(1, plain(1))
-	b := plain(1)
-	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12]) // the CRC does not cover these bytes
+func TestBatchCannotImitateTruncation(t *testing.T) {
+	w := newFixture(t)
+	w.apply(1, plainBatch(1))
+	b := plainBatch(1)
+	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12]) // not covered by the CRC
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
 		t.Fatal("the length in it is wrong")
 	}
-	copy(b[8:12], plain(1)[8:12])
+	copy(b[8:12], plainBatch(1)[8:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err != nil {
 		t.Fatalf("a batch with the mark of a truncation as its base offset: %v", err)
 	}
@@ -185,15 +186,15 @@ func TestNoRecordBatchIsTakenForATruncation(t *testing.T) {
 	}
 }
 
-func TestRetentionByBytesNeverGoesBelowWhatIsToBeKept(t *testing.T) {
-	w := newWorld(t)
+func TestRetentionKeepsConfiguredBytes(t *testing.T) {
+	w := newFixture(t)
 	for range 10 {
-		w.apply(1, plain(1))
+		w.apply(1, plainBatch(1))
 	}
-	size := int64(len(plain(1)))
+	size := int64(len(plainBatch(1)))
 	for _, c := range []struct {
 		bytes int64
-		to    raftcore.Offset // 0 = nothing to do
+		to    raftcore.Offset // 0 means no truncation
 	}{{0, 0}, {10 * size, 0}, {10*size - 1, 0}, {9 * size, 1}, {9*size - 1, 1}, {size, 9}, {1, 9}, {math.MaxInt64, 0}} {
 		if trunc, ok := w.truncation(Retention{Bytes: c.bytes}, 0); ok != (c.to > 0) || trunc.To != c.to {
 			t.Errorf("keeping %d of %d bytes: %+v, %v, want %d", c.bytes, 10*size, trunc, ok, c.to)
@@ -201,9 +202,9 @@ func TestRetentionByBytesNeverGoesBelowWhatIsToBeKept(t *testing.T) {
 	}
 }
 
-func TestWhatIsToGoIsFoundAsIfEveryRowHadBeenLookedAt(t *testing.T) {
+func TestRetentionMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		type entry struct {
 			first        raftcore.Offset
 			index        raftcore.Index
@@ -215,8 +216,8 @@ func TestWhatIsToGoIsFoundAsIfEveryRowHadBeenLookedAt(t *testing.T) {
 			now += rapid.Int64Range(0, 5).Draw(t, "later")
 			count := rapid.IntRange(1, 30).Draw(t, "records")
 			_, high := w.m.Bounds()
-			w.apply(now, plain(count))
-			kept = append(kept, entry{high, w.index, now, int64(len(plain(count)))})
+			w.apply(now, plainBatch(count))
+			kept = append(kept, entry{high, w.index, now, int64(len(plainBatch(count)))})
 			r := Retention{Millis: rapid.Int64Range(0, 12).Draw(t, "millis"), Bytes: rapid.Int64Range(0, 2000).Draw(t, "bytes")}
 			total := int64(0)
 			for _, e := range kept {
@@ -261,9 +262,9 @@ func TestWhatIsToGoIsFoundAsIfEveryRowHadBeenLookedAt(t *testing.T) {
 }
 
 func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
-	f.Add(Truncation{To: 2, Bytes: uint64(len(plain(2))), Discard: 4}.AppendTo(nil))
+	f.Add(Truncation{To: 2, Bytes: uint64(len(plainBatch(2))), Discard: 4}.AppendTo(nil))
 	f.Add(Truncation{To: math.MaxInt64, Bytes: math.MaxUint64, Discard: math.MaxUint64}.AppendTo(nil))
-	f.Add(Truncation{To: 3, Bytes: uint64(len(plain(2))), Discard: 4, Into: 1}.AppendTo(nil))
+	f.Add(Truncation{To: 3, Bytes: uint64(len(plainBatch(2))), Discard: 4, Into: 1}.AppendTo(nil))
 	f.Add(Summary{End: 4, Latest: -1}.AppendTo(nil))
 	f.Add([]byte(truncationMagic))
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -273,9 +274,9 @@ func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
 		if order, ok := decodeSummary(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
 			t.Fatalf("%x became %x", payload, order.AppendTo(nil))
 		}
-		w := newWorldWith(t, Limits{}, raftcore.Version4)
-		w.apply(1, plain(2))
-		w.apply(1, plain(2))
+		w := newFixtureWith(t, Limits{}, raftcore.Version4)
+		w.apply(1, plainBatch(2))
+		w.apply(1, plainBatch(2))
 		w.apply(1, payload)
 		start, high := w.m.Bounds()
 		if start < 0 || start > high || w.m.Bytes() < 0 || w.m.Discarded() >= w.index {
@@ -284,7 +285,7 @@ func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
 	})
 }
 
-func TestATruncationIsDueALittleAfterItCouldBe(t *testing.T) {
+func TestRetentionDueAllowsSlack(t *testing.T) {
 	for _, c := range []struct {
 		r             Retention
 		oldest, bytes int64
@@ -305,14 +306,14 @@ func TestATruncationIsDueALittleAfterItCouldBe(t *testing.T) {
 	}
 }
 
-func TestATruncationToAnyOffsetKeepsTheRowUntilItsLastRecordGoes(t *testing.T) {
-	w := newWorldWith(t, Limits{}, raftcore.Version4)
-	w.apply(10, plain(2), plain(3))
-	w.apply(20, plain(4))
+func TestPartialTruncationKeepsRow(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version4)
+	w.apply(10, plainBatch(2), plainBatch(3))
+	w.apply(20, plainBatch(4))
 	first := w.index - 2
 	for _, c := range []struct {
 		to      raftcore.Offset
-		begins  int64 // the first batch that is read
+		begins  int64 // base offset of the first batch read
 		discard raftcore.Index
 	}{{1, 0, first - 1}, {3, 2, first - 1}, {4, 2, first - 1}, {5, 5, first + 1}, {8, 5, first + 1}, {9, -1, first + 2}} {
 		w.deleteBefore(c.to)
@@ -333,18 +334,19 @@ func TestATruncationToAnyOffsetKeepsTheRowUntilItsLastRecordGoes(t *testing.T) {
 	}
 }
 
-func TestRetentionGoesOnAfterATruncationIntoAnEntry(t *testing.T) {
-	w := newWorldWith(t, Limits{}, raftcore.Version4)
+func TestRetentionAfterPartialTruncation(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version4)
 	for i := range int64(4) {
-		w.apply(10*i, plain(5))
+		w.apply(10*i, plainBatch(5))
 	}
-	old, _ := w.truncation(Retention{Millis: 25}, 30) // to offset 5, and then somebody deletes more
+	// Would truncate to offset 5, but a client deletes more first.
+	old, _ := w.truncation(Retention{Millis: 25}, 30)
 	w.deleteBefore(7)
 	expect(t, w.apply(30, old.AppendTo(nil)), "duplicate 7")
 	if trunc, ok := w.truncation(Retention{Millis: 20}, 30); ok {
 		t.Fatalf("%+v, though the row of offset 7 is not too old", trunc)
 	}
-	if o, _, err := ask(w, func(v store.View) (raftcore.Offset, bool, error) {
+	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
 		o, err := OffsetAt(v, testPrefix, 0)
 		return o, true, err
 	}); err != nil || o != 7 {
@@ -358,10 +360,10 @@ func TestRetentionGoesOnAfterATruncationIntoAnEntry(t *testing.T) {
 	w.reopen()
 }
 
-func TestATruncationIntoAnEntryIsNoneBeforeItsVersion(t *testing.T) {
-	w := newWorldWith(t, Limits{}, raftcore.Version3)
-	w.apply(1, plain(5))
-	trunc, _, err := ask(w, func(v store.View) (Truncation, bool, error) { return TruncationTo(v, testPrefix, 2) })
+func TestPartialTruncationRequiresVersion4(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version3)
+	w.apply(1, plainBatch(5))
+	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) { return TruncationTo(v, testPrefix, 2) })
 	if err != nil || trunc.Into != 2 {
 		t.Fatalf("%+v, %v", trunc, err)
 	}

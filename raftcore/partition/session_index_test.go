@@ -6,19 +6,19 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestAnIndexFindsWhatAMapFinds(t *testing.T) {
+func TestSessionIndexMatchesMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var x index
+		var x sessionIndex
 		var all slab[session]
-		known := map[int64]place{}
+		known := map[int64]slabRef{}
 		for range rapid.IntRange(0, 300).Draw(t, "steps") {
 			id := rapid.Int64Range(0, 60).Draw(t, "id")
 			if p, ok := known[id]; ok && rapid.Bool().Draw(t, "remove") {
 				x.remove(&all, id)
-				all.give(p)
+				all.release(p)
 				delete(known, id)
 			} else if !ok {
-				p, s := all.take()
+				p, s := all.alloc()
 				s.id, known[id] = id, p
 				x.add(&all, id, p)
 				s.last.count = 1

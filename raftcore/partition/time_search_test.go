@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// timed encodes a record for each time.
-func timed(millis ...int64) []byte {
+// timedBatch encodes a batch with one record for each timestamp.
+func timedBatch(millis ...int64) []byte {
 	records := make([]recordbatch.Record, len(millis))
 	for i, at := range millis {
 		records[i].TimestampMillis = at
@@ -30,7 +30,7 @@ func timed(millis ...int64) []byte {
 }
 
 // zipped compresses the records of a batch with gzip.
-func zipped(b []byte) []byte {
+func gzipBatch(b []byte) []byte {
 	out := bytes.NewBuffer(bytes.Clone(b[:recordbatch.HeaderBytes]))
 	z := gzip.NewWriter(out)
 	if _, err := z.Write(b[recordbatch.HeaderBytes:]); err != nil {
@@ -42,12 +42,13 @@ func zipped(b []byte) []byte {
 	b = out.Bytes()
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 	b[22] = 1
-	recordbatch.SetProducer(b, recordbatch.None) // makes the checksum right
+	recordbatch.SetProducer(b, recordbatch.None) // recomputes the checksum
 	return b
 }
 
-// sum gives a partition the next summary that it lacks, as its leader's node does.
-func (w *world) sum(enough func() bool) bool {
+// applyNextSummary applies the result of SumUp, as the leader's node would, and reports whether
+// there was one.
+func (w *fixture) applyNextSummary(enough func() bool) bool {
 	w.t.Helper()
 	v := w.view()
 	sum, ok, err := SumUp(v, testPrefix, w.source, enough)
@@ -62,26 +63,26 @@ func (w *world) sum(enough func() bool) bool {
 	return ok
 }
 
-// ask asks one view for something.
-func ask[T any](w *world, question func(store.View) (T, bool, error)) (T, bool, error) {
+// withView calls query with a new view and then closes the view.
+func withView[T any](w *fixture, query func(store.View) (T, bool, error)) (T, bool, error) {
 	w.t.Helper()
 	v := w.view()
-	answer, ok, err := question(v)
-	return answer, ok, errors.Join(err, v.Close())
+	result, ok, err := query(v)
+	return result, ok, errors.Join(err, v.Close())
 }
 
-func (w *world) since(millis int64) (Timed, bool, error) {
-	return ask(w, func(v store.View) (Timed, bool, error) { return FirstSince(v, testPrefix, w.source, millis) })
+func (w *fixture) since(millis int64) (Timed, bool, error) {
+	return withView(w, func(v store.View) (Timed, bool, error) { return FirstSince(v, testPrefix, w.source, millis) })
 }
 
-func (w *world) latest() (Timed, bool, error) {
-	return ask(w, func(v store.View) (Timed, bool, error) { return Latest(v, testPrefix, w.source) })
+func (w *fixture) latest() (Timed, bool, error) {
+	return withView(w, func(v store.View) (Timed, bool, error) { return Latest(v, testPrefix, w.source) })
 }
 
-// deleteBefore truncates to any offset, as a client may ask for.
-func (w *world) deleteBefore(to raftcore.Offset) {
+// deleteBefore deletes the records before an arbitrary offset, as DeleteRecords does.
+func (w *fixture) deleteBefore(to raftcore.Offset) {
 	w.t.Helper()
-	trunc, ok, err := ask(w, func(v store.View) (Truncation, bool, error) { return TruncationTo(v, testPrefix, to) })
+	trunc, ok, err := withView(w, func(v store.View) (Truncation, bool, error) { return TruncationTo(v, testPrefix, to) })
 	if err != nil {
 		w.t.Fatalf("TruncationTo: %v", err)
 	}
@@ -92,11 +93,11 @@ func (w *world) deleteBefore(to raftcore.Offset) {
 	}
 }
 
-func TestARecordFromTheFutureHidesNoOtherWhenItIsGone(t *testing.T) {
-	w := newWorldWith(t, Limits{BlockRows: 4}, raftcore.Version4)
-	w.apply(1, timed(10, 4_000_000_000_000, 11))
+func TestTimeSearchIgnoresDeletedFutureRecord(t *testing.T) {
+	w := newFixtureWith(t, Limits{BlockRows: 4}, raftcore.Version4)
+	w.apply(1, timedBatch(10, 4_000_000_000_000, 11))
 	for i := range int64(20) {
-		w.apply(1, timed(20+i))
+		w.apply(1, timedBatch(20+i))
 	}
 	for _, c := range []struct{ millis, offset, found int64 }{
 		{math.MinInt64, 0, 10}, {10, 0, 10}, {11, 1, 4_000_000_000_000}, {4_000_000_000_001, -1, 0},
@@ -105,7 +106,7 @@ func TestARecordFromTheFutureHidesNoOtherWhenItIsGone(t *testing.T) {
 			t.Errorf("since %d: %+v, %v, %v", c.millis, got, ok, err)
 		}
 	}
-	w.deleteBefore(2) // and with it the one from the future, whose row stays
+	w.deleteBefore(2) // deletes the future record but keeps its row
 	if got, ok, err := w.since(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
 		t.Errorf("since 12, when it is gone: %+v, %v, %v", got, ok, err)
 	}
@@ -114,18 +115,18 @@ func TestARecordFromTheFutureHidesNoOtherWhenItIsGone(t *testing.T) {
 	}
 }
 
-// record is what a model knows of one.
-type record struct {
+// modelRecord is a record's timestamp and term in the reference model.
+type modelRecord struct {
 	millis int64
 	term   uint64
 }
 
-// TestRecordsAreFoundByTimeAndTermAsIfEachHadBeenLookedAt: through the versions, truncations to any offset, restarts and
-// compression, whoever gives the records which times.
-func TestRecordsAreFoundByTimeAndTermAsIfEachHadBeenLookedAt(t *testing.T) {
+// Searches by timestamp and term match a linear scan, across upgrades, truncations, restarts and
+// compression, for arbitrary timestamps.
+func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorldWith(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
-		var all []record // ever, by offset
+		w := newFixtureWith(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
+		var all []modelRecord // every record ever written, indexed by offset
 		times := rapid.Int64Range(-2, 12)
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			switch rapid.IntRange(0, 9).Draw(t, "step") {
@@ -137,7 +138,7 @@ func TestRecordsAreFoundByTimeAndTermAsIfEachHadBeenLookedAt(t *testing.T) {
 				w.term += rapid.Uint64Range(1, 3).Draw(t, "elections")
 			case 3:
 				start, _ := w.m.Bounds()
-				if to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before"); w.m.bounds.version >= raftcore.Version4 {
+				if to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before"); w.m.state.version >= raftcore.Version4 {
 					w.deleteBefore(raftcore.Offset(to))
 				}
 			default:
@@ -145,36 +146,36 @@ func TestRecordsAreFoundByTimeAndTermAsIfEachHadBeenLookedAt(t *testing.T) {
 				for range rapid.IntRange(1, 3).Draw(t, "batches") {
 					millis := rapid.SliceOfN(times, 1, 4).Draw(t, "times")
 					for _, at := range millis {
-						all = append(all, record{at, w.term})
+						all = append(all, modelRecord{at, w.term})
 					}
-					if payloads = append(payloads, timed(millis...)); w.version >= raftcore.Version4 && rapid.Bool().Draw(t, "compressed") {
-						payloads[len(payloads)-1] = zipped(payloads[len(payloads)-1])
+					if payloads = append(payloads, timedBatch(millis...)); w.version >= raftcore.Version4 && rapid.Bool().Draw(t, "compressed") {
+						payloads[len(payloads)-1] = gzipBatch(payloads[len(payloads)-1])
 					}
 				}
 				w.apply(0, payloads...)
 			}
-			if rapid.Bool().Draw(t, "sum up") && w.m.bounds.version >= raftcore.Version4 {
+			if rapid.Bool().Draw(t, "sum up") && w.m.state.version >= raftcore.Version4 {
 				rows := rapid.IntRange(1, 3).Draw(t, "rows")
-				w.sum(func() bool { rows--; return rows <= 0 })
+				w.applyNextSummary(func() bool { rows--; return rows <= 0 })
 			}
-			checkFound(t, w, all, times.Draw(t, "since"), rapid.Uint64Range(0, w.term).Draw(t, "term"))
+			checkSearches(t, w, all, times.Draw(t, "since"), rapid.Uint64Range(0, w.term).Draw(t, "term"))
 		}
 		w.version = raftcore.Version4
 		w.apply(0)
-		for w.sum(func() bool { return false }) {
+		for w.applyNextSummary(func() bool { return false }) {
 		}
 		if _, _, err := w.latest(); err != nil {
 			t.Fatalf("all is summed up, yet %v", err)
 		}
-		checkFound(t, w, all, times.Draw(t, "since"), w.term)
+		checkSearches(t, w, all, times.Draw(t, "since"), w.term)
 	})
 }
 
-// checkFound holds every answer against the records.
-func checkFound(t *rapid.T, w *world, all []record, millis int64, term uint64) {
+// checkSearches compares FirstSince, Latest and EpochEnd with a linear scan of all.
+func checkSearches(t *rapid.T, w *fixture, all []modelRecord, millis int64, term uint64) {
 	start, high := w.m.Bounds()
 	kept := all[start:]
-	want := slices.IndexFunc(kept, func(r record) bool { return r.millis >= millis })
+	want := slices.IndexFunc(kept, func(r modelRecord) bool { return r.millis >= millis })
 	got, ok, err := w.since(millis)
 	checkTimed(t, "since", start, kept, want, got, ok, err)
 	want = -1
@@ -186,7 +187,7 @@ func checkFound(t *rapid.T, w *world, all []record, millis int64, term uint64) {
 	got, ok, err = w.latest()
 	checkTimed(t, "latest", start, kept, want, got, ok, err)
 	last, end := uint64(0), high
-	if i := slices.IndexFunc(kept, func(r record) bool { return r.term > term }); i >= 0 {
+	if i := slices.IndexFunc(kept, func(r modelRecord) bool { return r.term > term }); i >= 0 {
 		end = start + raftcore.Offset(i)
 	}
 	if end > start {
@@ -199,27 +200,27 @@ func checkFound(t *rapid.T, w *world, all []record, millis int64, term uint64) {
 	}
 }
 
-func checkTimed(t *rapid.T, what string, start raftcore.Offset, kept []record, want int, got Timed, ok bool, err error) {
+func checkTimed(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
 	if errors.Is(err, ErrNotSummedUp) {
-		return // the last check wants an answer
+		return // allowed here; the test finally requires a complete index
 	}
 	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].millis, int32(kept[want].term)}) {
 		t.Fatalf("%s: %+v, %v, %v; want %d of %v from %d on", what, got, ok, err, want, kept, start)
 	}
 }
 
-func TestOldRecordsAreSearchedOnlyAsFarAsTheirTimesAreKnown(t *testing.T) {
-	w := newWorld(t)
+func TestTimeSearchNeedsSummaryForOldRows(t *testing.T) {
+	w := newFixture(t)
 	for i := range int64(6) {
-		w.apply(1, timed(i))
+		w.apply(1, timedBatch(i))
 	}
 	w.version = raftcore.Version4
-	w.apply(1, timed(100))
+	w.apply(1, timedBatch(100))
 	if _, _, err := w.since(2); !errors.Is(err, ErrNotSummedUp) {
 		t.Fatalf("nobody has looked at them: %v", err)
 	}
 	left := 3
-	w.sum(func() bool { left--; return left <= 0 })
+	w.applyNextSummary(func() bool { left--; return left <= 0 })
 	if got, ok, err := w.since(2); err != nil || !ok || got.Offset != 2 {
 		t.Fatalf("%+v, %v, %v", got, ok, err)
 	}
@@ -227,7 +228,7 @@ func TestOldRecordsAreSearchedOnlyAsFarAsTheirTimesAreKnown(t *testing.T) {
 		t.Fatalf("beyond what is known: %v", err)
 	}
 	w.reopen()
-	if !w.sum(func() bool { return false }) || w.sum(func() bool { return false }) {
+	if !w.applyNextSummary(func() bool { return false }) || w.applyNextSummary(func() bool { return false }) {
 		t.Fatal("one more summary was needed, and no other")
 	}
 	if got, ok, err := w.latest(); err != nil || !ok || got.Offset != 6 {
@@ -235,10 +236,10 @@ func TestOldRecordsAreSearchedOnlyAsFarAsTheirTimesAreKnown(t *testing.T) {
 	}
 }
 
-func TestASummaryThatNoLeaderCanMeanChangesNothing(t *testing.T) {
-	w := newWorldWith(t, Limits{}, raftcore.Version4)
-	w.apply(1, timed(1), timed(2))
-	w.apply(1, timed(3))
+func TestSummaryRejectedIfInvalid(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version4)
+	w.apply(1, timedBatch(1), timedBatch(2))
+	w.apply(1, timedBatch(3))
 	w.deleteBefore(2)
 	expect(t, w.apply(1, Summary{End: 9, Latest: 5}.AppendTo(nil), Summary{End: 2, Latest: 5}.AppendTo(nil), Summary{End: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
@@ -246,7 +247,7 @@ func TestASummaryThatNoLeaderCanMeanChangesNothing(t *testing.T) {
 	if err := w.view().Scan(blockKey(testPrefix, 0), blockKey(testPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
 		t.Errorf("%d blocks, %v", n, err)
 	}
-	early := newWorldWith(t, Limits{}, raftcore.Version3)
-	early.apply(1, timed(1))
+	early := newFixtureWith(t, Limits{}, raftcore.Version3)
+	early.apply(1, timedBatch(1))
 	expect(t, early.apply(1, Summary{End: 1, Latest: 5}.AppendTo(nil)), "invalid -1")
 }

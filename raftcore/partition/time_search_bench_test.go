@@ -7,13 +7,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// BenchmarkSinceInAMillionRows looks for a time at the end of a large partition.
+// BenchmarkSinceInAMillionRows measures a timestamp search that matches near the end of a large
+// partition.
 func BenchmarkSinceInAMillionRows(b *testing.B) {
 	const rows = 1 << 20
-	w := newWorldWith(b, Limits{}, raftcore.Version4)
+	w := newFixtureWith(b, Limits{}, raftcore.Version4)
 	stored := new(store.Batch)
 	for i := range int64(rows) {
-		e := raftcore.Entry{Time: i, Version: w.version, Payloads: [][]byte{timed(i)}}
+		e := raftcore.Entry{Time: i, Version: w.version, Payloads: [][]byte{timedBatch(i)}}
 		w.m.Apply(raftcore.Position{Index: raftcore.Index(i + 2), Term: 1}, &e, stored)
 		if i == rows-2 {
 			w.entries[raftcore.Index(i+2)] = e.AppendTo(nil)

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// bornAt is a partition whose first record gets an offset.
-func bornAt(t failer, first raftcore.Offset) *world {
-	w := newWorldWith(t, few, raftcore.Version4)
+// newFixtureAt returns an empty partition whose offsets start at first.
+func newFixtureAt(t testingT, first raftcore.Offset) *fixture {
+	w := newFixtureWith(t, smallLimits, raftcore.Version4)
 	var b store.Batch
 	PutBirth(&b, testPrefix, first)
 	if err := w.kv.Commit(&b, true); err != nil {
@@ -21,9 +21,9 @@ func bornAt(t failer, first raftcore.Offset) *world {
 	return w
 }
 
-func TestAPartitionBeginsWhereItWasBornInAllThatReadsIt(t *testing.T) {
+func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	const first = 1000
-	w := bornAt(t, first)
+	w := newFixtureAt(t, first)
 	empty := func() {
 		t.Helper()
 		v := w.view()
@@ -60,7 +60,7 @@ func TestAPartitionBeginsWhereItWasBornInAllThatReadsIt(t *testing.T) {
 	}
 	w.reopen()
 	empty()
-	if got := summary(w.apply(5, plain(2), from(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
+	if got := formatOutcomes(w.apply(5, plainBatch(2), producerBatch(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
 		t.Errorf("the first records: %q", got)
 	}
 	w.reopen()
@@ -78,10 +78,11 @@ func TestAPartitionBeginsWhereItWasBornInAllThatReadsIt(t *testing.T) {
 	}
 }
 
-// A producer that is late with its first batch is no stranger: nobody has been forgotten yet, though there are no records before the first.
-func TestAPartitionThatBeginsLaterHasForgottenNobody(t *testing.T) {
-	w := bornAt(t, 1000)
-	if got := summary(w.apply(5, Repeated(from(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
+// A partition that starts at a non-zero offset has expired no producers, so it accepts a retried
+// first batch although the retry's offset is before the log start.
+func TestFirstOffsetExpiresNoProducers(t *testing.T) {
+	w := newFixtureAt(t, 1000)
+	if got := formatOutcomes(w.apply(5, Repeated(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
 		t.Errorf("a first batch that was sent before: %q", got)
 	}
 }
