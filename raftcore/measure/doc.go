@@ -1,8 +1,9 @@
-// Package measure holds the histograms in which every room counts how long things took and how many went
-// together.
+// Package measure provides the histograms that other packages use for latencies, batch sizes and
+// byte sizes.
 //
-// To record is to add to two atomics: no lock, no allocation, and no clock, which whoever measures brings along.
-// The bounds are fixed per type, so that the zero value is ready and the rooms' Counters need no constructor.
+// Recording an observation is two atomic additions. It takes no lock, does not allocate and reads
+// no clock; the caller supplies the value. Bucket bounds are fixed per type, so the zero value is
+// ready to use and Counters structs need no constructor.
 //
-// It does not know names, labels or where the figures are shown: that is the node's business.
+// Metric names, labels and export are handled by package node.
 package measure

@@ -2,10 +2,10 @@ package measure
 
 import "sync/atomic"
 
-// boundsMax bounds the buckets of a histogram, without the one above all bounds.
+// boundsMax is the number of buckets in a histogram, excluding the overflow bucket.
 const boundsMax = 20
 
-// Upper bounds, inclusive. Durations in nanoseconds.
+// Inclusive upper bounds of the buckets. Durations are in nanoseconds.
 var (
 	durationBounds = [boundsMax]uint64{
 		10e3, 25e3, 50e3, 100e3, 250e3, 500e3, 1e6, 2.5e6, 5e6, 10e6, 25e6, 50e6, 100e6, 250e6, 500e6, 1e9, 2.5e9, 5e9, 10e9, 30e9,
@@ -19,14 +19,14 @@ var (
 	}
 )
 
-// cells are what all histograms are made of. counts[i] holds what is at most bounds[i] and above the bound before;
-// the last one what is above all.
-type cells struct {
+// buckets is the storage shared by all histogram types. counts[i] counts the values in
+// (bounds[i-1], bounds[i]], and the last element counts the values above all bounds.
+type buckets struct {
 	sum    atomic.Uint64
 	counts [boundsMax + 1]atomic.Uint64
 }
 
-func (c *cells) add(bounds *[boundsMax]uint64, v, times uint64) {
+func (c *buckets) add(bounds *[boundsMax]uint64, v, times uint64) {
 	lo, hi := 0, boundsMax
 	for lo < hi {
 		if mid := (lo + hi) / 2; bounds[mid] < v {
@@ -39,16 +39,16 @@ func (c *cells) add(bounds *[boundsMax]uint64, v, times uint64) {
 	c.sum.Add(v * times)
 }
 
-// Reading is what a histogram held at one moment. Count and the counts agree; the sum may be a few observations
-// off, since recording takes no lock.
+// Reading is a snapshot of a histogram. Count always equals the total of Counts, but Sum may be off
+// by a few observations because recording takes no lock.
 type Reading struct {
-	Unit   string    // as OpenTelemetry writes it: "s", "By", or "" for a number of things
-	Bounds []float64 // upper bounds, inclusive, ascending
-	Counts []uint64  // one more than bounds: the last is what is above all of them
+	Unit   string    // OpenTelemetry unit: "s", "By", or "" for a plain count
+	Bounds []float64 // inclusive upper bounds, ascending
+	Counts []uint64  // one per bound, followed by the overflow bucket
 	Sum    float64
 }
 
-// Count returns how many observations there were.
+// Count returns the number of observations.
 func (r Reading) Count() (n uint64) {
 	for _, c := range r.Counts {
 		n += c
@@ -56,7 +56,7 @@ func (r Reading) Count() (n uint64) {
 	return n
 }
 
-func (c *cells) read(unit string, bounds *[boundsMax]uint64, per float64) Reading {
+func (c *buckets) read(unit string, bounds *[boundsMax]uint64, per float64) Reading {
 	r := Reading{Unit: unit, Bounds: make([]float64, boundsMax), Counts: make([]uint64, boundsMax+1), Sum: float64(c.sum.Load()) / per}
 	for i, b := range bounds {
 		r.Bounds[i] = float64(b) / per
@@ -67,34 +67,34 @@ func (c *cells) read(unit string, bounds *[boundsMax]uint64, per float64) Readin
 	return r
 }
 
-// Durations is a histogram of times. It is recorded in nanoseconds and read in seconds.
-type Durations struct{ cells cells }
+// Durations is a histogram of durations, recorded in nanoseconds and read in seconds.
+type Durations struct{ buckets buckets }
 
-// Observe records one time; what a clock that went back makes negative counts as 0.
+// Observe records one duration. A negative value, as from a clock that stepped back, counts as 0.
 func (d *Durations) Observe(nanos int64) { d.ObserveN(nanos, 1) }
 
-// ObserveN records the same time for n things.
+// ObserveN records the same duration n times.
 func (d *Durations) ObserveN(nanos int64, n int) {
-	d.cells.add(&durationBounds, uint64(max(0, nanos)), uint64(max(0, n)))
+	d.buckets.add(&durationBounds, uint64(max(0, nanos)), uint64(max(0, n)))
 }
 
-// Read returns what has been recorded.
-func (d *Durations) Read() Reading { return d.cells.read("s", &durationBounds, 1e9) }
+// Read returns a snapshot of the histogram.
+func (d *Durations) Read() Reading { return d.buckets.read("s", &durationBounds, 1e9) }
 
-// Counts is a histogram of how many things went together.
-type Counts struct{ cells cells }
+// Counts is a histogram of item counts, such as batch sizes.
+type Counts struct{ buckets buckets }
 
-// Observe records one number.
-func (c *Counts) Observe(n int) { c.cells.add(&countBounds, uint64(max(0, n)), 1) }
+// Observe records one count.
+func (c *Counts) Observe(n int) { c.buckets.add(&countBounds, uint64(max(0, n)), 1) }
 
-// Read returns what has been recorded.
-func (c *Counts) Read() Reading { return c.cells.read("", &countBounds, 1) }
+// Read returns a snapshot of the histogram.
+func (c *Counts) Read() Reading { return c.buckets.read("", &countBounds, 1) }
 
-// Bytes is a histogram of sizes.
-type Bytes struct{ cells cells }
+// Bytes is a histogram of sizes in bytes.
+type Bytes struct{ buckets buckets }
 
 // Observe records one size.
-func (b *Bytes) Observe(n int) { b.cells.add(&byteBounds, uint64(max(0, n)), 1) }
+func (b *Bytes) Observe(n int) { b.buckets.add(&byteBounds, uint64(max(0, n)), 1) }
 
-// Read returns what has been recorded.
-func (b *Bytes) Read() Reading { return b.cells.read("By", &byteBounds, 1) }
+// Read returns a snapshot of the histogram.
+func (b *Bytes) Read() Reading { return b.buckets.read("By", &byteBounds, 1) }

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-func TestAnObservationIsCountedUnderTheFirstBoundThatIsNotBelowIt(t *testing.T) {
+func TestObserveSelectsBucket(t *testing.T) {
 	for _, c := range []struct {
 		nanos int64
-		under int // index of its bound
+		under int // index of the expected bucket
 	}{{-5, 0}, {0, 0}, {10e3, 0}, {10e3 + 1, 1}, {1e6, 6}, {1e6 + 1, 7}, {30e9, 19}, {30e9 + 1, 20}, {math.MaxInt64, 20}} {
 		var d Durations
 		d.Observe(c.nanos)
@@ -39,7 +39,7 @@ func TestReadingsAreInBaseUnits(t *testing.T) {
 	}
 }
 
-func TestBoundsRise(t *testing.T) {
+func TestBoundsAreAscending(t *testing.T) {
 	var d Durations
 	var n Counts
 	var b Bytes
