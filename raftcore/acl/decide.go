@@ -1,26 +1,27 @@
 package acl
 
-// Caller is who wants to do something, and from where.
+// Caller identifies the client that requests an operation.
 type Caller struct {
-	Principal string // User:NAME
-	Host      string // its IP address
+	Principal string // in the form User:NAME
+	Host      string // the client's IP address
 }
 
-// Decision is the answer, and the rule that it follows from; By is nil where there is none that matches.
+// Decision is the result of an authorization check. By is the ACL that decided it, or nil if none
+// matched.
 type Decision struct {
 	Allowed bool
 	By      *Rule
 }
 
-// Decide says whether somebody may do something with a resource.
-func (r *Rules) Decide(who Caller, op Operation, on Resource) (d Decision) {
-	for _, principal := range []string{who.Principal, Everybody} {
-		r.rulesOf(principal).matching(on, func(rule Rule) bool {
+// Decide returns whether a caller may perform op on a resource.
+func (r *Rules) Decide(caller Caller, op Operation, on Resource) (d Decision) {
+	for _, principal := range []string{caller.Principal, Everybody} {
+		r.rulesOf(principal).forEachMatch(on, func(rule Rule) bool {
 			switch {
-			case rule.Deny && rule.about(who, op):
+			case rule.Deny && rule.appliesTo(caller, op):
 				d = Decision{By: &rule}
 				return false
-			case !d.Allowed && rule.allows(who, op):
+			case !d.Allowed && rule.allows(caller, op):
 				d = Decision{Allowed: true, By: &rule}
 			}
 			return true
@@ -32,38 +33,39 @@ func (r *Rules) Decide(who Caller, op Operation, on Resource) (d Decision) {
 	return d
 }
 
-// Everywhere says whether somebody may do something with all resources of a kind, those included that there are not yet.
-func (r *Rules) Everywhere(who Caller, op Operation, kind Kind) Decision {
-	for _, rule := range r.about(who) {
-		if rule.Deny && rule.Kind == kind && rule.about(who, op) {
+// Everywhere returns whether a caller may perform op on every resource of a kind, including those
+// that do not exist yet.
+func (r *Rules) Everywhere(caller Caller, op Operation, kind Kind) Decision {
+	for _, rule := range r.forCaller(caller) {
+		if rule.Deny && rule.Kind == kind && rule.appliesTo(caller, op) {
 			return Decision{By: &rule}
 		}
 	}
-	return r.Decide(who, op, Resource{kind, Everything})
+	return r.Decide(caller, op, Resource{kind, Everything})
 }
 
-// Somewhere says whether there can be a resource of a kind with which somebody may do something: an allow that no deny takes back
-// altogether.
-func (r *Rules) Somewhere(who Caller, op Operation, kind Kind) Decision {
-	all := r.about(who)
+// Somewhere returns whether a caller may perform op on at least one possible resource of a kind.
+// That requires an allow ACL that no deny ACL covers completely.
+func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
+	all := r.forCaller(caller)
 	for _, rule := range all {
-		if rule.Kind != kind || !rule.allows(who, op) {
+		if rule.Kind != kind || !rule.allows(caller, op) {
 			continue
 		}
-		taken := false
+		denied := false
 		for _, deny := range all {
-			taken = taken || deny.Deny && deny.about(who, op) && deny.covers(rule.Pattern)
+			denied = denied || deny.Deny && deny.appliesTo(caller, op) && deny.covers(rule.Pattern)
 		}
-		if !taken {
+		if !denied {
 			return Decision{Allowed: true, By: &rule}
 		}
 	}
 	return Decision{}
 }
 
-// about returns the rules for somebody, and for everybody.
-func (r *Rules) about(who Caller) []Rule {
-	own, all := r.Of(who.Principal), r.Of(Everybody)
+// forCaller returns the ACLs for the caller's principal and for the wildcard principal.
+func (r *Rules) forCaller(caller Caller) []Rule {
+	own, all := r.Of(caller.Principal), r.Of(Everybody)
 	if len(own) == 0 {
 		return all
 	}

@@ -1,14 +1,16 @@
-// Package acl decides who may do what, by Kafka's rules:
+// Package acl evaluates access control lists (ACLs) with Kafka's semantics:
 //
-//	a deny that matches     --> no, whatever else there is
-//	an allow that matches   --> yes
-//	neither                 --> no
+//   - If a deny ACL matches, the operation is denied.
+//   - Otherwise, if an allow ACL matches, it is allowed.
+//   - Otherwise it is denied.
 //
-// A Rule matches by principal, host, operation, and by the pattern that a resource's name has. The numbers of operations and kinds
-// are those of Kafka's protocol, so that its clients and ours speak of the same things.
+// A Rule is one ACL. It matches by principal, host, operation and resource pattern. Operations and
+// resource kinds use the numbers of the Kafka protocol, so Kafka clients and native clients share
+// them.
 //
-// Rules never change: With and Without return others, which share what is the same. They are found by principal, then by pattern, so
-// that a decision costs some binary searches, however many rules there are.
+// A Rules set is immutable: With and Without return new sets that share the unchanged parts. ACLs
+// are indexed by principal and then by pattern, so a decision takes a few binary searches however
+// many there are.
 //
-// It does not know users, passwords or connections, nor who needs no rule.
+// The package does not handle authentication, connections or callers that are exempt from ACLs.
 package acl

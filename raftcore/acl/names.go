@@ -2,10 +2,11 @@ package acl
 
 import "strings"
 
-// Operation is what somebody wants to do with a resource, by its number in Kafka's protocol.
+// Operation is an ACL operation, numbered as in the Kafka protocol.
 type Operation uint8
 
-// The operations. Those on transactions and delegation tokens are not here: there are none.
+// Supported operations. Transactions and delegation tokens are not supported, so their operations
+// are omitted.
 const (
 	All             Operation = 2
 	Read            Operation = 3
@@ -20,20 +21,20 @@ const (
 	IdempotentWrite Operation = 12
 )
 
-// Kind is what a resource is, by its number in Kafka's protocol.
+// Kind is a resource type, numbered as in the Kafka protocol.
 type Kind uint8
 
-// The kinds of resources.
+// Supported resource types.
 const (
 	Topic   Kind = 2
-	Group   Kind = 3 // of consumers
+	Group   Kind = 3 // a consumer group
 	Cluster Kind = 4
 )
 
-// ClusterName is the name of the one resource of kind Cluster.
+// ClusterName is the name of the only resource of kind Cluster.
 const ClusterName = "kafka-cluster"
 
-// Everything as the name in a pattern matches every resource of its kind; Everybody is the principal of rules that are for all.
+// Wildcards that match any resource name, any principal and any host.
 const (
 	Everything = "*"
 	Everybody  = "User:*"
@@ -47,43 +48,46 @@ var operationNames = map[Operation]string{
 
 var kindNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster"}
 
-// String is the operation's name as people type it; empty for a number that is none.
+// String returns the operation's command-line name, or "" if it is unknown.
 func (o Operation) String() string { return operationNames[o] }
 
-// String is the kind's name as people type it; empty for a number that is none.
+// String returns the kind's command-line name, or "" if it is unknown.
 func (k Kind) String() string { return kindNames[k] }
 
-// OperationNamed finds an operation by its name: Kafka's tools write DescribeConfigs and DESCRIBE_CONFIGS.
-func OperationNamed(name string) (Operation, bool) { return named(operationNames, name) }
+// OperationNamed looks up an operation by name. It ignores case, hyphens and underscores, because
+// Kafka tools write both DescribeConfigs and DESCRIBE_CONFIGS.
+func OperationNamed(name string) (Operation, bool) { return lookupByName(operationNames, name) }
 
-// KindNamed finds a kind by its name.
-func KindNamed(name string) (Kind, bool) { return named(kindNames, name) }
+// KindNamed looks up a resource type by name, ignoring case.
+func KindNamed(name string) (Kind, bool) { return lookupByName(kindNames, name) }
 
-func named[T Operation | Kind](names map[T]string, name string) (T, bool) {
-	for n, known := range names { // in any order: each has another name
-		if plain(known) == plain(name) {
+func lookupByName[T Operation | Kind](names map[T]string, name string) (T, bool) {
+	for n, known := range names { // order does not matter: names are unique
+		if normalizeName(known) == normalizeName(name) {
 			return n, true
 		}
 	}
 	return 0, false
 }
 
-func plain(name string) string {
+func normalizeName(name string) string {
 	return strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
 }
 
-// operationsOn says which operations there are on each kind of resource. A rule about another one would never be asked for.
+// operationsOn lists the valid operations for each resource type. An ACL for any other operation
+// would never be checked.
 var operationsOn = map[Kind][]Operation{
 	Topic:   {All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs},
 	Group:   {All, Read, Delete, Describe},
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
 }
 
-// Operations are those that there are on a kind of resource, by number.
+// Operations returns the valid operations for k in numeric order.
 func (k Kind) Operations() []Operation { return operationsOn[k] }
 
-// implying are the operations that include another one: who may write to a topic may know that there is one.
-var implying = map[Operation][]Operation{
+// impliedBy maps an operation to the operations that imply it. For example, permission to write to
+// a topic implies permission to describe it.
+var impliedBy = map[Operation][]Operation{
 	Describe:        {Read, Write, Delete, Alter},
 	DescribeConfigs: {AlterConfigs},
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Resource is something that there are rules about.
+// Resource is a topic, a consumer group or the cluster.
 type Resource struct {
 	Kind Kind
 	Name string
@@ -14,16 +14,17 @@ type Resource struct {
 // TheCluster is the cluster as a resource.
 var TheCluster = Resource{Cluster, ClusterName}
 
-// String is how people write a resource: topic:orders, or cluster.
+// String returns the command-line form, such as "topic:orders" or "cluster".
 func (r Resource) String() string { return Pattern{Resource: r}.String() }
 
-// Pattern says which resources a rule is about: the one of its name, all whose names begin with it, or all of a kind (Everything).
+// Pattern selects the resources of an ACL: by exact name, by name prefix if Prefixed is set, or all
+// of a kind if the name is Everything.
 type Pattern struct {
 	Resource
 	Prefixed bool
 }
 
-// String is how people write a pattern: topic:orders.* for a prefix.
+// String returns the command-line form, such as "topic:orders.*" for a prefix.
 func (p Pattern) String() string {
 	switch {
 	case p.Kind == Cluster:
@@ -34,18 +35,18 @@ func (p Pattern) String() string {
 	return p.Kind.String() + ":" + p.Name
 }
 
-// covers says whether each resource that other matches is matched by p.
+// covers reports whether p matches every resource that other matches.
 func (p Pattern) covers(other Pattern) bool {
 	switch {
 	case p.Kind != other.Kind:
 		return false
 	case p.Prefixed:
-		return strings.HasPrefix(other.Name, p.Name) && !other.everything()
+		return strings.HasPrefix(other.Name, p.Name) && !other.isWildcard()
 	}
-	return p.everything() || p == other
+	return p.isWildcard() || p == other
 }
 
-func (p Pattern) everything() bool { return !p.Prefixed && p.Name == Everything }
+func (p Pattern) isWildcard() bool { return !p.Prefixed && p.Name == Everything }
 
 func (p Pattern) compare(other Pattern) int {
 	return cmp.Or(cmp.Compare(p.Kind, other.Kind), compareBools(p.Prefixed, other.Prefixed), strings.Compare(p.Name, other.Name))
@@ -61,21 +62,22 @@ func compareBools(a, b bool) int {
 	return 1
 }
 
-// Rule allows or denies a principal an operation on the resources that a pattern matches.
+// Rule is an ACL: it allows or denies a principal an operation on the resources that match a
+// pattern.
 type Rule struct {
 	Principal string // User:NAME, or Everybody
-	Host      string // its IP address, or AnyHost
+	Host      string // the client's IP address, or AnyHost
 	Operation Operation
 	Pattern
 	Deny bool
 }
 
-// compare orders the rules of one principal.
+// compare defines the sort order of one principal's ACLs.
 func (r Rule) compare(other Rule) int {
 	return cmp.Or(r.Pattern.compare(other.Pattern), cmp.Compare(r.Operation, other.Operation), compareBools(r.Deny, other.Deny), strings.Compare(r.Host, other.Host))
 }
 
-// String is the rule as the command that makes it: allow User:billing read topic:orders.
+// String returns the command that creates the ACL, such as "allow User:billing read topic:orders".
 func (r Rule) String() string {
 	verb := "allow "
 	if r.Deny {
@@ -88,20 +90,21 @@ func (r Rule) String() string {
 	return text
 }
 
-// about says whether the rule is for who calls and for an operation, itself and not by what it includes.
-func (r Rule) about(who Caller, op Operation) bool {
-	return (r.Host == AnyHost || r.Host == who.Host) && (r.Operation == op || r.Operation == All)
+// appliesTo reports whether the ACL matches the caller's host and op, ignoring implied operations.
+func (r Rule) appliesTo(caller Caller, op Operation) bool {
+	return (r.Host == AnyHost || r.Host == caller.Host) && (r.Operation == op || r.Operation == All)
 }
 
-// allows says whether the rule gives the right to an operation, if its pattern matches.
-func (r Rule) allows(who Caller, op Operation) bool {
+// allows reports whether the ACL grants op, directly or by implication. It does not check the
+// principal or the pattern.
+func (r Rule) allows(caller Caller, op Operation) bool {
 	if r.Deny {
 		return false
 	}
-	for _, more := range implying[op] {
-		if r.about(who, more) {
+	for _, more := range impliedBy[op] {
+		if r.appliesTo(caller, more) {
 			return true
 		}
 	}
-	return r.about(who, op)
+	return r.appliesTo(caller, op)
 }

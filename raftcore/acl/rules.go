@@ -5,76 +5,78 @@ import (
 	"slices"
 )
 
-// Rules are a set of rules. The zero value has none. They never change.
+// Rules is an immutable set of ACLs. The zero value is the empty set.
 type Rules struct {
-	of    map[string]*owned // by principal
-	count int
+	byPrincipal map[string]*principalRules
+	count       int
 }
 
-// owned are the rules of one principal, in the order of compare.
-type owned struct {
+// principalRules holds the ACLs of one principal, sorted by Rule.compare.
+type principalRules struct {
 	rules []Rule
-	// lengths has a bit for each length that a prefix has: names are looked up by these alone.
-	lengths [(NameBytesMax + 64) / 64]uint64
+	// prefixLengths is a bitset of the lengths of all prefix patterns, so that a lookup tries only
+	// those lengths.
+	prefixLengths [(NameBytesMax + 64) / 64]uint64
 }
 
-// New returns a set of some rules. None is there twice.
+// New returns the set of the given ACLs, which must be distinct.
 func New(all []Rule) *Rules {
 	byPrincipal := map[string][]Rule{}
 	for _, rule := range all {
 		byPrincipal[rule.Principal] = append(byPrincipal[rule.Principal], rule)
 	}
-	r := &Rules{of: make(map[string]*owned, len(byPrincipal)), count: len(all)}
-	for principal, rules := range byPrincipal { // in any order: each has its own place
+	r := &Rules{byPrincipal: make(map[string]*principalRules, len(byPrincipal)), count: len(all)}
+	// The order does not matter: each principal has its own entry.
+	for principal, rules := range byPrincipal {
 		slices.SortFunc(rules, Rule.compare)
-		r.of[principal] = own(rules)
+		r.byPrincipal[principal] = newPrincipalRules(rules)
 	}
 	return r
 }
 
-// NameBytesMax bounds the names in patterns: Kafka's topics have 249 bytes at most.
+// NameBytesMax limits the name in a pattern. Kafka topic names have at most 249 bytes.
 const NameBytesMax = 255
 
-// Len is how many rules there are.
+// Len returns the number of ACLs.
 func (r *Rules) Len() int { return r.count }
 
-// List returns all rules, by principal.
+// List returns all ACLs, sorted by principal.
 func (r *Rules) List() []Rule {
 	all := make([]Rule, 0, r.count)
-	for _, principal := range slices.Sorted(maps.Keys(r.of)) {
-		all = append(all, r.of[principal].rules...)
+	for _, principal := range slices.Sorted(maps.Keys(r.byPrincipal)) {
+		all = append(all, r.byPrincipal[principal].rules...)
 	}
 	return all
 }
 
-// Has says whether a rule is there.
+// Has reports whether the set contains rule.
 func (r *Rules) Has(rule Rule) bool {
 	_, ok := r.rulesOf(rule.Principal).find(rule)
 	return ok
 }
 
-// Of returns the rules that name a principal. They must not be written to.
+// Of returns the ACLs of exactly this principal. The caller must not modify them.
 func (r *Rules) Of(principal string) []Rule { return r.rulesOf(principal).rules }
 
-func (r *Rules) rulesOf(principal string) *owned {
-	if o, ok := r.of[principal]; ok {
+func (r *Rules) rulesOf(principal string) *principalRules {
+	if o, ok := r.byPrincipal[principal]; ok {
 		return o
 	}
-	return new(owned)
+	return new(principalRules)
 }
 
-func (o *owned) find(rule Rule) (int, bool) {
+func (o *principalRules) find(rule Rule) (int, bool) {
 	return slices.BinarySearchFunc(o.rules, rule, Rule.compare)
 }
 
-// With returns the rules and one more, which is not there yet.
+// With returns a new set with rule added. rule must not be in r.
 func (r *Rules) With(rule Rule) *Rules {
 	before := r.rulesOf(rule.Principal)
 	i, _ := before.find(rule)
 	return r.replace(rule.Principal, slices.Insert(slices.Clone(before.rules), i, rule))
 }
 
-// Without returns the rules but one, which is there.
+// Without returns a new set with rule removed. rule must be in r.
 func (r *Rules) Without(rule Rule) *Rules {
 	before := r.rulesOf(rule.Principal)
 	i, _ := before.find(rule)
@@ -82,40 +84,41 @@ func (r *Rules) Without(rule Rule) *Rules {
 }
 
 func (r *Rules) replace(principal string, rules []Rule) *Rules {
-	next := &Rules{of: maps.Clone(r.of), count: r.count - len(r.rulesOf(principal).rules) + len(rules)}
-	if next.of == nil {
-		next.of = map[string]*owned{}
+	next := &Rules{byPrincipal: maps.Clone(r.byPrincipal), count: r.count - len(r.rulesOf(principal).rules) + len(rules)}
+	if next.byPrincipal == nil {
+		next.byPrincipal = map[string]*principalRules{}
 	}
-	if next.of[principal] = own(rules); len(rules) == 0 {
-		delete(next.of, principal)
+	if next.byPrincipal[principal] = newPrincipalRules(rules); len(rules) == 0 {
+		delete(next.byPrincipal, principal)
 	}
 	return next
 }
 
-func own(rules []Rule) *owned {
-	o := &owned{rules: rules}
+func newPrincipalRules(rules []Rule) *principalRules {
+	o := &principalRules{rules: rules}
 	for _, rule := range rules {
 		if rule.Prefixed {
-			o.lengths[len(rule.Name)/64] |= 1 << (len(rule.Name) % 64)
+			o.prefixLengths[len(rule.Name)/64] |= 1 << (len(rule.Name) % 64)
 		}
 	}
 	return o
 }
 
-// matching calls f for the rules whose pattern matches a resource, until f returns false.
-func (o *owned) matching(on Resource, f func(Rule) bool) {
-	if !o.at(Pattern{Resource: on}, f) || on.Name != Everything && !o.at(Pattern{Resource: Resource{on.Kind, Everything}}, f) {
+// forEachMatch calls f for each ACL whose pattern matches the resource, until f returns false.
+func (o *principalRules) forEachMatch(on Resource, f func(Rule) bool) {
+	if !o.forEachWithPattern(Pattern{Resource: on}, f) || on.Name != Everything && !o.forEachWithPattern(Pattern{Resource: Resource{on.Kind, Everything}}, f) {
 		return
 	}
 	for n := 1; n <= min(len(on.Name), NameBytesMax); n++ {
-		if o.lengths[n/64]&(1<<(n%64)) != 0 && !o.at(Pattern{Resource{on.Kind, on.Name[:n]}, true}, f) {
+		if o.prefixLengths[n/64]&(1<<(n%64)) != 0 && !o.forEachWithPattern(Pattern{Resource{on.Kind, on.Name[:n]}, true}, f) {
 			return
 		}
 	}
 }
 
-// at calls f for the rules that have just this pattern.
-func (o *owned) at(p Pattern, f func(Rule) bool) (more bool) {
+// forEachWithPattern calls f for each ACL with exactly the pattern p. It stops and returns false if
+// f returns false.
+func (o *principalRules) forEachWithPattern(p Pattern, f func(Rule) bool) (more bool) {
 	i, _ := slices.BinarySearchFunc(o.rules, p, func(r Rule, p Pattern) int { return r.Pattern.compare(p) })
 	for ; i < len(o.rules) && o.rules[i].Pattern == p; i++ {
 		if !f(o.rules[i]) {

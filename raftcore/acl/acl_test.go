@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// matches is what a pattern means, said as plainly as can be.
+// matches is the reference implementation of pattern matching.
 func matches(p Pattern, on Resource) bool {
 	switch {
 	case p.Kind != on.Kind:
@@ -32,8 +32,8 @@ func anyRule(t *rapid.T) Rule {
 		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != Everything && rapid.Bool().Draw(t, "prefixed")}}
 }
 
-// judged is Decide without any order or index.
-func judged(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed bool) {
+// referenceDecide implements Decide as a linear scan, in any order and without an index.
+func referenceDecide(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed bool) {
 	for r := range rules {
 		if r.Principal != who.Principal && r.Principal != Everybody || r.Host != AnyHost && r.Host != who.Host || !matches(r.Pattern, on) {
 			continue
@@ -42,7 +42,7 @@ func judged(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed
 			return false
 		}
 		includes := r.Operation == op || r.Operation == All
-		for _, more := range implying[op] {
+		for _, more := range impliedBy[op] {
 			includes = includes || r.Operation == more
 		}
 		allowed = allowed || !r.Deny && includes
@@ -50,7 +50,7 @@ func judged(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed
 	return allowed
 }
 
-func TestADecisionIsWhatTheRulesSayOneByOne(t *testing.T) {
+func TestDecideMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rules, model := new(Rules), map[Rule]bool{}
 		for range rapid.IntRange(0, 25).Draw(t, "changes") {
@@ -95,7 +95,7 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, who Caller, o
 	somewhere := false
 	for _, name := range []string{"o", "or", "orders", "orders.eu", "orders.eu.x", "payments", "payments2", "else"} {
 		on := Resource{kind, name}
-		d, want := rules.Decide(who, op, on), judged(model, who, op, on)
+		d, want := rules.Decide(who, op, on), referenceDecide(model, who, op, on)
 		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !matches(d.By.Pattern, on)) {
 			t.Fatalf("%v %v %v: %+v by %v, want %v of %v", who, op, on, d.Allowed, d.By, want, rules.List())
 		}
@@ -121,7 +121,7 @@ func equal(a, b []Rule) bool {
 	return true
 }
 
-func TestARuleReadsAsTheCommandThatMakesIt(t *testing.T) {
+func TestRuleStringUsesCommandSyntax(t *testing.T) {
 	for want, r := range map[string]Rule{
 		"allow User:billing read topic:orders.*":           {Principal: "User:billing", Host: AnyHost, Operation: Read, Pattern: Pattern{Resource{Topic, "orders."}, true}},
 		"deny User:* alter-configs cluster from 10.0.0.1":  {Principal: Everybody, Host: "10.0.0.1", Operation: AlterConfigs, Pattern: Pattern{Resource: TheCluster}, Deny: true},
@@ -135,7 +135,7 @@ func TestARuleReadsAsTheCommandThatMakesIt(t *testing.T) {
 	}
 }
 
-func TestOperationsAreKnownByTheNamesOfKafkasToolsToo(t *testing.T) {
+func TestOperationNamedAcceptsKafkaNames(t *testing.T) {
 	for _, name := range []string{"describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"} {
 		if op, ok := OperationNamed(name); !ok || op != DescribeConfigs {
 			t.Errorf("%s is %v", name, op)
@@ -149,8 +149,8 @@ func TestOperationsAreKnownByTheNamesOfKafkasToolsToo(t *testing.T) {
 	}
 }
 
-// rulesOfMany is as in a large company: 1,000 users with 10 rules each.
-func rulesOfMany() *Rules {
+// manyRules returns the ACLs of a large deployment: 1,000 users with 10 each.
+func manyRules() *Rules {
 	r := new(Rules)
 	for user := range 1000 {
 		for i := range 10 {
@@ -163,7 +163,7 @@ func rulesOfMany() *Rules {
 }
 
 func BenchmarkDecide(b *testing.B) {
-	r := rulesOfMany()
+	r := manyRules()
 	who := Caller{"User:uuuu0", "10.0.0.1"}
 	b.ReportAllocs()
 	for b.Loop() {
