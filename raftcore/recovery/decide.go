@@ -13,107 +13,115 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// TermStep is how far terms rise in a recovery. An epoch of Kafka's has 31 bits: that is for 2,000 of them.
+// TermStep is how much a recovery raises Raft terms. Kafka leader epochs have 31 bits, which allows
+// about 2,000 recoveries.
 const TermStep = 1 << 20
 
-// Why reports do not go together.
+// Errors that prevent a recovery.
 var (
-	// ErrReports: they are of different clusters, or of different times, or one is missing.
+	// ErrReports means that the reports are missing or inconsistent, for example because they are
+	// from different clusters or recoveries.
 	ErrReports = errors.New("invalid set of recovery reports")
-	// ErrNoMetadata: no disk that is left has ever had the metadata.
+	// ErrNoMetadata means that no surviving disk has a replica of the metadata group.
 	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
-	// ErrStranger: the node is no member by what is left of the metadata: it had joined too late, or was removed.
+	// ErrStranger means that the surviving metadata does not list a node, because it joined too
+	// recently or was removed.
 	ErrStranger = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
-	// ErrTerms: there is no higher term that Kafka's clients could tell from the others.
+	// ErrTerms means that the raised term would not fit in a Kafka leader epoch.
 	ErrTerms = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
 )
 
-// Plan is how the cluster goes on.
+// Plan describes how to recover a cluster. Every surviving node computes the same Plan.
 type Plan struct {
 	Cluster string
 	Number  Number
-	Term    uint64          // of the groups that are founded anew
-	Voter   raftcore.NodeID // has the metadata that count
-	Left    []Node          // whose reports are there
-	Lost    []Node          // that were named
-	Missing []Node          // neither
-	// Strangers have sent reports, and are no members by the metadata that count: their disks are of no use.
+	Term    uint64          // new term of the recovered groups
+	Voter   raftcore.NodeID // node with the authoritative copy of the metadata
+	Left    []Node          // surviving nodes, which have reports
+	Lost    []Node          // nodes that the operator declared lost
+	Missing []Node          // nodes that have no report and were not declared lost
+	// Strangers are nodes that have reports but are not members according to the authoritative
+	// metadata. Their disks are not used.
 	Strangers []raftcore.NodeID
-	Groups    []Decision // that need it, by id; the metadata group first
-	Sound     int        // groups that are left alone
-	Back      []Back     // positions that go back, by coordinator
-	before    Number     // the recovery that all of them have been through
+	Groups    []Decision // groups to recover, sorted by ID, so the metadata group is first
+	Sound     int        // number of groups that need no recovery
+	Back      []Back     // committed offsets to reset, sorted by coordinator
+	previous  Number     // the last recovery that all surviving nodes took part in
 }
 
-// Decision is what becomes of a group.
+// Decision describes how one group is recovered: it continues with Replica on Node as its only
+// member.
 type Decision struct {
 	Partition
 	Node    raftcore.NodeID
 	Replica raftcore.ReplicaID
-	// Empty says that nothing is left of the group: it begins anew on Node.
+	// Empty is true if no replica survived, so the group is recreated empty on Node.
 	Empty bool
-	// Damaged is a node that has a copy which has lost something, and never runs again; 0 = none. It is no use but to look for records in.
+	// Damaged is a node with a corrupt replica of the group, or 0. That replica never runs again,
+	// and is useful only for salvaging records.
 	Damaged raftcore.NodeID
-	// Whole says that most of its disks are there: it loses nothing.
+	// Whole is true if a majority of the group's replicas survived, so it loses no data.
 	Whole bool
-	// Sure is the offset below which everything is surely there, End that of the next record, and Proven that below which there were
-	// records for sure; 0 = nothing proves any beyond End.
+	// All records below Sure are known to have survived. End is the next offset after recovery.
+	// Records are known to have existed up to Proven, which is 0 if there is no evidence of any
+	// beyond End.
 	Sure, End, Proven raftcore.Offset
 }
 
-// Back is a position that goes back to where the log ends now.
+// Back resets a consumer group's committed offset to the end of the recovered log.
 type Back struct {
 	Position
 	Partition Partition
 	To        raftcore.Offset
 }
 
-// decider works out a Plan.
-type decider struct {
-	reports  []*Report
-	replicas map[raftcore.GroupID][]survivor
-	plan     *Plan
-	needs    map[raftcore.GroupID]int // where in plan.Groups
-	parts    map[raftcore.GroupID]Partition
+// planner holds the working state of Decide.
+type planner struct {
+	reports          []*Report
+	replicas         map[raftcore.GroupID][]survivor
+	plan             *Plan
+	groupIndex       map[raftcore.GroupID]int // position of each group in plan.Groups
+	partitionByGroup map[raftcore.GroupID]Partition
 }
 
-// survivor is a replica that is left.
+// survivor is a surviving replica and its node.
 type survivor struct {
 	*Replica
 	node raftcore.NodeID
 }
 
-// Decide works out how a cluster goes on, of which these reports are left. The nodes that are named lost never come back. As long as some
-// are Missing the plan shows only what would be if they were lost too.
+// Decide computes the recovery plan from the reports of the surviving nodes. The nodes in lost must
+// never return. While Plan.Missing is not empty, the plan is only a preview that treats those nodes
+// as lost too.
 func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
-	d := &decider{reports: slices.Clone(reports), replicas: map[raftcore.GroupID][]survivor{}, needs: map[raftcore.GroupID]int{}, parts: map[raftcore.GroupID]Partition{}}
+	d := &planner{reports: slices.Clone(reports), replicas: map[raftcore.GroupID][]survivor{}, groupIndex: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
-	if err := d.check(); err != nil {
+	if err := d.validateReports(); err != nil {
 		return nil, err
 	}
-	d.gather()
+	d.indexReplicas()
 	voter := d.newest(raftcore.MetadataGroup)
 	if voter == nil {
 		return nil, ErrNoMetadata
 	}
-	d.plan = &Plan{Cluster: d.reports[0].Cluster, before: d.reports[0].Recovery, Voter: voter.node, Term: d.term()}
+	d.plan = &Plan{Cluster: d.reports[0].Cluster, previous: d.reports[0].Recovery, Voter: voter.node, Term: d.newTerm()}
 	if d.plan.Term > math.MaxInt32 {
 		return nil, ErrTerms
 	}
 	meta := d.reportOf(voter.node).Metadata
-	if d.leaveOut(meta); slices.Contains(d.plan.Strangers, voter.node) {
+	if d.dropNonMembers(meta); slices.Contains(d.plan.Strangers, voter.node) {
 		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrStranger, voter.node)
 	}
-	if err := d.account(meta, lost); err != nil {
+	if err := d.classifyNodes(meta, lost); err != nil {
 		return nil, err
 	}
-	d.partitions(meta)
-	d.positions()
-	d.metadata(voter)
-	return d.plan, d.number(lost)
+	d.planPartitions(meta)
+	d.planOffsetResets()
+	d.planMetadata(voter)
+	return d.plan, d.assignNumber(lost)
 }
 
-func (d *decider) check() error {
+func (d *planner) validateReports() error {
 	if len(d.reports) == 0 {
 		return fmt.Errorf("%w: no recovery reports were given", ErrReports)
 	}
@@ -133,7 +141,7 @@ func (d *decider) check() error {
 	return nil
 }
 
-func (d *decider) gather() {
+func (d *planner) indexReplicas() {
 	for _, r := range d.reports {
 		for i := range r.Replicas {
 			g := r.Replicas[i].Group
@@ -142,28 +150,29 @@ func (d *decider) gather() {
 	}
 }
 
-// leaveOut forgets the reports of nodes that are no members by the metadata that count.
-func (d *decider) leaveOut(meta *Metadata) {
-	stranger := func(r *Report) bool {
+// dropNonMembers discards the reports of nodes that the authoritative metadata does not list.
+func (d *planner) dropNonMembers(meta *Metadata) {
+	nonMember := func(r *Report) bool {
 		return !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == r.Node })
 	}
 	for _, r := range d.reports {
-		if stranger(r) {
+		if nonMember(r) {
 			d.plan.Strangers = append(d.plan.Strangers, r.Node)
 		}
 	}
-	d.reports = slices.DeleteFunc(d.reports, stranger)
+	d.reports = slices.DeleteFunc(d.reports, nonMember)
 	clear(d.replicas)
-	d.gather()
+	d.indexReplicas()
 }
 
-func (d *decider) reportOf(n raftcore.NodeID) *Report {
+func (d *planner) reportOf(n raftcore.NodeID) *Report {
 	i, _ := slices.BinarySearchFunc(d.reports, n, func(r *Report, n raftcore.NodeID) int { return cmp.Compare(r.Node, n) })
 	return d.reports[i]
 }
 
-// newest returns the replica of g from which it can go on; nil = none is left. Of several with the same log, groups take turns.
-func (d *decider) newest(g raftcore.GroupID) *survivor {
+// newest returns the surviving replica of g with the most up-to-date log, or nil if there is none.
+// Ties are broken by group ID, to spread groups across nodes.
+func (d *planner) newest(g raftcore.GroupID) *survivor {
 	all := d.replicas[g]
 	if len(all) == 0 {
 		return nil
@@ -173,8 +182,8 @@ func (d *decider) newest(g raftcore.GroupID) *survivor {
 	return &same[uint64(g)%uint64(len(same))]
 }
 
-// term is above all that can have been given out, by whomever.
-func (d *decider) term() uint64 {
+// newTerm returns a term above any that was in use, even on the lost nodes.
+func (d *planner) newTerm() uint64 {
 	top := uint64(0)
 	for _, r := range d.reports {
 		for _, one := range r.Replicas {
@@ -184,8 +193,8 @@ func (d *decider) term() uint64 {
 	return top + TermStep
 }
 
-// account finds out which nodes are left, lost and missing.
-func (d *decider) account(meta *Metadata, lost []raftcore.NodeID) error {
+// classifyNodes sorts the cluster's nodes into surviving, lost and missing.
+func (d *planner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) error {
 	for _, n := range meta.Nodes {
 		left := slices.ContainsFunc(d.reports, func(r *Report) bool { return r.Node == n.ID })
 		named := slices.Contains(lost, n.ID)
@@ -208,21 +217,22 @@ func (d *decider) account(meta *Metadata, lost []raftcore.NodeID) error {
 	return nil
 }
 
-// partitions decides about all groups but the metadata's.
-func (d *decider) partitions(meta *Metadata) {
+// planPartitions plans the recovery of all groups except the metadata group.
+func (d *planner) planPartitions(meta *Metadata) {
 	for _, p := range meta.Partitions {
-		d.parts[p.Group] = p
-		if d.sound(p) {
+		d.partitionByGroup[p.Group] = p
+		if d.hasQuorum(p) {
 			d.plan.Sound++
 			continue
 		}
-		d.add(p)
+		d.addGroup(p)
 	}
 }
 
-// sound says whether most voters of a group are left, by each membership that may be in force. Those that were ordered deleted do not
-// count: they go as soon as their node hears of it.
-func (d *decider) sound(p Partition) bool {
+// hasQuorum reports whether a majority of the group's voters survived in every membership that may
+// be in effect. Replicas that are marked for deletion do not count, because their nodes will delete
+// them.
+func (d *planner) hasQuorum(p Partition) bool {
 	best := d.newest(p.Group)
 	if best == nil {
 		return false
@@ -241,8 +251,9 @@ func (d *decider) sound(p Partition) bool {
 	return true
 }
 
-// add has a group go on from its newest replica, or begin anew; nodes take turns in that.
-func (d *decider) add(p Partition) {
+// addGroup plans to recover a group from its newest replica or, if there is none, to recreate it
+// empty on a node chosen by group ID.
+func (d *planner) addGroup(p Partition) {
 	next := Decision{Partition: p}
 	if best := d.newest(p.Group); best != nil {
 		next.Node, next.Replica, next.End = best.node, best.Replica.Replica, best.End
@@ -252,13 +263,13 @@ func (d *decider) add(p Partition) {
 	} else {
 		next.Empty, next.Replica, next.End = true, p.NextReplica, p.Begin
 		next.Node = d.reports[uint64(p.Group)%uint64(len(d.reports))].Node
-		next.Sure, next.Damaged = p.Begin, d.damaged(p.Group)
+		next.Sure, next.Damaged = p.Begin, d.corruptReplicaNode(p.Group)
 	}
-	d.needs[p.Group] = len(d.plan.Groups)
+	d.groupIndex[p.Group] = len(d.plan.Groups)
 	d.plan.Groups = append(d.plan.Groups, next)
 }
 
-func (d *decider) damaged(g raftcore.GroupID) raftcore.NodeID {
+func (d *planner) corruptReplicaNode(g raftcore.GroupID) raftcore.NodeID {
 	for _, r := range d.reports {
 		if slices.ContainsFunc(r.Damaged, func(o Replica) bool { return o.Group == g }) {
 			return r.Node
@@ -267,11 +278,12 @@ func (d *decider) damaged(g raftcore.GroupID) raftcore.NodeID {
 	return 0
 }
 
-// committed are the positions of consumers in partitions that go on from less than they had, as the coordinators that go on have them.
-func (d *decider) committed() (all []Position) {
+// committedOffsets returns the committed offsets in the partitions being recovered, as stored by
+// the newest replica of each coordinator.
+func (d *planner) committedOffsets() (all []Position) {
 	for _, r := range d.reports {
 		for _, p := range r.Positions {
-			if _, cut := d.needs[p.Group]; cut && d.newest(p.Coordinator).node == r.Node {
+			if _, cut := d.groupIndex[p.Group]; cut && d.newest(p.Coordinator).node == r.Node {
 				all = append(all, p)
 			}
 		}
@@ -279,18 +291,20 @@ func (d *decider) committed() (all []Position) {
 	return all
 }
 
-// positions finds what consumers have committed behind the ends of logs, and who has to take it back.
-func (d *decider) positions() {
-	all := d.committed()
+// planOffsetResets finds the committed offsets that do not fit the recovered logs, and adds their
+// coordinators to the plan.
+func (d *planner) planOffsetResets() {
+	all := d.committedOffsets()
 	for _, p := range all {
-		g := &d.plan.Groups[d.needs[p.Group]]
-		if g.Proven = max(g.Proven, p.Offset); g.Empty { // where consumers go on
+		g := &d.plan.Groups[d.groupIndex[p.Group]]
+		// An empty partition restarts at the highest committed offset.
+		if g.Proven = max(g.Proven, p.Offset); g.Empty {
 			g.End = max(g.End, p.Offset)
 		}
 	}
 	for _, p := range all {
-		if g := d.plan.Groups[d.needs[p.Group]]; p.Offset > g.End || g.Empty && p.Offset != g.End {
-			d.plan.Back = append(d.plan.Back, Back{p, d.parts[p.Group], g.End})
+		if g := d.plan.Groups[d.groupIndex[p.Group]]; p.Offset > g.End || g.Empty && p.Offset != g.End {
+			d.plan.Back = append(d.plan.Back, Back{p, d.partitionByGroup[p.Group], g.End})
 		}
 	}
 	slices.SortStableFunc(d.plan.Back, func(a, b Back) int { return cmp.Compare(a.Coordinator, b.Coordinator) })
@@ -300,21 +314,22 @@ func (d *decider) positions() {
 		}
 	}
 	for _, b := range d.plan.Back {
-		if _, known := d.needs[b.Coordinator]; !known {
-			d.add(d.parts[b.Coordinator])
-			d.plan.Groups[d.needs[b.Coordinator]].Whole = true
+		if _, known := d.groupIndex[b.Coordinator]; !known {
+			d.addGroup(d.partitionByGroup[b.Coordinator])
+			d.plan.Groups[d.groupIndex[b.Coordinator]].Whole = true
 			d.plan.Sound--
 		}
 	}
 }
 
-// metadata has the metadata group go along, if any group needs it or itself does.
-func (d *decider) metadata(voter *survivor) {
+// planMetadata adds the metadata group to the plan if it lost its majority or any other group is
+// being recovered.
+func (d *planner) planMetadata(voter *survivor) {
 	p := Partition{Group: raftcore.MetadataGroup}
 	for _, s := range d.replicas[p.Group] {
 		p.Placed = append(p.Placed, s.Replica.Replica)
 	}
-	sound := d.sound(p)
+	sound := d.hasQuorum(p)
 	if sound && len(d.plan.Groups) == 0 {
 		d.plan.Sound++
 		return
@@ -323,15 +338,16 @@ func (d *decider) metadata(voter *survivor) {
 	slices.SortFunc(d.plan.Groups, func(a, b Decision) int { return cmp.Compare(a.Group, b.Group) })
 }
 
-// number is the same on all machines that decide by the same.
-func (d *decider) number(lost []raftcore.NodeID) error {
-	said, err := json.Marshal(struct {
+// assignNumber derives the recovery number from the reports and the lost nodes, so that nodes with
+// the same inputs get the same number.
+func (d *planner) assignNumber(lost []raftcore.NodeID) error {
+	inputs, err := json.Marshal(struct {
 		Reports []*Report
 		Lost    []raftcore.NodeID
 	}{d.reports, slices.Sorted(slices.Values(lost))})
 	if err != nil {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}
-	d.plan.Number = Number((d.plan.before.Count()+1)<<digestBits | uint64(uint32(xxhash.Sum64(said))))
+	d.plan.Number = Number((d.plan.previous.Count()+1)<<digestBits | uint64(uint32(xxhash.Sum64(inputs))))
 	return nil
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// left is a report of a node with replicas of groups with three voters, 1 to 3, one on each node.
-func left(n raftcore.NodeID, replicas ...Replica) *Report {
+// newReport returns the report of node n in a cluster of three. By default each group has voters 1
+// to 3, with replica i on node i.
+func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	r := &Report{Format: reportFormat, Cluster: "c", Node: n, Store: "s", Start: 1}
 	for _, one := range replicas {
 		if one.Replica = raftcore.ReplicaID(n); one.Voters == nil {
@@ -35,7 +36,7 @@ func replica(g raftcore.GroupID, term uint64, last raftcore.Index, sure, end raf
 	return Replica{Group: g, Term: term, LastOf: term, Last: last, Sure: sure, End: end}
 }
 
-func decided(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
+func decisionFor(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
 	t.Helper()
 	for _, d := range p.Groups {
 		if d.Group == g {
@@ -46,7 +47,7 @@ func decided(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
 	return Decision{}
 }
 
-func decide(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
+func mustDecide(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
 	t.Helper()
 	p, err := Decide(reports, lost)
 	if err != nil {
@@ -55,7 +56,7 @@ func decide(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
 	return p
 }
 
-func TestAGroupGoesOnFromTheReplicaWithTheLatestTermAndThenTheLongestLog(t *testing.T) {
+func TestDecidePicksMostUpToDateReplica(t *testing.T) {
 	meta := replica(1, 4, 9, 0, 0)
 	lone := [][]raftcore.ReplicaID{{1, 2, 3, 4, 5}}
 	for name, c := range map[string]struct {
@@ -66,35 +67,35 @@ func TestAGroupGoesOnFromTheReplicaWithTheLatestTermAndThenTheLongestLog(t *test
 		"in one term the longer log":      {replica(3, 3, 21, 5, 11), replica(3, 3, 20, 7, 10), 1},
 	} {
 		c.one.Voters, c.two.Voters = lone, lone
-		d := decided(t, decide(t, []raftcore.NodeID{3}, left(1, meta, c.one), left(2, meta, c.two)), 3)
+		d := decisionFor(t, mustDecide(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
 		if d.Node != c.want || d.Sure != 7 {
 			t.Errorf("%s: it goes on from node %d, and all is there below %d; want node %d, and 7 as the other one knows", name, d.Node, d.Sure, c.want)
 		}
 	}
 }
 
-func TestAGroupWithMostOfItsDisksIsLeftAlone(t *testing.T) {
+func TestDecideSkipsGroupWithQuorum(t *testing.T) {
 	all := []Replica{replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5), replica(4, 2, 5, 5, 5)}
-	p := decide(t, []raftcore.NodeID{3}, left(1, all...), left(2, all...))
+	p := mustDecide(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.Groups) != 0 || p.Sound != 4 {
 		t.Errorf("%d groups need something, %d don't: %+v", len(p.Groups), p.Sound, p.Groups)
 	}
 }
 
-func TestAGroupOnItsWayToOtherMembersNeedsMostOfBoth(t *testing.T) {
+func TestDecideRequiresBothJointMajorities(t *testing.T) {
 	all := []Replica{replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5), replica(4, 2, 5, 5, 5)}
 	all[2].Voters = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
-	p := decide(t, []raftcore.NodeID{3}, left(1, all...), left(2, all...))
-	if len(p.Groups) != 2 || !decided(t, p, 1).Whole || decided(t, p, 3).Whole {
+	p := mustDecide(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
+	if len(p.Groups) != 2 || !decisionFor(t, p, 1).Whole || decisionFor(t, p, 3).Whole {
 		t.Errorf("got %+v; want group 3, and the metadata group, which loses nothing", p.Groups)
 	}
 }
 
-func TestWhatNothingIsLeftOfBeginsWhereItsConsumersWere(t *testing.T) {
-	one := left(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
+func TestDecideRecreatesAtCommittedOffset(t *testing.T) {
+	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
 	one.Positions = []Position{{Coordinator: 2, Consumers: "a", Group: 4, Offset: 90}, {Coordinator: 2, Consumers: "b", Group: 4, Offset: 70}}
-	p := decide(t, []raftcore.NodeID{2, 3}, one)
-	if d := decided(t, p, 4); !d.Empty || d.Node != 1 || d.Replica != 4 || d.End != 90 || d.Proven != 90 {
+	p := mustDecide(t, []raftcore.NodeID{2, 3}, one)
+	if d := decisionFor(t, p, 4); !d.Empty || d.Node != 1 || d.Replica != 4 || d.End != 90 || d.Proven != 90 {
 		t.Errorf("got %+v", d)
 	}
 	if len(p.Back) != 1 || p.Back[0].Consumers != "b" || p.Back[0].To != 90 {
@@ -102,14 +103,14 @@ func TestWhatNothingIsLeftOfBeginsWhereItsConsumersWere(t *testing.T) {
 	}
 }
 
-func TestAPositionBehindTheEndProvesALossAndGoesBackToIt(t *testing.T) {
-	one := left(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 8), replica(4, 2, 5, 5, 5))
+func TestDecideResetsOffsetBeyondLogEnd(t *testing.T) {
+	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 8), replica(4, 2, 5, 5, 5))
 	one.Positions = []Position{{Coordinator: 2, Consumers: "ahead", Group: 3, Offset: 12}, {Coordinator: 2, Consumers: "in time", Group: 3, Offset: 8}}
-	p := decide(t, []raftcore.NodeID{2, 3}, one)
-	if d := decided(t, p, 3); d.Sure != 5 || d.End != 8 || d.Proven != 12 {
+	p := mustDecide(t, []raftcore.NodeID{2, 3}, one)
+	if d := decisionFor(t, p, 3); d.Sure != 5 || d.End != 8 || d.Proven != 12 {
 		t.Errorf("got %+v", d)
 	}
-	if d := decided(t, p, 4); d.Proven != 0 {
+	if d := decisionFor(t, p, 4); d.Proven != 0 {
 		t.Errorf("nothing proves that group 4 has lost anything: %+v", d)
 	}
 	if len(p.Back) != 1 || p.Back[0].Consumers != "ahead" || p.Back[0].To != 8 {
@@ -117,30 +118,30 @@ func TestAPositionBehindTheEndProvesALossAndGoesBackToIt(t *testing.T) {
 	}
 }
 
-func TestTermsRiseAboveAllThatCanHaveBeenGivenOut(t *testing.T) {
-	p := decide(t, []raftcore.NodeID{2, 3}, left(1, replica(1, 4, 9, 0, 0), replica(3, 77, 5, 5, 5)))
+func TestDecideRaisesTerm(t *testing.T) {
+	p := mustDecide(t, []raftcore.NodeID{2, 3}, newReport(1, replica(1, 4, 9, 0, 0), replica(3, 77, 5, 5, 5)))
 	if p.Term != 77+TermStep {
 		t.Errorf("got %d", p.Term)
 	}
-	if _, err := Decide([]*Report{left(1, replica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTerms) {
+	if _, err := Decide([]*Report{newReport(1, replica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTerms) {
 		t.Errorf("a term that no epoch of Kafka's can show: %v", err)
 	}
 }
 
-func TestAllMachinesDecideAlikeAndOthersHaveAnotherNumber(t *testing.T) {
-	one, two := left(1, replica(1, 4, 9, 0, 0)), left(2, replica(1, 4, 8, 0, 0))
-	p, q := decide(t, []raftcore.NodeID{3}, one, two), decide(t, []raftcore.NodeID{3}, two, one)
+func TestDecideIsDeterministic(t *testing.T) {
+	one, two := newReport(1, replica(1, 4, 9, 0, 0)), newReport(2, replica(1, 4, 8, 0, 0))
+	p, q := mustDecide(t, []raftcore.NodeID{3}, one, two), mustDecide(t, []raftcore.NodeID{3}, two, one)
 	if !reflect.DeepEqual(p, q) || p.Number.Count() != 1 {
 		t.Errorf("got\n%+v and\n%+v", p, q)
 	}
-	if alone := decide(t, []raftcore.NodeID{2, 3}, one); alone.Number == p.Number {
+	if alone := mustDecide(t, []raftcore.NodeID{2, 3}, one); alone.Number == p.Number {
 		t.Error("who has decided by less has the same number")
 	}
 }
 
-func TestReportsThatDoNotGoTogetherAreRefused(t *testing.T) {
-	one := left(1, replica(1, 4, 9, 0, 0))
-	foreign, later, format := left(2), left(2), left(2)
+func TestDecideRejectsInconsistentReports(t *testing.T) {
+	one := newReport(1, replica(1, 4, 9, 0, 0))
+	foreign, later, format := newReport(2), newReport(2), newReport(2)
 	foreign.Cluster, later.Recovery, format.Format = "d", 1<<digestBits, 2
 	for name, c := range map[string]struct {
 		reports []*Report
@@ -154,7 +155,7 @@ func TestReportsThatDoNotGoTogetherAreRefused(t *testing.T) {
 		"twice":                      {[]*Report{one, one}, nil, ErrReports},
 		"of a node that is lost":     {[]*Report{one}, []raftcore.NodeID{1}, ErrReports},
 		"a lost node that is none":   {[]*Report{one}, []raftcore.NodeID{9}, ErrReports},
-		"without the metadata group": {[]*Report{left(1)}, nil, ErrNoMetadata},
+		"without the metadata group": {[]*Report{newReport(1)}, nil, ErrNoMetadata},
 	} {
 		if _, err := Decide(c.reports, c.lost); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v", name, err)
@@ -162,10 +163,10 @@ func TestReportsThatDoNotGoTogetherAreRefused(t *testing.T) {
 	}
 }
 
-func TestACopyThatIsDamagedIsNamedAndNotUsed(t *testing.T) {
-	one := left(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
+func TestDecideSkipsAndReportsCorruptReplica(t *testing.T) {
+	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
 	one.Damaged = []Replica{{Group: 4, Replica: 1}}
-	if d := decided(t, decide(t, []raftcore.NodeID{2, 3}, one), 4); !d.Empty || d.Damaged != 1 {
+	if d := decisionFor(t, mustDecide(t, []raftcore.NodeID{2, 3}, one), 4); !d.Empty || d.Damaged != 1 {
 		t.Errorf("got %+v", d)
 	}
 }

@@ -1,31 +1,39 @@
-// Package recovery decides how a cluster goes on that has lost most disks of some groups for good.
+// Package recovery plans and applies disaster recovery for a cluster in which some Raft groups have
+// permanently lost a majority of their disks.
 //
-//	the store of each node that is left --Survey--> Report --+
-//	                                                         +--Decide--> Plan --Put--> the store of each of them
-//	the nodes whose disks are gone --------------------------+
+//	each surviving store --Survey--> Report --+
+//	                                          +--Decide--> Plan --Put--> each surviving store
+//	the list of lost nodes -------------------+
 //
-// All machines have to decide alike, without a network between them: so a Plan is a function of the Reports and of the nodes that are
-// named lost, and the number of the recovery has a digest of both in it. Nodes with different numbers refuse each other.
+// The surviving nodes must reach the same decision without a network. A Plan is therefore a pure
+// function of the reports and the list of lost nodes, and the recovery number contains a digest of
+// both. Nodes with different recovery numbers reject each other.
 //
-// # What can be known
+// # What survives
 //
-// Of the replicas of a group that are left, the newest is the one with the highest term at the end of its log, and then the longest log.
-// It has everything that any of them knows to be committed: each later leader had it, and whose last entry is from the same leader has all
-// that this one had before it. So all below the highest offset that one of them knows to be committed is surely there.
+// A group's newest replica is the surviving one with the highest last log term, and then the
+// longest log. By leader completeness and log matching, it has every entry that any survivor knows
+// to be committed. All records below the highest offset that a survivor knows to be committed are
+// therefore safe.
 //
-// What a majority of lost disks acknowledged without the ones that are left, nobody can know. A consumer group that has committed a
-// position behind the end proves that there was something; and so would another replica that knows more to be committed than the newest
-// one has, which cannot be while disks keep what they have synced.
+// Writes that only the lost majority acknowledged are generally undetectable. A consumer group's
+// committed offset beyond the end of the log proves that records were lost. So would a replica that
+// knows of more committed records than the newest one has, but that cannot happen unless a disk
+// loses synced data.
 //
-// # What becomes of a group
+// # How groups are recovered
 //
-// One that has lost its majority goes on from its newest replica, which is its only member from then on, with all that is in its log. One of
-// which nothing is left begins anew, empty, where consumers had come to. Terms rise by TermStep, above all that can have been given out:
-// Kafka's clients see by that that the log was cut. Committed positions behind the end go back to it.
+// A group that lost its majority continues from its newest replica, which becomes its only member
+// and keeps its whole log. A group with no surviving replica is recreated empty, starting at the
+// highest committed consumer offset. Terms rise by TermStep, above any that was in use, which lets
+// Kafka clients detect the truncation. Committed offsets beyond the new end of the log are reset to
+// it.
 //
-// The metadata group goes along whenever another group does, since it has to hear of it first of all; and so does a coordinator of
-// consumer groups that has positions to take back. If most of its disks are there, it loses nothing by that. All others are left alone.
+// The metadata group is recovered whenever another group is, because it must learn of the recovery
+// first. So is a consumer group coordinator that has offsets to reset. Neither loses data if a
+// majority of its replicas survived. All other groups are unchanged.
 //
-// The package reads no clock and knows no files or nodes. It breaks Raft's promises on purpose: no node may run on the store meanwhile,
-// and none may ever run again on a disk that was named lost.
+// The package uses no clock, files or network. It deliberately breaks Raft's safety guarantees: no
+// node may use the store during a recovery, and a disk that was declared lost must never be used
+// again.
 package recovery

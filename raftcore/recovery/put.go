@@ -16,11 +16,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrNothing says that no group needs a recovery.
+// ErrNothing means that no group needs recovery.
 var ErrNothing = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
 
-// Put adds to b all that the plan wants on one node: commit it synced, as one. peers are where the other nodes are that are left, as a
-// bootstrap set is typed, and now is the time, in milliseconds since 1970.
+// Put adds to b the writes that apply the plan to one node. The caller must commit b atomically and
+// with a sync. peers lists the addresses of the other surviving nodes, in the format of a bootstrap
+// list. now is the current time in Unix milliseconds.
 func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *store.Batch) error {
 	if len(p.Groups) == 0 {
 		return ErrNothing
@@ -35,8 +36,9 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 		case g.Node == self.NodeID && g.Empty:
 			p.putEmpty(g, b)
 		case g.Node == self.NodeID:
-			err = p.putAlone(kv, g, now, b)
-		case g.Group == raftcore.MetadataGroup: // each node is a member of it, under its own id
+			err = p.putSoleVoter(kv, g, now, b)
+		// Every node is a member, with its node ID as its replica ID.
+		case g.Group == raftcore.MetadataGroup:
 			store.PutRejoin(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
 		if err != nil {
@@ -50,7 +52,7 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 	return nil
 }
 
-// putEmpty gives birth to a group of which nothing is left.
+// putEmpty recreates a group that has no surviving replica.
 func (p *Plan) putEmpty(g *Decision, b *store.Batch) {
 	birth := store.Birth{Group: g.Group, Replica: g.Replica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.Replica: g.Node}}
 	if g.Topic == 0 {
@@ -58,21 +60,22 @@ func (p *Plan) putEmpty(g *Decision, b *store.Batch) {
 	} else if g.End > 0 {
 		birth.Machine = func(b *store.Batch, prefix []byte) { partition.PutBirth(b, prefix, g.End) }
 	}
-	store.PutTombstone(b, g.Group, g.Replica) // of whatever was here: a replica that is damaged, or was deleted
+	// Supersedes any corrupt or deleted replica on this node.
+	store.PutTombstone(b, g.Group, g.Replica)
 	store.DropMark(b, g.Group)
 	store.PutBirthIn(b, birth, p.Term)
 }
 
-func (p *Plan) putAlone(kv store.KV, g *Decision, now int64, b *store.Batch) error {
+func (p *Plan) putSoleVoter(kv store.KV, g *Decision, now int64, b *store.Batch) error {
 	log, err := store.OpenLog(kv, g.Group, 0)
 	if err != nil {
 		return err
 	}
 	entry := raftcore.Entry{Time: now, Version: max(raftcore.FeatureRecovery.Version(), log.State().Version)}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = encode(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.command())
+		entry.Payloads = encode(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.recoverCommand())
 	} else if g.Topic == 0 {
-		entry.Payloads = p.takenBack(g.Group)
+		entry.Payloads = p.offsetResets(g.Group)
 	}
 	var last []byte
 	if len(entry.Payloads) > 0 {
@@ -81,8 +84,8 @@ func (p *Plan) putAlone(kv store.KV, g *Decision, now int64, b *store.Batch) err
 	return log.PutAlone(b, g.Node, p.Term, last)
 }
 
-// command tells the metadata group what has become of the others.
-func (p *Plan) command() *metav1.Command {
+// recoverCommand returns the metadata command that records the lost nodes and the recovered groups.
+func (p *Plan) recoverCommand() *metav1.Command {
 	c := &metav1.Recover{Recovery: uint64(p.Number), Voter: uint64(p.Voter)}
 	for _, n := range p.Lost {
 		c.Lost = append(c.Lost, uint64(n.ID))
@@ -101,8 +104,8 @@ func (p *Plan) command() *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_Recover{Recover: c}}
 }
 
-// takenBack are the commits by which a coordinator takes positions back.
-func (p *Plan) takenBack(g raftcore.GroupID) (payloads [][]byte) {
+// offsetResets returns the encoded commands that reset committed offsets on coordinator g.
+func (p *Plan) offsetResets(g raftcore.GroupID) (payloads [][]byte) {
 	i, _ := slices.BinarySearchFunc(p.Back, g, func(b Back, g raftcore.GroupID) int { return int(int64(b.Coordinator) - int64(g)) })
 	for ; i < len(p.Back) && p.Back[i].Coordinator == g; i++ {
 		back := &p.Back[i]
@@ -113,7 +116,8 @@ func (p *Plan) takenBack(g raftcore.GroupID) (payloads [][]byte) {
 	return payloads
 }
 
-// encode marshals commands. That fails only for strings that are not UTF-8, and all of them came out of such messages.
+// encode marshals commands. Marshaling fails only for invalid UTF-8, which cannot occur because all
+// strings were decoded from protobuf messages.
 func encode[M proto.Message](commands ...M) (payloads [][]byte) {
 	for _, c := range commands {
 		payload, err := proto.Marshal(c)

@@ -6,64 +6,73 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Report is what is left on the disk of one node, as far as the others have to know it.
+// Report summarizes one surviving node's store as input for Decide.
 type Report struct {
-	Format    int             `json:"format"`
-	Cluster   string          `json:"cluster"`
-	Node      raftcore.NodeID `json:"node"`
-	Store     string          `json:"store"`
-	Start     uint64          `json:"start"` // how often the node had started
-	Recovery  Number          `json:"recovery,omitempty"`
-	Replicas  []Replica       `json:"replicas"`            // by group
-	Damaged   []Replica       `json:"damaged,omitempty"`   // that never run again
-	Metadata  *Metadata       `json:"metadata,omitempty"`  // as this node has them; absent = it never had any
-	Positions []Position      `json:"positions,omitempty"` // that are not below what this node knows to be committed
+	Format   int             `json:"format"`
+	Cluster  string          `json:"cluster"`
+	Node     raftcore.NodeID `json:"node"`
+	Store    string          `json:"store"`
+	Start    uint64          `json:"start"` // number of times the node has started
+	Recovery Number          `json:"recovery,omitempty"`
+	Replicas []Replica       `json:"replicas"` // sorted by group
+	// Corrupt replicas, which never run again.
+	Damaged []Replica `json:"damaged,omitempty"`
+	// This node's copy; nil if it never had one.
+	Metadata *Metadata `json:"metadata,omitempty"`
+	// Positions holds the committed consumer offsets beyond what this node knows to be committed in
+	// their partitions.
+	Positions []Position `json:"positions,omitempty"`
 }
 
 const reportFormat = 1
 
-// Replica is what is left of a group on one node.
+// Replica describes one surviving replica of a group.
 type Replica struct {
-	Group   raftcore.GroupID       `json:"group"`
-	Replica raftcore.ReplicaID     `json:"replica"`
-	Term    uint64                 `json:"term"`      // the latest that it has seen
-	Last    raftcore.Index         `json:"last"`      // the end of its log
-	LastOf  uint64                 `json:"last_term"` // the term there
-	Voters  [][]raftcore.ReplicaID `json:"voters"`    // of each membership that is in force, or may be
-	Sure    raftcore.Offset        `json:"sure"`      // everything below is committed, as it knows
-	End     raftcore.Offset        `json:"end"`       // of its records
+	Group   raftcore.GroupID   `json:"group"`
+	Replica raftcore.ReplicaID `json:"replica"`
+	Term    uint64             `json:"term"`      // current term
+	Last    raftcore.Index     `json:"last"`      // index of the last log entry
+	LastOf  uint64             `json:"last_term"` // term of the last log entry
+	// Voter sets of all memberships that may be in effect.
+	Voters [][]raftcore.ReplicaID `json:"voters"`
+	// Offsets below this are known to be committed.
+	Sure raftcore.Offset `json:"sure"`
+	End  raftcore.Offset `json:"end"` // offset after the last record in the log
 }
 
-// newer says whether the log of r goes further than that of o.
+// newer reports whether the log of r is more up to date than the log of o.
 func (r *Replica) newer(o *Replica) bool {
 	return r.LastOf > o.LastOf || r.LastOf == o.LastOf && r.Last > o.Last
 }
 
-// Metadata are the nodes and partitions of a cluster.
+// Metadata lists the nodes and partitions of a cluster.
 type Metadata struct {
-	Nodes      []Node      `json:"nodes"`
-	Partitions []Partition `json:"partitions"` // by group; the coordinators of consumer groups among them
+	Nodes []Node `json:"nodes"`
+	// Sorted by group; includes consumer group coordinators.
+	Partitions []Partition `json:"partitions"`
 }
 
-// Node is a member of the cluster, and where it was.
+// Node is a cluster member and its last known addresses.
 type Node struct {
 	ID     raftcore.NodeID `json:"id"`
 	Peer   string          `json:"peer"`
 	Client string          `json:"client"`
 }
 
-// Partition is a group and its place in a topic.
+// Partition identifies the Raft group of a topic partition or a consumer group coordinator.
 type Partition struct {
-	Group       raftcore.GroupID     `json:"group"`
-	Topic       uint64               `json:"topic,omitempty"` // 0 = it is a coordinator of consumer groups
-	Name        string               `json:"name"`            // of the topic
-	Number      uint32               `json:"number"`
-	Begin       raftcore.Offset      `json:"begin,omitempty"` // of its first record
-	Placed      []raftcore.ReplicaID `json:"placed"`          // replicas that were not ordered deleted
+	Group  raftcore.GroupID `json:"group"`
+	Topic  uint64           `json:"topic,omitempty"` // topic ID; 0 for a coordinator
+	Name   string           `json:"name"`            // topic name
+	Number uint32           `json:"number"`
+	// Offset of the partition's first record.
+	Begin raftcore.Offset `json:"begin,omitempty"`
+	// Replicas that are not marked for deletion.
+	Placed      []raftcore.ReplicaID `json:"placed"`
 	NextReplica raftcore.ReplicaID   `json:"next_replica"`
 }
 
-// String names the partition for people.
+// String returns a human-readable name for the group.
 func (p *Partition) String() string {
 	switch {
 	case p.Group == raftcore.MetadataGroup:
@@ -74,22 +83,25 @@ func (p *Partition) String() string {
 	return fmt.Sprintf("topic %s partition %d", p.Name, p.Number)
 }
 
-// Position is how far a consumer group has come in a partition, as its coordinator has it.
+// Position is a consumer group's committed offset in one partition. Consumers is the name of the
+// consumer group.
 type Position struct {
 	Coordinator raftcore.GroupID `json:"coordinator"`
 	Consumers   string           `json:"consumers"`
-	Group       raftcore.GroupID `json:"group"` // of the partition
+	Group       raftcore.GroupID `json:"group"` // the partition's Raft group
 	Offset      raftcore.Offset  `json:"offset"`
-	Note        string           `json:"note,omitempty"` // that the client has left with it
+	// Metadata string that the client committed with the offset.
+	Note string `json:"note,omitempty"`
 }
 
-// Number tells recoveries apart: a count, and behind it a digest of what was decided by. 0 = there was none.
+// Number identifies a recovery. The high 32 bits count the cluster's recoveries, and the low 32
+// bits are a digest of the inputs to Decide. It is 0 if there has been no recovery.
 type Number uint64
 
 const digestBits = 32
 
-// Count is the how many-th recovery it was.
+// Count returns the number of recoveries up to and including this one.
 func (n Number) Count() uint64 { return uint64(n) >> digestBits }
 
-// String is what people compare.
+// String returns the form that operators compare between nodes.
 func (n Number) String() string { return fmt.Sprintf("%d-%08x", n.Count(), uint32(n)) }

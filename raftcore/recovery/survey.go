@@ -14,28 +14,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrNoCluster says that a store belongs to no cluster: there is nothing to recover.
+// ErrNoCluster means that the store does not belong to a cluster, so there is nothing to recover.
 var ErrNoCluster = errors.New("the data directory does not belong to a cluster")
 
-// machine is the state machine of any group.
-type machine interface {
+// stateMachine is the interface common to the partition, coordinator and metadata state machines.
+type stateMachine interface {
 	Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome
 	Bounds() (logStart, highWatermark raftcore.Offset)
 }
 
-// surveyor reads what a store has.
-type surveyor struct {
-	kv       store.KV
-	limits   partition.Limits
-	view     store.View
-	report   Report
-	meta     *metadata.State
-	sure     map[raftcore.GroupID]raftcore.Offset
-	machines []*coordinator.Machine // of coordinators, with their groups
-	groups   []raftcore.GroupID
+// reportBuilder holds the working state of Survey.
+type reportBuilder struct {
+	kv                store.KV
+	limits            partition.Limits
+	view              store.View
+	report            Report
+	meta              *metadata.State
+	committedEnd      map[raftcore.GroupID]raftcore.Offset
+	coordinators      []*coordinator.Machine // parallel to coordinatorGroups
+	coordinatorGroups []raftcore.GroupID
 }
 
-// Survey reports what a store has. limits are those that the nodes have. Nobody may write to it meanwhile, and nothing is written.
+// Survey inspects a store and returns its Report. limits must be those that the nodes use. Survey
+// writes nothing, and the store must not be modified while it runs.
 func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	v, err := kv.View()
 	if err != nil {
@@ -49,15 +50,15 @@ func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	if !ok || self.Cluster == "" || self.NodeID == 0 {
 		return nil, ErrNoCluster
 	}
-	s := &surveyor{kv: kv, limits: limits, view: v, sure: map[raftcore.GroupID]raftcore.Offset{}, report: Report{
+	s := &reportBuilder{kv: kv, limits: limits, view: v, committedEnd: map[raftcore.GroupID]raftcore.Offset{}, report: Report{
 		Format: reportFormat, Cluster: self.Cluster, Node: self.NodeID, Store: self.StoreID, Start: self.Start, Recovery: Number(self.Recovery)}}
-	if err := s.survey(); err != nil {
+	if err := s.build(); err != nil {
 		return nil, err
 	}
 	return &s.report, nil
 }
 
-func (s *surveyor) survey() error {
+func (s *reportBuilder) build() error {
 	marks, err := store.Marks(s.view)
 	if err != nil {
 		return err
@@ -73,19 +74,20 @@ func (s *surveyor) survey() error {
 		if g.Tombstone {
 			continue
 		}
-		err := s.replica(g)
-		if store.Damage(g.Group, err) != nil { // nobody has noticed yet
+		err := s.addReplica(g)
+		if store.Damage(g.Group, err) != nil { // corruption that had not been detected before
 			s.report.Damaged = append(s.report.Damaged, Replica{Group: g.Group, Replica: g.Replica})
 		} else if err != nil {
 			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
 		}
 	}
-	s.positions()
+	s.addPositions()
 	return nil
 }
 
-// replica notes what is left of a group, unless it was never filled.
-func (s *surveyor) replica(g store.StoredGroup) error {
+// addReplica adds a stored replica to the report, unless it is still waiting for its first
+// snapshot.
+func (s *reportBuilder) addReplica(g store.StoredGroup) error {
 	log, err := store.OpenLog(s.kv, g.Group, 0)
 	if err != nil {
 		return err
@@ -103,18 +105,18 @@ func (s *surveyor) replica(g store.StoredGroup) error {
 	}
 	r.Group, r.Replica = g.Group, g.Replica
 	s.report.Replicas = append(s.report.Replicas, *r)
-	s.sure[g.Group] = r.Sure
+	s.committedEnd[g.Group] = r.Sure
 	switch m := m.(type) {
 	case *metadata.Machine:
 		s.meta = m.State()
 		s.report.Metadata = metadataOf(s.meta)
 	case *coordinator.Machine:
-		s.machines, s.groups = append(s.machines, m), append(s.groups, g.Group)
+		s.coordinators, s.coordinatorGroups = append(s.coordinators, m), append(s.coordinatorGroups, g.Group)
 	}
 	return nil
 }
 
-func openMachine(v store.View, g store.StoredGroup, limits partition.Limits) (machine, error) {
+func openMachine(v store.View, g store.StoredGroup, limits partition.Limits) (stateMachine, error) {
 	prefix := store.MachinePrefix(g.Group, g.Generation)
 	if g.Group == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
@@ -127,26 +129,27 @@ func openMachine(v store.View, g store.StoredGroup, limits partition.Limits) (ma
 	return partition.Open(v, prefix, limits)
 }
 
-// replay applies in memory what is in a log and not applied yet, and says where that leads.
-func replay(log *store.Log, m machine) (*Replica, error) {
+// replay applies the log's unapplied entries to m, in memory only, and describes the resulting
+// replica.
+func replay(log *store.Log, m stateMachine) (*Replica, error) {
 	hard, conf, err := log.InitialState()
 	if err != nil {
 		return nil, err
 	}
 	state := log.State()
 	r := &Replica{Term: hard.GetTerm(), Last: state.Applied, LastOf: state.AppliedTerm}
-	r.votes(conf)
+	r.addVoters(conf)
 	_, r.Sure = m.Bounds()
-	by, scratch := state.Version, new(store.Batch)
+	version, scratch := state.Version, new(store.Batch)
 	err = log.Committable(func(e *raftpb.Entry) error {
 		r.Last, r.LastOf = raftcore.Index(e.GetIndex()), e.GetTerm()
 		if e.GetType() != raftpb.EntryNormal {
 			conf = raftcore.ConfAfter(conf, e)
-			r.votes(conf)
-		} else if next, err := apply(m, e, by, scratch); err != nil {
+			r.addVoters(conf)
+		} else if next, err := apply(m, e, version, scratch); err != nil {
 			return err
 		} else {
-			by = next
+			version = next
 		}
 		scratch.Reset()
 		if e.GetIndex() <= hard.GetCommit() {
@@ -158,25 +161,26 @@ func replay(log *store.Log, m machine) (*Replica, error) {
 	return r, err
 }
 
-// apply does what a replica does with an entry, and returns the version by which the group goes on.
-func apply(m machine, e *raftpb.Entry, by raftcore.Version, b *store.Batch) (raftcore.Version, error) {
+// apply applies one normal entry as a running replica would, and returns the group's resulting
+// version.
+func apply(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *store.Batch) (raftcore.Version, error) {
 	if len(e.GetData()) == 0 {
-		return by, nil
+		return version, nil
 	}
 	entry, err := raftcore.DecodeEntry(e.GetData())
-	if errors.Is(err, raftcore.ErrUndecodable) { // every replica passes over it
-		return by, nil
+	if errors.Is(err, raftcore.ErrUndecodable) { // running replicas skip such an entry too
+		return version, nil
 	}
 	if err != nil {
-		return by, err
+		return version, err
 	}
-	entry.Version = max(entry.Version, by)
+	entry.Version = max(entry.Version, version)
 	m.Apply(raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}, &entry, b)
 	return entry.Version, nil
 }
 
-// votes notes the voters of a membership.
-func (r *Replica) votes(conf *raftpb.ConfState) {
+// addVoters records the incoming and outgoing voter sets of conf.
+func (r *Replica) addVoters(conf *raftpb.ConfState) {
 	for _, set := range [][]uint64{conf.GetVoters(), conf.GetVotersOutgoing()} {
 		if len(set) == 0 {
 			continue
@@ -206,18 +210,19 @@ func metadataOf(s *metadata.State) *Metadata {
 	return m
 }
 
-// positions notes what consumer groups have committed and this node can't show to be there.
-func (s *surveyor) positions() {
+// addPositions reports the committed consumer offsets that this node cannot confirm from its own
+// replica of the partition.
+func (s *reportBuilder) addPositions() {
 	if s.meta == nil {
 		return
 	}
-	for i, m := range s.machines {
+	for i, m := range s.coordinators {
 		m.Committed(func(consumers string, o *coordinatorv1.Committed) {
 			g, ok := groupOf(s.meta, o)
-			if sure, here := s.sure[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
+			if sure, here := s.committedEnd[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
-			s.report.Positions = append(s.report.Positions, Position{s.groups[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata()})
+			s.report.Positions = append(s.report.Positions, Position{s.coordinatorGroups[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata()})
 		})
 	}
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// The groups of a cluster of three nodes with a topic of two partitions.
+// Groups of the test cluster, which has three nodes and one topic with two partitions.
 const (
 	coordinatorGroup raftcore.GroupID = 2
 	topicGroup       raftcore.GroupID = 3
-	firstTopic                        = 1 // without RaiseVersion topics count from here
+	firstTopic                        = 1 // topic IDs start at 1 unless RaiseVersion was applied
 )
 
-// disk is that of node 1.
+// disk is the store of node 1.
 type disk struct {
 	t  *testing.T
 	kv *store.MemKV
@@ -40,7 +40,8 @@ func (d *disk) commit(f func(b *store.Batch)) {
 	}
 }
 
-// append gives a group entries of one payload each, of which so many are known to be committed.
+// append writes one entry per payload to the log of g, and marks the first committed entries as
+// committed.
 func (d *disk) append(g raftcore.GroupID, committed int, payloads ...[]byte) {
 	d.t.Helper()
 	log, err := store.OpenLog(d.kv, g, 0)
@@ -64,7 +65,8 @@ func records(t *testing.T, n int) []byte {
 	return b
 }
 
-// newDisk has a topic of which the first partition has 5 records, and 3 that may not be committed, and a consumer group that has come to 12.
+// newDisk returns a store in which partition 0 has 5 committed and 3 uncommitted records, and a
+// consumer group has committed offset 12.
 func newDisk(t *testing.T) *disk {
 	d := &disk{t, store.NewMem()}
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}
@@ -104,7 +106,7 @@ func (d *disk) survey() *Report {
 	return r
 }
 
-func TestASurveyTellsWhatIsSureFromWhatIsOnlyThere(t *testing.T) {
+func TestSurveyReportsCommittedAndEndOffsets(t *testing.T) {
 	r := newDisk(t).survey()
 	if len(r.Replicas) != 3 || r.Replicas[2].Sure != 5 || r.Replicas[2].End != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastOf != 3 {
 		t.Errorf("replicas %+v", r.Replicas)
@@ -120,10 +122,10 @@ func TestASurveyTellsWhatIsSureFromWhatIsOnlyThere(t *testing.T) {
 	}
 }
 
-func TestWhatIsLeftGoesOnAloneAndConsumersGoBack(t *testing.T) {
+func TestPutRecoversGroupsAndResetsOffsets(t *testing.T) {
 	d := newDisk(t)
-	plan := decide(t, []raftcore.NodeID{2, 3}, d.survey())
-	if g := decided(t, plan, topicGroup+1); !g.Empty || g.Node != 1 {
+	plan := mustDecide(t, []raftcore.NodeID{2, 3}, d.survey())
+	if g := decisionFor(t, plan, topicGroup+1); !g.Empty || g.Node != 1 {
 		t.Fatalf("partition 1 has no copy here, and is %+v", g)
 	}
 	v, err := d.kv.View()
@@ -163,31 +165,31 @@ func TestWhatIsLeftGoesOnAloneAndConsumersGoBack(t *testing.T) {
 	}
 }
 
-// rotten is a disk on which nothing of a group can be read but that it is there.
-type rotten struct {
+// corruptKV is a store in which reading one group's hard state fails with a corruption error.
+type corruptKV struct {
 	store.KV
 	group raftcore.GroupID
 }
 
-func (r rotten) View() (store.View, error) {
+func (r corruptKV) View() (store.View, error) {
 	v, err := r.KV.View()
-	return rottenView{v, r.group}, err
+	return corruptView{v, r.group}, err
 }
 
-type rottenView struct {
+type corruptView struct {
 	store.View
 	group raftcore.GroupID
 }
 
-func (v rottenView) Get(key []byte) ([]byte, error) {
+func (v corruptView) Get(key []byte) ([]byte, error) {
 	if g, hard, ok := store.KeyGroup(key); ok && hard && g == v.group {
 		return nil, &store.DamageError{Group: g, File: "00000001.seg", Err: errors.New("a bit")}
 	}
 	return v.View.Get(key)
 }
 
-func TestDamageToOneGroupKeepsNoOtherFromBeingSurveyed(t *testing.T) {
-	r, err := Survey(rotten{newDisk(t).kv, topicGroup}, partition.Limits{})
+func TestSurveyContinuesPastCorruptGroup(t *testing.T) {
+	r, err := Survey(corruptKV{newDisk(t).kv, topicGroup}, partition.Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}
