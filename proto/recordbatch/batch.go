@@ -6,13 +6,13 @@ import (
 	"math"
 )
 
-// HeaderBytes is the size of a batch before its first record.
+// HeaderBytes is the size of the batch header, which precedes the first record.
 const HeaderBytes = 61
 
 // recordBytesMin is the size of the smallest encoded record: seven one-byte fields.
 const recordBytesMin = 7
 
-// Offsets of the fields.
+// Byte offsets of the header fields.
 const (
 	baseOffsetAt      = 0
 	lengthAt          = 8
@@ -37,21 +37,22 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header is a named value beside a record.
+// Header is a record header: a key and a value attached to a record.
 type Header struct {
 	Key   string
-	Value []byte // nil = null
+	Value []byte // nil is encoded as null
 }
 
-// Record is what a user stores. Absent (nil) and empty keys and values are different.
+// Record is one message in a partition. A nil key or value is null, which differs from empty.
 type Record struct {
 	Key, Value      []byte
 	Headers         []Header
-	TimestampMillis int64 // since 1970
+	TimestampMillis int64 // since the Unix epoch
 	Offset          int64 // set by Decode, ignored by Encode
 }
 
-// Bytes is the size that the record limit is about: key, value and headers.
+// Bytes returns the total size of the key, value and headers, which is what the record size limit
+// applies to.
 func (r *Record) Bytes() int {
 	n := len(r.Key) + len(r.Value)
 	for i := range r.Headers {
@@ -60,38 +61,40 @@ func (r *Record) Bytes() int {
 	return n
 }
 
-// Producer identifies a batch among those of one idempotent producer.
+// Producer holds the producer ID, epoch and base sequence that identify a batch of an idempotent
+// producer.
 type Producer struct {
 	ID       int64
 	Epoch    int16
-	Sequence int32 // of the first record
+	Sequence int32 // sequence number of the batch's first record
 }
 
-// None is the producer of a batch that is not protected against duplicates.
+// None is the Producer of a non-idempotent batch, which is not deduplicated.
 var None = Producer{ID: -1, Epoch: -1, Sequence: -1}
 
-// NextSequence is the sequence after count records that begin at base: it wraps from 2^31-1 to 0.
+// NextSequence returns the sequence number that follows count records starting at base. Sequence
+// numbers wrap from 2^31-1 to 0.
 func NextSequence(base int32, count int) int32 {
 	return int32((uint32(base) + uint32(count)) & math.MaxInt32)
 }
 
-// Info is the header of a batch.
+// Info is a decoded batch header.
 type Info struct {
 	BaseOffset      int64
 	LeaderEpoch     int32
 	Count           int
 	LastOffsetDelta int32
-	ProducerID      int64 // -1 = none
+	ProducerID      int64 // -1 if the producer is not idempotent
 	Epoch           int16
 	BaseSequence    int32
 	FirstTimestamp  int64
 	MaxTimestamp    int64
-	Compression     int // 0 = none
+	Compression     int // a Codec; 0 means uncompressed
 }
 
-// ParseHeader reads the header of b and checks what can be checked without reading on: that b is one whole
-// batch of format 2, that its record count fits its offsets and its size, and that its attributes are those
-// that a producer may set. It does not allocate, but for errors.
+// ParseHeader decodes and checks the header of b without reading the records. It checks that b is
+// exactly one batch of format 2, that the record count matches the last offset delta and fits the
+// size, and that only attributes allowed for producers are set. It allocates only on error.
 func ParseHeader(b []byte) (Info, error) {
 	if err := checkFrame(b); err != nil {
 		return Info{}, err
@@ -114,7 +117,7 @@ func ParseHeader(b []byte) (Info, error) {
 	return i, nil
 }
 
-// checkFrame checks what does not depend on the meaning of the fields.
+// checkFrame checks the length, magic byte and attributes of a batch.
 func checkFrame(b []byte) error {
 	if len(b) < HeaderBytes {
 		return malformed("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
@@ -125,7 +128,8 @@ func checkFrame(b []byte) error {
 	if n := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformed("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
-	// The other bits: log append time (a producer may not set it), transactional, control, reserved.
+	// Reject all other attribute bits: log append time (which a producer may not set),
+	// transactional, control and the reserved bits.
 	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^compressionMask != 0 || a > compressionCodecMax {
 		return malformed("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
 	}
@@ -148,8 +152,9 @@ func (i *Info) check(size int) error {
 	return nil
 }
 
-// Check reads the header of b and checks it and the checksum, but not the records: what was stored once comes back
-// as it was, compressed or not. It does not allocate, but for errors.
+// Check verifies the header and the checksum of b, but does not parse the records, so it also
+// accepts compressed batches. That is enough for a batch that was validated before it was stored.
+// It allocates only on error.
 func Check(b []byte) (Info, error) {
 	info, err := ParseHeader(b)
 	if err == nil && !checksumMatches(b) {
@@ -158,20 +163,21 @@ func Check(b []byte) (Info, error) {
 	return info, err
 }
 
-// checksumMatches reports whether the bytes of b are those that its producer checksummed. b has a header.
+// checksumMatches reports whether the CRC in the header matches the batch. b must contain at least
+// a full header.
 func checksumMatches(b []byte) bool {
 	return binary.BigEndian.Uint32(b[crcAt:]) == crc32.Checksum(b[attributesAt:], castagnoli)
 }
 
-// SetBase gives a batch its base offset and leader epoch in place; both are outside the checksum.
-// b must have passed ParseHeader.
+// SetBase sets the base offset and leader epoch of b in place. The checksum covers neither field. b
+// must have passed ParseHeader.
 func SetBase(b []byte, offset int64, leaderEpoch int32) {
 	binary.BigEndian.PutUint64(b[baseOffsetAt:], uint64(offset))
 	binary.BigEndian.PutUint32(b[leaderEpochAt:], uint32(leaderEpoch))
 }
 
-// SetMaxTimestamp makes a batch's largest timestamp right in place, and its checksum with it: who looks for a time believes the
-// header. b must have passed Check.
+// SetMaxTimestamp sets the maximum timestamp of b in place and updates the checksum. Offset lookups
+// by timestamp rely on this header field. b must have passed Check.
 func SetMaxTimestamp(b []byte, millis int64) {
 	if int64(binary.BigEndian.Uint64(b[maxTimestampAt:])) == millis {
 		return
@@ -180,9 +186,9 @@ func SetMaxTimestamp(b []byte, millis int64) {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], castagnoli))
 }
 
-// SetProducer makes a batch one of p's in place, and its checksum right: records that were stored once can be
-// appended again, by somebody else. The records stay as they are, compressed or not.
-// b must have passed Check, and p must be one that Encode takes.
+// SetProducer sets the producer fields of b in place and updates the checksum, so that a different
+// producer can append a stored batch again. The records are untouched and may be compressed. b must
+// have passed Check, and p must be valid for Encode.
 func SetProducer(b []byte, p Producer) {
 	binary.BigEndian.PutUint64(b[producerIDAt:], uint64(p.ID))
 	binary.BigEndian.PutUint16(b[producerEpochAt:], uint16(p.Epoch))

@@ -2,15 +2,15 @@ package recordbatch
 
 const builderBytesMin = 4 << 10
 
-// Builder encodes one uncompressed batch record by record, as they come: nobody has to keep them until the last. The zero value is
-// an empty one.
+// Builder encodes one uncompressed batch incrementally, so the caller does not have to keep the
+// records until the batch is complete. The zero value is an empty Builder.
 type Builder struct {
 	encoded                   []byte
 	count                     int
 	firstMillis, latestMillis int64
 }
 
-// Grow makes room for a batch of so many bytes.
+// Grow reserves capacity for a batch of the given total size in bytes.
 func (b *Builder) Grow(bytes int) {
 	if bytes <= cap(b.encoded) {
 		return
@@ -20,7 +20,7 @@ func (b *Builder) Grow(bytes int) {
 	b.encoded = grown
 }
 
-// Add encodes r, whose slices are free again.
+// Add appends r to the batch. The caller may reuse the slices in r afterwards.
 func (b *Builder) Add(r *Record) {
 	if b.count == 0 {
 		b.encoded = append(b.encoded, make([]byte, HeaderBytes)...)
@@ -34,7 +34,8 @@ func (b *Builder) Add(r *Record) {
 	b.count++
 }
 
-// Batch returns what was added as a batch of p's. The Builder must not be used afterwards. Limits and header are those of Encode.
+// Batch returns the added records as a batch from producer p, with the same limits and header as
+// Encode. The Builder must not be used afterwards.
 func (b *Builder) Batch(p Producer) ([]byte, error) {
 	if err := checkEncode(p, b.count); err != nil {
 		return nil, err

@@ -16,10 +16,10 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Codec is how the records of a batch are compressed, by the number that its attributes have for it.
+// Codec is a compression codec, numbered as in the attributes of a batch.
 type Codec int
 
-// The codecs. Plain is none.
+// The compression codecs. Plain means uncompressed.
 const (
 	Plain Codec = iota
 	Gzip
@@ -37,10 +37,10 @@ func (c Codec) String() string {
 	return fmt.Sprintf("codec %d", int(c))
 }
 
-// Valid says whether there is such a codec.
+// Valid reports whether c is a known codec.
 func (c Codec) Valid() bool { return c >= Plain && c <= Zstd }
 
-// ParseCodec finds a codec by the name that Kafka has for it.
+// ParseCodec returns the codec with the given Kafka name, such as "zstd".
 func ParseCodec(name string) (Codec, error) {
 	if i := slices.Index(codecNames, name); i >= 0 {
 		return Codec(i), nil
@@ -48,40 +48,41 @@ func ParseCodec(name string) (Codec, error) {
 	return Plain, fmt.Errorf("record batch: unknown compression codec %.40q: use none, gzip, snappy, lz4 or zstd", name)
 }
 
-// Compress returns a batch that is not compressed as one that is: Inflate makes the same of it again. It returns b itself where that is
-// no larger, and where b has more than InflatedBytesMax bytes: nobody would inflate it. b must have passed Check.
+// Compress compresses the uncompressed batch b with codec c. It is the inverse of Inflate. It
+// returns b itself if compression does not make it smaller, or if b exceeds InflatedBytesMax,
+// because Inflate would reject the result. b must have passed Check.
 func Compress(b []byte, c Codec) ([]byte, error) {
 	if c == Plain || len(b) > InflatedBytesMax {
 		return b, nil
 	}
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))
 	out.Write(b[:HeaderBytes])
-	if err := deflate(out, c, b[HeaderBytes:]); err != nil {
+	if err := compressRecords(out, c, b[HeaderBytes:]); err != nil {
 		return nil, fmt.Errorf("record batch: compress with %v: %w", c, err)
 	}
 	if out.Len() >= len(b) {
 		return b, nil
 	}
-	return seal(out.Bytes(), c), nil
+	return finishHeader(out.Bytes(), c), nil
 }
 
-// seal makes the codec, the length and the checksum of a batch right.
-func seal(b []byte, c Codec) []byte {
+// finishHeader sets the codec of b and recomputes its length and checksum.
+func finishHeader(b []byte, c Codec) []byte {
 	b[attributesAt+1] = b[attributesAt+1]&^compressionMask | byte(c)
 	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], castagnoli))
 	return b
 }
 
-func deflate(out *bytes.Buffer, c Codec, records []byte) error {
+func compressRecords(out *bytes.Buffer, c Codec, records []byte) error {
 	switch c {
 	case Gzip:
-		return stream(out, &gzipWriters, records)
-	case Snappy: // one block, which Java's clients read as well as their own stream
+		return compressStream(out, &gzipWriters, records)
+	case Snappy: // a single block, which Java clients accept as well as their xerial framing
 		out.Write(snappy.Encode(nil, records))
 		return nil
 	case LZ4:
-		return stream(out, &lz4Writers, records)
+		return compressStream(out, &lz4Writers, records)
 	case Zstd:
 		e, err := zstdEncoder()
 		if err == nil {
@@ -93,13 +94,15 @@ func deflate(out *bytes.Buffer, c Codec, records []byte) error {
 	}
 }
 
-// resetter is a stream that can begin anew: its tables are larger than most batches.
-type resetter interface {
+// reusableWriter is a compressor that can be reset and pooled. Reuse matters because its tables are
+// larger than most batches.
+type reusableWriter interface {
 	io.WriteCloser
 	Reset(io.Writer)
 }
 
-// lz4BlockBytes is what Kafka's own clients take, or more: larger ones would only take more memory.
+// lz4BlockBytes is at least the block size that Kafka's Java client uses. Larger blocks would only
+// cost memory.
 const lz4BlockBytes = lz4.Block256Kb
 
 var (
@@ -107,14 +110,14 @@ var (
 	lz4Writers  = sync.Pool{New: func() any {
 		w := lz4.NewWriter(nil)
 		if err := w.Apply(lz4.BlockSizeOption(lz4BlockBytes)); err != nil {
-			panic(err) // it is a constant, and no other
+			panic(err) // unreachable: the block size is a valid constant
 		}
 		return w
 	}}
 )
 
-func stream(out *bytes.Buffer, writers *sync.Pool, records []byte) error {
-	w := writers.Get().(resetter)
+func compressStream(out *bytes.Buffer, writers *sync.Pool, records []byte) error {
+	w := writers.Get().(reusableWriter)
 	defer writers.Put(w)
 	w.Reset(out)
 	if _, err := w.Write(records); err != nil {
@@ -123,12 +126,15 @@ func stream(out *bytes.Buffer, writers *sync.Pool, records []byte) error {
 	return w.Close()
 }
 
-// zstdEncodeWindow is above the batches that clients make. The default of 8 MiB would be allocated for each processor.
+// zstdEncodeWindow is larger than typical client batches. The default window of 8 MiB would be
+// allocated once per CPU.
 const zstdEncodeWindow = 1 << 20
 
 var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-	// The fastest level: batches are small, and lines of text get no smaller by the next one, which takes a third more time.
+	// Use the fastest level. On small batches of text, the next level takes a third longer and
+	// compresses no better.
 	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(zstdEncodeWindow),
-		zstd.WithAllLitEntropyCompression(true), // by itself that level leaves batches of short records as they are
-		zstd.WithEncoderCRC(false))              // the batch has a checksum
+		// Without this option, the fastest level does not compress batches of short records.
+		zstd.WithAllLitEntropyCompression(true),
+		zstd.WithEncoderCRC(false)) // the batch has its own checksum
 })

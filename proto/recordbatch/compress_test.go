@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// logLines is a batch of text as programs log it.
+// logLines returns a batch of n records that look like application log lines.
 func logLines(t testing.TB, n int) []byte {
 	t.Helper()
 	var rs []Record
@@ -22,10 +22,10 @@ func logLines(t testing.TB, n int) []byte {
 	return encode(t, Producer{7, 1, 5}, rs...)
 }
 
-func TestWhatIsCompressedIsSmallerAndInflatesToTheSameBytes(t *testing.T) {
+func TestCompressRoundTrip(t *testing.T) {
 	b := logLines(t, 2000)
 	for _, codec := range codecs {
-		var all sync.WaitGroup // encoders are shared
+		var all sync.WaitGroup // compress concurrently, because the encoders are shared
 		for range 4 {
 			all.Go(func() {
 				packed, err := Compress(b, codec)
@@ -46,7 +46,7 @@ func TestWhatIsCompressedIsSmallerAndInflatesToTheSameBytes(t *testing.T) {
 	}
 }
 
-func TestABatchThatNobodyWouldInflateOrThatWouldGrowStaysAsItIs(t *testing.T) {
+func TestCompressSkipsRandomOrOversizedBatch(t *testing.T) {
 	noise := make([]byte, 10_000)
 	rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
 	for name, b := range map[string][]byte{
@@ -62,8 +62,8 @@ func TestABatchThatNobodyWouldInflateOrThatWouldGrowStaysAsItIs(t *testing.T) {
 	}
 }
 
-// A consumer of Kafka's must be able to read what is stored.
-func TestAnotherClientOfKafkasReadsWhatIsCompressed(t *testing.T) {
+// Kafka consumers must be able to read the stored batches, so decode them with franz-go.
+func TestCompressIsReadableByFranzGo(t *testing.T) {
 	b := logLines(t, 100)
 	want, err := Decode(b)
 	if err != nil {
@@ -84,7 +84,7 @@ func TestAnotherClientOfKafkasReadsWhatIsCompressed(t *testing.T) {
 	}
 }
 
-func TestEachCodecHasANameAndNothingElseHas(t *testing.T) {
+func TestParseCodec(t *testing.T) {
 	for _, codec := range append(codecs, Plain) {
 		if got, err := ParseCodec(codec.String()); err != nil || got != codec {
 			t.Errorf("%v is %v, %v", codec, got, err)
@@ -95,7 +95,7 @@ func TestEachCodecHasANameAndNothingElseHas(t *testing.T) {
 	}
 }
 
-func TestZstdMakesSmallBatchesOfShortRecordsSmallerToo(t *testing.T) {
+func TestZstdCompressesShortRecords(t *testing.T) {
 	var records []Record
 	for i := range 100 {
 		records = append(records, Record{Value: fmt.Append(nil, i)})

@@ -6,26 +6,27 @@ import (
 	"math"
 )
 
-// Limits bound what Validate lets pass. A limit of 0 refuses everything.
+// Limits holds the size limits that Validate enforces. A limit of 0 does not mean unlimited.
 type Limits struct {
-	RecordBytesMax int // key, value and headers of one record
-	BatchBytesMax  int // a whole batch
+	RecordBytesMax int // maximum size of one record's key, value and headers
+	BatchBytesMax  int // maximum size of the encoded batch
 }
 
-// Validate checks b entirely: its header, size, checksum, and each of its records. It allocates nothing but
-// errors. A batch that passes can be decoded by anybody. MaxTimestamp is then that of the records, whatever the header says.
+// Validate checks the header, size and checksum of b, and every record. Any client can decode a
+// batch that passes. The returned MaxTimestamp is computed from the records, not taken from the
+// header. Validate allocates only on error.
 func Validate(b []byte, lim Limits) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
 		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
-	info, err := open(b)
+	info, err := checkUncompressed(b)
 	if err != nil {
 		return Info{}, err
 	}
 	r := reader{rest: b[HeaderBytes:]}
 	info.MaxTimestamp = math.MinInt64
 	for i := range info.Count {
-		var rec record
+		var rec rawRecord
 		r.record(&rec)
 		info.MaxTimestamp = max(info.MaxTimestamp, info.FirstTimestamp+rec.timestampDelta)
 		size := len(rec.key) + len(rec.value) + rec.skipHeaders()
@@ -42,14 +43,14 @@ func Validate(b []byte, lim Limits) (Info, error) {
 // Decode checks b like Validate, without limits, and returns its records. Keys and values alias b.
 // Memory used is bounded by a small multiple of len(b).
 func Decode(b []byte) ([]Record, error) {
-	info, err := open(b)
+	info, err := checkUncompressed(b)
 	if err != nil {
 		return nil, err
 	}
 	records := make([]Record, info.Count)
 	r := reader{rest: b[HeaderBytes:]}
 	for i := range records {
-		var rec record
+		var rec rawRecord
 		r.record(&rec)
 		records[i] = Record{Key: rec.key, Value: rec.value, Headers: rec.readHeaders(),
 			TimestampMillis: info.FirstTimestamp + rec.timestampDelta, Offset: info.BaseOffset + int64(i)}
@@ -60,16 +61,16 @@ func Decode(b []byte) ([]Record, error) {
 	return records, r.checkEnd()
 }
 
-// Times calls f with the offset and the time of each record of a batch, in their order, until it returns false. It checks what it
-// passes as Decode does, and allocates nothing but errors.
+// Times calls f with the offset and timestamp of each record in b, in order, until f returns false.
+// It checks the records that it visits as Decode does, and allocates only on error.
 func Times(b []byte, f func(offset, millis int64) bool) error {
-	info, err := open(b)
+	info, err := checkUncompressed(b)
 	if err != nil {
 		return err
 	}
 	r := reader{rest: b[HeaderBytes:]}
 	for i := range info.Count {
-		var rec record
+		var rec rawRecord
 		r.record(&rec)
 		rec.skipHeaders()
 		if err := rec.check(&r, i); err != nil {
@@ -82,8 +83,8 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 	return r.checkEnd()
 }
 
-// open checks all that is not in the records.
-func open(b []byte) (Info, error) {
+// checkUncompressed runs Check and also rejects a compressed batch.
+func checkUncompressed(b []byte) (Info, error) {
 	info, err := Check(b)
 	if err != nil {
 		return Info{}, err
@@ -94,8 +95,8 @@ func open(b []byte) (Info, error) {
 	return info, nil
 }
 
-// reader takes fields off the front of its bytes. The first that is not there makes it bad; from then on it
-// yields zeroes, so that callers check once.
+// reader consumes fields from the front of a byte slice. A missing or truncated field sets bad, and
+// all later reads return zero values, so callers need to check only once.
 type reader struct {
 	rest []byte
 	bad  bool
@@ -130,7 +131,7 @@ func (r *reader) take(n int64) []byte {
 	return b
 }
 
-// field takes a length and that many bytes; nil for length -1.
+// field reads a length-prefixed byte string. A length of -1 returns nil.
 func (r *reader) field() []byte {
 	n := r.varint()
 	if n == -1 {
@@ -139,18 +140,19 @@ func (r *reader) field() []byte {
 	return r.take(n)
 }
 
-// record is one record, its headers still encoded in body.
-type record struct {
+// rawRecord is a partly decoded record whose headers are still encoded in body.
+type rawRecord struct {
 	body                        reader
 	timestampDelta, offsetDelta int64
 	key, value                  []byte
 	headerCount                 int64
 }
 
-// record takes the next one into rec, which is zero. To return it would cost as much as to read a small one.
-func (r *reader) record(rec *record) {
+// record decodes the next record into rec, which must be zero. Returning the struct by value would
+// cost as much as decoding a small record.
+func (r *reader) record(rec *rawRecord) {
 	rec.body.rest = r.take(r.varint())
-	if len(rec.body.take(1)) == 0 { // attributes
+	if len(rec.body.take(1)) == 0 { // skip the attributes byte
 		return
 	}
 	rec.timestampDelta = rec.body.varint()
@@ -158,21 +160,22 @@ func (r *reader) record(rec *record) {
 	rec.key = rec.body.field()
 	rec.value = rec.body.field()
 	rec.headerCount = rec.body.varint()
-	// A header takes two bytes at least, which bounds the loops and allocations over them.
+	// A header takes at least two bytes. Checking the count against that bounds the loops and
+	// allocations for the headers.
 	if rec.headerCount < 0 || rec.headerCount > int64(len(rec.body.rest)/2) {
 		rec.body.fail()
 		rec.headerCount = 0
 	}
 }
 
-func (rec *record) skipHeaders() (size int) {
+func (rec *rawRecord) skipHeaders() (size int) {
 	for range rec.headerCount {
 		size += len(rec.body.take(rec.body.varint())) + len(rec.body.field())
 	}
 	return size
 }
 
-func (rec *record) readHeaders() []Header {
+func (rec *rawRecord) readHeaders() []Header {
 	if rec.headerCount == 0 {
 		return nil
 	}
@@ -184,8 +187,9 @@ func (rec *record) readHeaders() []Header {
 	return headers
 }
 
-// check is called after the headers have been taken from rec: then nothing may be left in it.
-func (rec *record) check(r *reader, i int) error {
+// check verifies that record i was consumed exactly and has the expected offset delta. The caller
+// must have read or skipped the headers.
+func (rec *rawRecord) check(r *reader, i int) error {
 	if r.bad || rec.body.bad || len(rec.body.rest) != 0 {
 		return malformed("records", "the size of record %d does not match its length field", i)
 	}

@@ -1,28 +1,35 @@
-// Package recordbatch is the form in which records travel and are stored: Kafka's record batch, format 2.
+// Package recordbatch encodes and decodes Kafka record batches (format 2), the format in which
+// records are both sent and stored.
 //
-//	bytes  field                       covered by the CRC
-//	 0- 7  base offset                 no: the partition sets it when a batch is read
-//	 8-11  length of what follows      no
-//	12-15  partition leader epoch      no: set likewise, to the Raft term
-//	16     magic, always 2             no
-//	17-20  CRC32C of bytes 21..        -
-//	21-22  attributes (compression)    yes
-//	23-26  last offset delta           yes
-//	27-42  first and max timestamp     yes
-//	43-56  producer id, epoch, base sequence  yes
-//	57-60  number of records           yes
-//	61-    records                     yes
+//	bytes  field                              covered by the CRC
+//	 0- 7  base offset                        no: the partition sets it when a batch is read
+//	 8-11  length of the remaining bytes      no
+//	12-15  partition leader epoch             no: set to the Raft term when a batch is read
+//	16     magic, always 2                    no
+//	17-20  CRC32C of bytes 21 to the end      -
+//	21-22  attributes (compression)           yes
+//	23-26  last offset delta                  yes
+//	27-42  first and max timestamp            yes
+//	43-56  producer ID, epoch, base sequence  yes
+//	57-60  number of records                  yes
+//	61-    records                            yes
 //
-// Because offsets are outside the CRC, a state machine gives a batch its offsets without touching a record,
-// and what a client checks when it reads is the checksum that the producer computed.
+// Because the base offset is outside the CRC, a state machine assigns offsets without touching the
+// records, and a consumer verifies the checksum that the producer computed.
 //
-// Three depths of looking: ParseHeader reads the 61 bytes and allocates nothing (apply does this); Validate
-// adds the checksum and each record (the node that admits a batch does this); Decode returns the records.
+// There are three levels of decoding:
 //
-// Validate and Decode refuse a compressed batch with ErrCompressed, ParseHeader lets it pass, and Inflate makes one of it that is not
-// compressed; Compress is the way back. The package knows no topics, offsets in use or producers' states, and it keeps nothing.
+//   - ParseHeader reads the 61-byte header and does not allocate. It is used when an entry is
+//     applied.
+//   - Validate also checks the checksum and every record. It is used by the node that admits a
+//     batch.
+//   - Decode returns the records.
 //
-// The codec is written by hand although kmsg (franz-go) has one: kmsg takes the records of a batch as bytes
-// that are already encoded, and a record's length as a number that the caller has already computed. The
-// tests hold both against each other.
+// Validate and Decode reject a compressed batch with ErrCompressed, while ParseHeader accepts it.
+// Inflate decompresses a batch and Compress compresses one. The package is stateless and has no
+// knowledge of topics, assigned offsets or producer state.
+//
+// The encoding is written by hand because kmsg (franz-go) expects records that are already encoded
+// and record lengths that the caller has computed. The tests check the two implementations against
+// each other.
 package recordbatch

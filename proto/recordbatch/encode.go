@@ -7,19 +7,19 @@ import (
 	"slices"
 )
 
-// headerOverheadMax and recordOverheadMax bound what encoding adds to the bytes of a header and a record.
+// Upper bounds on the encoding overhead of one record header and of one record, in bytes.
 const (
 	headerOverheadMax = 2 * binary.MaxVarintLen32
 	recordOverheadMax = 1 + 5*binary.MaxVarintLen32 + binary.MaxVarintLen64
 )
 
-// EncodedBytesMax bounds the bytes that r adds to a batch.
+// EncodedBytesMax returns an upper bound on the number of bytes that r adds to a batch.
 func (r *Record) EncodedBytesMax() int {
 	return r.Bytes() + recordOverheadMax + headerOverheadMax*len(r.Headers)
 }
 
-// Encode appends one uncompressed batch of rs to dst, which grows at most once. On an error dst comes back
-// as it was. The base offset is 0 and the leader epoch -1 until SetBase.
+// Encode appends one uncompressed batch of rs to dst, growing dst at most once. On error it returns
+// dst unchanged. The base offset is 0 and the leader epoch is -1 until SetBase is called.
 func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
 	if err := checkEncode(p, len(rs)); err != nil {
 		return dst, err
@@ -72,7 +72,8 @@ func putHeader(b []byte, p Producer, count int, firstMillis, latestMillis int64)
 	SetProducer(b, p)
 }
 
-// appendRecord needs the record's length before its content: it computes it rather than moving bytes.
+// appendRecord encodes r. The length prefix is computed in advance to avoid moving the encoded
+// bytes afterwards.
 func appendRecord(dst []byte, r *Record, delta int, firstMillis int64) []byte {
 	timestampDelta := r.TimestampMillis - firstMillis
 	size := 1 + varintBytes(timestampDelta) + varintBytes(int64(delta)) + fieldBytes(r.Key) + fieldBytes(r.Value) +
@@ -97,7 +98,7 @@ func appendRecord(dst []byte, r *Record, delta int, firstMillis int64) []byte {
 	return dst
 }
 
-// appendField appends b after its length, or -1 for nil.
+// appendField appends b with a length prefix. A nil slice is encoded as length -1.
 func appendField(dst, b []byte) []byte {
 	if b == nil {
 		return appendVarint(dst, -1)
@@ -113,7 +114,7 @@ func fieldBytes(b []byte) int {
 	return varintBytes(int64(len(b))) + len(b)
 }
 
-// appendVarint appends v in zigzag form; most are one byte, and that path is inlined.
+// appendVarint appends v as a zigzag varint. Most values fit in one byte, and that path is inlined.
 func appendVarint(dst []byte, v int64) []byte {
 	if u := zigzag(v); u < 0x80 {
 		return append(dst, byte(u))

@@ -5,20 +5,23 @@ import (
 	"fmt"
 )
 
-// What can be wrong with a batch. Errors of this package wrap exactly one of ErrCorrupt, ErrCompressed,
-// ErrTooLarge and ErrMalformed.
+// Every error about a batch wraps exactly one of ErrCorrupt, ErrCompressed, ErrTooLarge and
+// ErrMalformed.
 var (
-	// ErrCorrupt: the checksum does not match the bytes. They changed on the way.
+	// ErrCorrupt means that the checksum does not match the contents of the batch.
 	ErrCorrupt = errors.New("record batch: checksum does not match")
-	// ErrMalformed: the bytes are not a record batch of format 2. The message names the field.
+	// ErrMalformed means that the bytes are not a record batch of format 2. The error message names
+	// the invalid field.
 	ErrMalformed = errors.New("record batch: malformed")
-	// ErrCompressed: the records are compressed, and would have to be inflated first.
+	// ErrCompressed means that the batch must be decompressed with Inflate first.
 	ErrCompressed = errors.New("record batch: compressed batches are not supported; send the batch uncompressed")
-	// ErrTooLarge: above a limit. ErrRecordTooLarge and ErrBatchTooLarge say which and wrap it.
+	// ErrTooLarge means that a size limit is exceeded. ErrRecordTooLarge and ErrBatchTooLarge wrap
+	// it.
 	ErrTooLarge = errors.New("too large")
-	// ErrRecordTooLarge: key, value and headers of a record are above the record limit.
+	// ErrRecordTooLarge means that a record's key, value and headers exceed the record size limit.
 	ErrRecordTooLarge = fmt.Errorf("record batch: record %w", ErrTooLarge)
-	// ErrBatchTooLarge: the whole batch is above the batch limit, or above what its length field can say.
+	// ErrBatchTooLarge means that the batch exceeds the batch size limit or the range of its length
+	// field.
 	ErrBatchTooLarge = fmt.Errorf("record batch: batch %w", ErrTooLarge)
 )
 

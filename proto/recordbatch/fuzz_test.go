@@ -14,33 +14,35 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 )
 
-// fuzzAllocPerByte: a header of a record takes two bytes encoded and forty decoded.
+// fuzzAllocPerByte is the allocation limit per input byte. A record header takes two bytes encoded
+// and forty decoded.
 const fuzzAllocPerByte = 64
 
-// FuzzDecode: no input panics; Validate, Decode and ParseHeader agree; and what decodes, encodes to a batch
-// with the same records, the same producer and no more bytes than were promised. Sealed makes length and
-// checksum right, which no mutation would.
+// FuzzDecode checks that no input panics, that Validate, Decode and ParseHeader agree, and that a
+// decoded batch re-encodes to the same records and producer within EncodedBytesMax. If sealed is
+// set, the length and checksum are fixed first, because random mutations would never get them
+// right.
 func FuzzDecode(f *testing.F) {
 	f.Add(encode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}), true)
 	f.Add(encode(f, Producer{1, 2, 3}, Record{}, Record{Value: make([]byte, 100)}), false)
 	f.Add(encode(f, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32}, Record{TimestampMillis: math.MaxInt64}, Record{TimestampMillis: math.MinInt64}), true)
-	f.Add(encode(f, None, thousandSmall()[:40]...), true)
+	f.Add(encode(f, None, thousandSmallRecords()[:40]...), true)
 	f.Add([]byte{}, true)
 	f.Fuzz(func(t *testing.T, b []byte, sealed bool) {
 		if b = slices.Clone(b); sealed && len(b) >= HeaderBytes {
 			binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
-			reseal(b)
+			updateChecksum(b)
 		}
 		decodetest.Bounded(t, len(b), fuzzAllocPerByte, func() {
 			_, invalid := Validate(b, unlimited)
 			records, undecodable := Decode(b)
-			info, headless := ParseHeader(b)
-			if (invalid == nil) != (undecodable == nil) || invalid == nil && (headless != nil || info.Count != len(records)) {
-				t.Fatalf("Validate: %v, Decode: %v, %d records, ParseHeader: %+v, %v", invalid, undecodable, len(records), info, headless)
+			info, headerErr := ParseHeader(b)
+			if (invalid == nil) != (undecodable == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
+				t.Fatalf("Validate: %v, Decode: %v, %d records, ParseHeader: %+v, %v", invalid, undecodable, len(records), info, headerErr)
 			}
 			checkTimes(t, b, records, undecodable)
 			if invalid != nil {
-				checkKind(t, invalid)
+				checkErrorKind(t, invalid)
 				return
 			}
 			checkReencoded(t, info, records)
@@ -48,7 +50,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// checkTimes: Times says of each record what Decode does.
+// checkTimes checks that Times and Decode return the same offsets and timestamps.
 func checkTimes(t *testing.T, b []byte, records []Record, undecodable error) {
 	n := 0
 	err := Times(b, func(offset, millis int64) bool {
@@ -63,8 +65,8 @@ func checkTimes(t *testing.T, b []byte, records []Record, undecodable error) {
 	}
 }
 
-// checkKind: an error is one of those in errors.go.
-func checkKind(t *testing.T, err error) {
+// checkErrorKind checks that err wraps exactly one of the four sentinel errors.
+func checkErrorKind(t *testing.T, err error) {
 	n := 0
 	for _, kind := range []error{ErrCorrupt, ErrCompressed, ErrTooLarge, ErrMalformed} {
 		if errors.Is(err, kind) {
@@ -76,7 +78,8 @@ func checkKind(t *testing.T, err error) {
 	}
 }
 
-// checkReencoded: a batch has many encodings (varints of any length, delta bases), but one meaning.
+// checkReencoded checks that the records survive another round trip. The bytes may differ from the
+// input, because varint lengths and delta bases allow many encodings of one batch.
 func checkReencoded(t *testing.T, info Info, records []Record) {
 	p := Producer{info.ProducerID, info.Epoch, info.BaseSequence}
 	b, err := Encode(nil, p, records)
@@ -98,20 +101,20 @@ func checkReencoded(t *testing.T, info Info, records []Record) {
 	if other, err := ParseHeader(b); err != nil || (Producer{other.ProducerID, other.Epoch, other.BaseSequence}) != p || other.BaseOffset != info.BaseOffset {
 		t.Errorf("%+v became %+v, %v", info, other, err)
 	}
-	if twice, err := Encode(nil, p, again); err != nil || sealedPart(twice) != sealedPart(b) {
+	if twice, err := Encode(nil, p, again); err != nil || checksummedPart(twice) != checksummedPart(b) {
 		t.Errorf("the encoding of an encoding differs: %v", err)
 	}
 	SetProducer(b, None)
 	anonymous, err := Encode(nil, None, again)
-	if _, bad := Check(b); err != nil || bad != nil || sealedPart(anonymous) != sealedPart(b) {
+	if _, bad := Check(b); err != nil || bad != nil || checksummedPart(anonymous) != checksummedPart(b) {
 		t.Errorf("another producer changes more than the producer: %v, %v", err, bad)
 	}
 }
 
-// sealedPart is what of a batch is under its checksum, for comparing.
-func sealedPart(b []byte) string { return string(b[crcAt:]) }
+// checksummedPart returns the checksum of b and the bytes that it covers, as a comparable string.
+func checksummedPart(b []byte) string { return string(b[crcAt:]) }
 
-// FuzzEncode: whatever records are given, they are encoded so that Kafka's own decoder and ours read them back.
+// FuzzEncode checks that both kmsg and Decode can read every batch that Encode produces.
 func FuzzEncode(f *testing.F) {
 	f.Add([]byte("key"), []byte("value"), []byte("header"), int64(5), int64(1), int16(2), int32(3), uint8(3))
 	f.Add([]byte(nil), []byte{}, []byte(nil), int64(math.MinInt64), int64(-1), int16(-1), int32(-1), uint8(1))
@@ -137,7 +140,7 @@ func FuzzEncode(f *testing.F) {
 			t.Fatalf("one by one %x, %v; together %x, %v", other, bad, b, err)
 		}
 		if err != nil {
-			checkKind(t, err)
+			checkErrorKind(t, err)
 			return
 		}
 		got, err := Decode(b)

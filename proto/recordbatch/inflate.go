@@ -14,12 +14,13 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// InflatedBytesMax is the largest batch that a compressed one may be without compression: one that anybody can be sent. Clients fill
-// their batches up to a size that counts before compression, 1 MB by default or less.
+// InflatedBytesMax is the maximum size of a batch after decompression, small enough to send to any
+// client. Producers limit their batches by uncompressed size, by default to 1 MB or less.
 const InflatedBytesMax = 8 << 20
 
-// Inflate returns a compressed batch as one that is not: the same records with the same offsets, times and producer. It checks the
-// batch as Check does, and not the records. The result has InflatedBytesMax bytes at most, or the error is ErrBatchTooLarge.
+// Inflate decompresses b into a batch with the same records, offsets, timestamps and producer. It
+// verifies b as Check does, but does not parse the records. It returns ErrBatchTooLarge if the
+// result would exceed InflatedBytesMax.
 func Inflate(b []byte) ([]byte, error) {
 	info, err := Check(b)
 	if err != nil {
@@ -32,7 +33,7 @@ func Inflate(b []byte) ([]byte, error) {
 	} else if err != nil {
 		return nil, malformed("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
 	}
-	return seal(out.Bytes(), Plain), nil
+	return finishHeader(out.Bytes(), Plain), nil
 }
 
 func inflate(out *bytes.Buffer, codec Codec, b []byte) error {
@@ -45,69 +46,72 @@ func inflate(out *bytes.Buffer, codec Codec, b []byte) error {
 		if err != nil {
 			return err
 		}
-		return drain(out, r)
+		return copyLimited(out, r)
 	case Snappy:
-		return unsnap(out, b)
+		return inflateSnappy(out, b)
 	case LZ4:
-		return drain(out, lz4.NewReader(bytes.NewReader(b)))
-	default: // checkFrame lets no other one pass
-		return unzstd(out, b)
+		return copyLimited(out, lz4.NewReader(bytes.NewReader(b)))
+	default: // Zstd: checkFrame rejects all other codecs
+		return inflateZstd(out, b)
 	}
 }
 
-// drain reads a stream to its end, or until it is too long.
-func drain(out *bytes.Buffer, r io.Reader) error {
+// copyLimited copies r to out and fails if out would exceed InflatedBytesMax.
+func copyLimited(out *bytes.Buffer, r io.Reader) error {
 	if _, err := io.Copy(out, io.LimitReader(r, int64(InflatedBytesMax-out.Len()+1))); err != nil {
 		return err
 	}
 	if out.Len() > InflatedBytesMax {
-		return errInflated()
+		return errInflatedTooLarge()
 	}
 	return nil
 }
 
-func errInflated() error {
+func errInflatedTooLarge() error {
 	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, InflatedBytesMax)
 }
 
-// zstdWindowMax is that of the highest levels. Nobody allocates it: what is decoded goes into scratch.
+// zstdWindowMax is the window size of the highest compression levels. The decoder never allocates a
+// window, because it decodes into a buffer from zstdBuffers.
 const zstdWindowMax = 128 << 20
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(zstdWindowMax), zstd.WithDecoderMaxWindow(zstdWindowMax), zstd.WithDecodeAllCapLimit(true))
 })
 
-// zstdBlockMax is the largest block of a frame (RFC 8878, 3.1.1.2.4).
+// zstdBlockMax is the maximum size of a block in a zstd frame (RFC 8878, 3.1.1.2.4).
 const zstdBlockMax = 128 << 10
 
-// scratch has room for what a batch may inflate to, and a block more: the decoder stops before the block that goes beyond it.
-var scratch = sync.Pool{New: func() any { return new([InflatedBytesMax + zstdBlockMax]byte) }}
+// zstdBuffers pools buffers of InflatedBytesMax plus one block. The extra block is needed because
+// the decoder stops before a block that would overflow the buffer.
+var zstdBuffers = sync.Pool{New: func() any { return new([InflatedBytesMax + zstdBlockMax]byte) }}
 
-func unzstd(out *bytes.Buffer, b []byte) error {
+func inflateZstd(out *bytes.Buffer, b []byte) error {
 	d, err := zstdDecoder()
 	if err != nil {
 		return err
 	}
-	room := scratch.Get().(*[InflatedBytesMax + zstdBlockMax]byte)
-	defer scratch.Put(room)
-	most := InflatedBytesMax - out.Len()
-	plain, err := d.DecodeAll(b, room[:0:most+zstdBlockMax])
-	if len(plain) > most || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-		return errInflated()
+	buf := zstdBuffers.Get().(*[InflatedBytesMax + zstdBlockMax]byte)
+	defer zstdBuffers.Put(buf)
+	limit := InflatedBytesMax - out.Len()
+	plain, err := d.DecodeAll(b, buf[:0:limit+zstdBlockMax])
+	if len(plain) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+		return errInflatedTooLarge()
 	}
 	out.Write(plain)
 	return err
 }
 
-// xerial begins what Java's snappy stream writes: the eight bytes of its name, two versions, and then blocks, each behind its length.
-var xerial = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
+// xerialMagic starts the snappy stream framing that Java clients write. It is followed by two
+// version numbers and then by length-prefixed blocks.
+var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const xerialHeaderBytes = 16
 
-// unsnap reads snappy as Kafka's clients write it: blocks in Java's stream, or one alone.
-func unsnap(out *bytes.Buffer, b []byte) error {
-	if !bytes.HasPrefix(b, xerial) {
-		return unsnapBlock(out, b)
+// inflateSnappy decompresses both forms that Kafka clients send: xerial framing or a single block.
+func inflateSnappy(out *bytes.Buffer, b []byte) error {
+	if !bytes.HasPrefix(b, xerialMagic) {
+		return inflateSnappyBlock(out, b)
 	}
 	if len(b) < xerialHeaderBytes {
 		return io.ErrUnexpectedEOF
@@ -120,7 +124,7 @@ func unsnap(out *bytes.Buffer, b []byte) error {
 		if b = b[4:]; int64(n) > int64(len(b)) {
 			return io.ErrUnexpectedEOF
 		}
-		if err := unsnapBlock(out, b[:n]); err != nil {
+		if err := inflateSnappyBlock(out, b[:n]); err != nil {
 			return err
 		}
 		b = b[n:]
@@ -128,13 +132,13 @@ func unsnap(out *bytes.Buffer, b []byte) error {
 	return nil
 }
 
-func unsnapBlock(out *bytes.Buffer, b []byte) error {
+func inflateSnappyBlock(out *bytes.Buffer, b []byte) error {
 	n, err := snappy.DecodedLen(b)
 	if err != nil {
 		return err
 	}
 	if n > InflatedBytesMax-out.Len() {
-		return errInflated()
+		return errInflatedTooLarge()
 	}
 	plain, err := snappy.Decode(nil, b)
 	out.Write(plain)

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 )
 
-// pack compresses the records of a batch, as a client does.
-func pack(t testing.TB, b []byte, codec Codec) []byte {
+// compressLikeClient compresses the records of b without using Compress, as a Kafka client would.
+func compressLikeClient(t testing.TB, b []byte, codec Codec) []byte {
 	t.Helper()
 	records, out := b[HeaderBytes:], bytes.NewBuffer(slices.Clone(b[:HeaderBytes]))
 	var w io.WriteCloser
@@ -28,7 +28,8 @@ func pack(t testing.TB, b []byte, codec Codec) []byte {
 	case LZ4:
 		w = lz4.NewWriter(out)
 	case Zstd:
-		w, err = zstd.NewWriter(out, zstd.WithWindowSize(64<<20)) // as the highest levels have it
+		// A large window, as at the highest compression levels.
+		w, err = zstd.NewWriter(out, zstd.WithWindowSize(64<<20))
 	case Snappy:
 		out.Write(snappy.Encode(nil, records))
 	}
@@ -43,55 +44,55 @@ func pack(t testing.TB, b []byte, codec Codec) []byte {
 			t.Fatal(err)
 		}
 	}
-	return sealed(out.Bytes(), codec)
+	return withCodec(out.Bytes(), codec)
 }
 
-// sealed makes codec, length and checksum of a batch right.
-func sealed(b []byte, codec Codec) []byte {
+// withCodec sets the codec of b and recomputes its length and checksum.
+func withCodec(b []byte, codec Codec) []byte {
 	b[attributesAt+1] = byte(codec)
 	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
-	reseal(b)
+	updateChecksum(b)
 	return b
 }
 
 var codecs = []Codec{Gzip, Snappy, LZ4, Zstd}
 
-func TestACompressedBatchInflatesToWhatItWas(t *testing.T) {
+func TestInflateRestoresOriginalBatch(t *testing.T) {
 	b := encode(t, Producer{7, 1, 5}, Record{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000)}, Record{Headers: []Header{{"h", nil}}})
 	SetBase(b, 1234, 5)
 	for _, codec := range codecs {
-		got, err := Inflate(pack(t, slices.Clone(b), codec))
+		got, err := Inflate(compressLikeClient(t, slices.Clone(b), codec))
 		if err != nil || !bytes.Equal(got, b) {
 			t.Errorf("codec %d: %v, %d bytes of %d", codec, err, len(got), len(b))
 		}
 	}
 }
 
-func TestJavasSnappyStreamIsRead(t *testing.T) {
+func TestInflateReadsXerialSnappy(t *testing.T) {
 	b := encode(t, None, Record{Value: bytes.Repeat([]byte("v"), 1000)})
 	stream := append(slices.Clone(b[:HeaderBytes]), 0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1)
 	for piece := range slices.Chunk(b[HeaderBytes:], 300) {
 		block := snappy.Encode(nil, piece)
 		stream = append(binary.BigEndian.AppendUint32(stream, uint32(len(block))), block...)
 	}
-	got, err := Inflate(sealed(slices.Clone(stream), Snappy))
+	got, err := Inflate(withCodec(slices.Clone(stream), Snappy))
 	if err != nil || !bytes.Equal(got, b) {
 		t.Errorf("%v, %d bytes of %d", err, len(got), len(b))
 	}
-	if _, err := Inflate(sealed(stream[:len(stream)-1], Snappy)); !errors.Is(err, ErrMalformed) {
+	if _, err := Inflate(withCodec(stream[:len(stream)-1], Snappy)); !errors.Is(err, ErrMalformed) {
 		t.Errorf("a stream that is cut: %v", err)
 	}
 }
 
-func TestABatchThatInflatesTooFarIsRefusedAtTheLimit(t *testing.T) {
+func TestInflateEnforcesSizeLimit(t *testing.T) {
 	for _, codec := range codecs {
 		for _, x := range []struct {
 			bytes int
 			want  error
 		}{{InflatedBytesMax, nil}, {InflatedBytesMax + 1, ErrBatchTooLarge}, {100 << 20, ErrBatchTooLarge}} {
-			b := make([]byte, x.bytes) // records are not looked at
+			b := make([]byte, x.bytes) // Inflate does not parse the records
 			copy(b, encode(t, None, Record{}))
-			packed := pack(t, b, codec)
+			packed := compressLikeClient(t, b, codec)
 			if _, err := Inflate(packed); !errors.Is(err, x.want) {
 				t.Errorf("codec %d, %d bytes packed in %d: %v", codec, x.bytes, len(packed), err)
 			}
@@ -99,15 +100,15 @@ func TestABatchThatInflatesTooFarIsRefusedAtTheLimit(t *testing.T) {
 	}
 }
 
-// FuzzInflate: no input panics, and what it costs is bounded.
+// FuzzInflate checks that no input panics or allocates an unbounded amount of memory.
 func FuzzInflate(f *testing.F) {
 	b := encode(f, None, Record{Value: make([]byte, 1000)})
 	for _, codec := range codecs {
-		f.Add(pack(f, slices.Clone(b), codec)[HeaderBytes:], uint8(codec))
+		f.Add(compressLikeClient(f, slices.Clone(b), codec)[HeaderBytes:], uint8(codec))
 	}
-	f.Add(append(slices.Clone(xerial), 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255), uint8(Snappy))
+	f.Add(append(slices.Clone(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255), uint8(Snappy))
 	f.Fuzz(func(t *testing.T, records []byte, codec uint8) {
-		whole := sealed(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
+		whole := withCodec(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
 		decodetest.Bounded(t, 4*InflatedBytesMax, 2, func() {
 			if got, err := Inflate(whole); err == nil && len(got) > InflatedBytesMax && codec%5 != 0 {
 				t.Errorf("%d bytes", len(got))

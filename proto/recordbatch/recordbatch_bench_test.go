@@ -2,7 +2,7 @@ package recordbatch
 
 import "testing"
 
-func thousandSmall() []Record {
+func thousandSmallRecords() []Record {
 	rs := make([]Record, 1000)
 	for i := range rs {
 		rs[i] = Record{Key: []byte("key"), Value: []byte("sixteen bytes ok"), TimestampMillis: 1_700_000_000_000 + int64(i)}
@@ -10,13 +10,13 @@ func thousandSmall() []Record {
 	return rs
 }
 
-func TestEncodingIntoARoomyBufferAndLookingAtABatchAllocateNothing(t *testing.T) {
-	rs := thousandSmall()
+func TestEncodeAndValidateDoNotAllocate(t *testing.T) {
+	rs := thousandSmallRecords()
 	b := encode(t, Producer{1, 0, 0}, rs...)
 	buf := make([]byte, 0, 1<<20)
 	for name, f := range map[string]func(){
-		"Encode":      func() { _, _ = Encode(buf, None, rs) }, // cannot fail: the same records were encoded above
-		"ParseHeader": func() { _, _ = ParseHeader(b) },        // likewise
+		"Encode":      func() { _, _ = Encode(buf, None, rs) }, // cannot fail: rs was encoded above
+		"ParseHeader": func() { _, _ = ParseHeader(b) },        // cannot fail: b is valid
 		"Validate":    func() { _, _ = Validate(b, unlimited) },
 	} {
 		if n := testing.AllocsPerRun(20, f); n != 0 {
@@ -26,7 +26,7 @@ func TestEncodingIntoARoomyBufferAndLookingAtABatchAllocateNothing(t *testing.T)
 }
 
 func BenchmarkEncodeAThousand(b *testing.B) {
-	rs, buf := thousandSmall(), make([]byte, 0, 1<<20)
+	rs, buf := thousandSmallRecords(), make([]byte, 0, 1<<20)
 	for b.Loop() {
 		if _, err := Encode(buf, None, rs); err != nil {
 			b.Fatal(err)
@@ -35,7 +35,7 @@ func BenchmarkEncodeAThousand(b *testing.B) {
 }
 
 func BenchmarkParseHeader(b *testing.B) {
-	batch := encode(b, None, thousandSmall()...)
+	batch := encode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
 		if _, err := ParseHeader(batch); err != nil {
 			b.Fatal(err)
@@ -44,7 +44,7 @@ func BenchmarkParseHeader(b *testing.B) {
 }
 
 func BenchmarkValidateAThousand(b *testing.B) {
-	batch := encode(b, None, thousandSmall()...)
+	batch := encode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
 		if _, err := Validate(batch, unlimited); err != nil {
 			b.Fatal(err)
@@ -53,7 +53,7 @@ func BenchmarkValidateAThousand(b *testing.B) {
 }
 
 func BenchmarkDecodeAThousand(b *testing.B) {
-	batch := encode(b, None, thousandSmall()...)
+	batch := encode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
 		if _, err := Decode(batch); err != nil {
 			b.Fatal(err)

@@ -49,7 +49,7 @@ func encode(t testing.TB, p Producer, rs ...Record) []byte {
 	return b
 }
 
-func TestWhatIsEncodedIsValidAndDecodesToTheSame(t *testing.T) {
+func TestEncodeDecodeRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rs, p := anyRecords().Draw(t, "records"), anyProducer().Draw(t, "producer")
 		prefix := rapid.SliceOf(rapid.Byte()).Draw(t, "what was in the buffer")
@@ -83,7 +83,7 @@ func TestWhatIsEncodedIsValidAndDecodesToTheSame(t *testing.T) {
 	})
 }
 
-func TestKmsgReadsWhatIsEncoded(t *testing.T) {
+func TestEncodeIsReadableByKmsg(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rs, p := anyRecords().Draw(t, "records"), anyProducer().Draw(t, "producer")
 		b, err := Encode(nil, p, rs)
@@ -120,7 +120,7 @@ func TestKmsgReadsWhatIsEncoded(t *testing.T) {
 	})
 }
 
-func TestWhatKmsgWritesDecodes(t *testing.T) {
+func TestDecodeReadsKmsgBatch(t *testing.T) {
 	r := kmsg.Record{TimestampDelta64: 5, Key: []byte("k"), Value: []byte("v"), Headers: []kmsg.Header{{Key: "h", Value: nil}}}
 	r.Length = int32(len(r.AppendTo(nil))) - 1
 	k := kmsg.RecordBatch{FirstOffset: 7, Magic: 2, FirstTimestamp: 100, MaxTimestamp: 105, ProducerID: -1, ProducerEpoch: -1,
@@ -138,12 +138,12 @@ func TestWhatKmsgWritesDecodes(t *testing.T) {
 	}
 }
 
-// reseal makes the checksum right after a change.
-func reseal(b []byte) {
+// updateChecksum recomputes the checksum of a modified batch.
+func updateChecksum(b []byte) {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], castagnoli))
 }
 
-func TestAHeaderThatCannotBeTrueIsRefusedByTheNameOfItsField(t *testing.T) {
+func TestParseHeaderNamesInvalidField(t *testing.T) {
 	put16 := func(at int, v uint16) func([]byte) []byte {
 		return func(b []byte) []byte { binary.BigEndian.PutUint16(b[at:], v); return b }
 	}
@@ -188,7 +188,7 @@ func TestAHeaderThatCannotBeTrueIsRefusedByTheNameOfItsField(t *testing.T) {
 	}
 }
 
-func TestRecordsThatDoNotFitTheirBatchAreRefused(t *testing.T) {
+func TestValidateRejectsMalformedRecords(t *testing.T) {
 	for name, change := range map[string]func(records []byte){
 		"length too long":       func(b []byte) { b[0] += 2 },
 		"length too short":      func(b []byte) { b[0] -= 2 },
@@ -203,7 +203,7 @@ func TestRecordsThatDoNotFitTheirBatchAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := encode(t, None, Record{Value: []byte("ab")})
 			change(b[HeaderBytes:])
-			reseal(b)
+			updateChecksum(b)
 			if _, err := Validate(b, unlimited); !errors.Is(err, ErrMalformed) {
 				t.Fatalf("Validate: %v", err)
 			}
@@ -214,7 +214,7 @@ func TestRecordsThatDoNotFitTheirBatchAreRefused(t *testing.T) {
 	}
 }
 
-func TestAnyChangedBitUnderTheChecksumIsFound(t *testing.T) {
+func TestValidateDetectsEveryBitFlip(t *testing.T) {
 	b := encode(t, Producer{9, 1, 3}, Record{Key: []byte("key"), Value: []byte("value")}, Record{})
 	for i := crcAt; i < len(b); i++ {
 		for bit := range 8 {
@@ -231,10 +231,10 @@ func TestAnyChangedBitUnderTheChecksumIsFound(t *testing.T) {
 	}
 }
 
-func TestACompressedBatchIsRefusedWithAReasonButItsHeaderIsReadable(t *testing.T) {
+func TestValidateRejectsCompressedBatch(t *testing.T) {
 	b := encode(t, None, Record{Value: []byte("a")})
 	b[attributesAt+1] = 4
-	reseal(b)
+	updateChecksum(b)
 	if info, err := ParseHeader(b); err != nil || info.Compression != 4 {
 		t.Fatalf("%+v, %v", info, err)
 	}
@@ -246,7 +246,7 @@ func TestACompressedBatchIsRefusedWithAReasonButItsHeaderIsReadable(t *testing.T
 	}
 }
 
-func TestLimitsHoldToTheByte(t *testing.T) {
+func TestValidateEnforcesExactLimits(t *testing.T) {
 	b := encode(t, None, Record{Key: []byte("kk"), Value: []byte("vvv"), Headers: []Header{{"h", []byte("xx")}}})
 	for _, c := range []struct {
 		lim  Limits
@@ -263,7 +263,7 @@ func TestLimitsHoldToTheByte(t *testing.T) {
 	}
 }
 
-func TestEncodeRefusesWhatItCouldNotReadBack(t *testing.T) {
+func TestEncodeRejectsInvalidInput(t *testing.T) {
 	dst := []byte("kept")
 	for name, c := range map[string]struct {
 		p  Producer
@@ -280,7 +280,7 @@ func TestEncodeRefusesWhatItCouldNotReadBack(t *testing.T) {
 	}
 }
 
-func TestSequencesWrapToZeroAfterTheLargestInt32(t *testing.T) {
+func TestNextSequenceWrapsToZero(t *testing.T) {
 	for _, c := range []struct {
 		base  int32
 		count int
@@ -292,12 +292,12 @@ func TestSequencesWrapToZeroAfterTheLargestInt32(t *testing.T) {
 	}
 }
 
-func TestABatchChangesItsProducerAndNothingElseCompressedOrNot(t *testing.T) {
+func TestSetProducerChangesOnlyProducer(t *testing.T) {
 	for _, codec := range []byte{0, 4} {
 		b := encode(t, Producer{5, 1, 70}, Record{Key: []byte("k"), Value: []byte("v"), TimestampMillis: 9}, Record{})
 		SetBase(b, 40, 3)
 		b[attributesAt+1] = codec
-		reseal(b)
+		updateChecksum(b)
 		before := bytes.Clone(b)
 		SetProducer(b, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32})
 		info, err := Check(b)
@@ -315,10 +315,10 @@ func TestABatchChangesItsProducerAndNothingElseCompressedOrNot(t *testing.T) {
 	}
 }
 
-func TestTheLargestTimestampOfAHeaderIsThatOfTheRecordsAfterwards(t *testing.T) {
+func TestSetMaxTimestampRepairsHeader(t *testing.T) {
 	b := encode(t, None, Record{TimestampMillis: 5}, Record{TimestampMillis: 9}, Record{TimestampMillis: 7})
 	right := bytes.Clone(b)
-	SetMaxTimestamp(b, 5) // as some clients leave it
+	SetMaxTimestamp(b, 5) // some clients send a wrong maximum timestamp
 	info, err := Validate(b, unlimited)
 	if err != nil || info.MaxTimestamp != 9 {
 		t.Fatalf("%+v, %v", info, err)
