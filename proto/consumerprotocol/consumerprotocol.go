@@ -7,23 +7,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Type is the protocol type of groups whose members speak this. Others, as those of Connect's workers, have bytes of their own.
+// Type is the protocol type of consumer groups. Groups of other types, such as Kafka Connect
+// workers, use their own encodings.
 const Type = "consumer"
 
-// Partitions are some partitions of a topic.
+// Partitions lists partitions of one topic.
 type Partitions struct {
 	Topic      string
 	Partitions []uint32
 }
 
-// Subscription is what a member says when it joins.
+// Subscription is the metadata that a member sends in its JoinGroup request.
 type Subscription struct {
 	Topics []string
-	// Owned is what it reads while the group is rebalanced; only cooperative members say so.
+	// Owned lists the partitions that the member keeps consuming during the rebalance. Only members
+	// that use cooperative rebalancing set it.
 	Owned []Partitions
 }
 
-// ParseSubscription reads the metadata of a member.
+// ParseSubscription decodes a member's JoinGroup metadata.
 func ParseSubscription(metadata []byte) (Subscription, error) {
 	m := kmsg.NewConsumerMemberMetadata()
 	if err := m.ReadFrom(metadata); err != nil {
@@ -31,7 +33,7 @@ func ParseSubscription(metadata []byte) (Subscription, error) {
 	}
 	s := Subscription{Topics: m.Topics}
 	for _, o := range m.OwnedPartitions {
-		partitions, err := numbers(o.Partitions)
+		partitions, err := toUnsigned(o.Partitions)
 		if err != nil {
 			return Subscription{}, fmt.Errorf("decode consumer group subscription: %w", err)
 		}
@@ -40,10 +42,10 @@ func ParseSubscription(metadata []byte) (Subscription, error) {
 	return s, nil
 }
 
-// AppendSubscription is the way back.
+// AppendSubscription appends the encoding of s to dst. It is the inverse of ParseSubscription.
 func AppendSubscription(dst []byte, s Subscription) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
-	m.Version, m.Topics = 1, s.Topics // the first one that has what a member owns
+	m.Version, m.Topics = 1, s.Topics // version 1 is the first with owned partitions
 	for _, o := range s.Owned {
 		owned := kmsg.NewConsumerMemberMetadataOwnedPartition()
 		owned.Topic = o.Topic
@@ -55,7 +57,7 @@ func AppendSubscription(dst []byte, s Subscription) []byte {
 	return m.AppendTo(dst)
 }
 
-// ParseAssignment reads what a member was given. No bytes are nothing.
+// ParseAssignment decodes a member's SyncGroup assignment. Empty input is an empty assignment.
 func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 	if len(assignment) == 0 {
 		return nil, nil
@@ -65,7 +67,7 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 		return nil, fmt.Errorf("decode consumer group assignment: %w", err)
 	}
 	for _, t := range a.Topics {
-		partitions, err := numbers(t.Partitions)
+		partitions, err := toUnsigned(t.Partitions)
 		if err != nil {
 			return nil, fmt.Errorf("decode consumer group assignment: %w", err)
 		}
@@ -74,7 +76,8 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 	return all, nil
 }
 
-// AppendAssignment is the way back.
+// AppendAssignment appends the encoding of an assignment to dst. It is the inverse of
+// ParseAssignment.
 func AppendAssignment(dst []byte, all []Partitions) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	for _, t := range all {
@@ -88,7 +91,7 @@ func AppendAssignment(dst []byte, all []Partitions) []byte {
 	return a.AppendTo(dst)
 }
 
-func numbers(partitions []int32) ([]uint32, error) {
+func toUnsigned(partitions []int32) ([]uint32, error) {
 	if i := slices.IndexFunc(partitions, func(p int32) bool { return p < 0 }); i >= 0 {
 		return nil, fmt.Errorf("partition number %d is negative", partitions[i])
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestAnAssignmentIsReadAsItWasWritten(t *testing.T) {
+func TestAssignmentRoundTrip(t *testing.T) {
 	want := []Partitions{{"a", []uint32{0, 2}}, {"b", []uint32{1}}}
 	got, err := ParseAssignment(AppendAssignment(nil, want))
 	if err != nil || !reflect.DeepEqual(got, want) {
@@ -18,7 +18,7 @@ func TestAnAssignmentIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
-func TestASubscriptionOfEachVersionIsRead(t *testing.T) {
+func TestParseSubscriptionAllVersions(t *testing.T) {
 	for version := range int16(4) {
 		m := kmsg.NewConsumerMemberMetadata()
 		m.Version, m.Topics = version, []string{"a", "b"}
@@ -33,14 +33,14 @@ func TestASubscriptionOfEachVersionIsRead(t *testing.T) {
 	}
 }
 
-func TestASubscriptionIsReadAsItWasWritten(t *testing.T) {
+func TestSubscriptionRoundTrip(t *testing.T) {
 	want := Subscription{Topics: []string{"a", "b"}, Owned: []Partitions{{"a", []uint32{0, 2}}}}
 	if got, err := ParseSubscription(AppendSubscription(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
 }
 
-func TestNegativePartitionsAreRefused(t *testing.T) {
+func TestAssignmentRejectsNegativePartition(t *testing.T) {
 	a := kmsg.NewConsumerMemberAssignment()
 	a.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: "a", Partitions: []int32{-1}}}
 	if got, err := ParseAssignment(a.AppendTo(nil)); err == nil {

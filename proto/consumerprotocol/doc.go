@@ -1,4 +1,6 @@
-// Package consumerprotocol has what Kafka's consumers tell each other in JoinGroup and SyncGroup: which topics a member wants, and
-// which partitions it was given. To a coordinator of the classic protocol these are just bytes; who shows a group to people, or takes
-// the assignment over from its members, has to read them.
+// Package consumerprotocol encodes and decodes the payloads that Kafka consumers exchange in
+// JoinGroup and SyncGroup: a member's subscription and its partition assignment.
+//
+// A coordinator of the classic group protocol treats these payloads as opaque bytes. They must be
+// decoded to describe a group to users, or to take over an assignment that the members computed.
 package consumerprotocol

@@ -5,14 +5,16 @@ import (
 	"testing"
 )
 
-// PerByte is what decoding may allocate for each byte of its input: an empty message of two bytes takes a hundred.
+// PerByte is the usual allocation limit per byte of input. It is this high because an empty
+// protobuf message takes two bytes encoded and about a hundred decoded.
 const PerByte = 256
 
-// allocBytesMin is what decoding may allocate in any case: the runtime counts as coarsely.
+// allocBytesMin is allowed regardless of the input size, because the runtime's allocation counter
+// is coarse.
 const allocBytesMin = 4 << 20
 
-// Bounded checks that f, which decodes n bytes, allocates no more than perByte for each, PerByte as a rule, whatever
-// they claim to hold.
+// Bounded fails the test if f, which decodes n bytes, allocates more than perByte bytes for each of
+// them, whatever lengths the input declares. Most callers pass PerByte.
 func Bounded(t testing.TB, n, perByte int, f func()) {
 	t.Helper()
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}

@@ -1,2 +1,3 @@
-// Package decodetest checks what every decoder owes whoever calls it with a stranger's bytes, for tests only.
+// Package decodetest helps tests check that a decoder allocates a bounded amount of memory on
+// untrusted input.
 package decodetest

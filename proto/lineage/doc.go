@@ -1,9 +1,12 @@
-// Package lineage tells a store from an older copy of it. Each start of a node on a store has a number, one above that of
-// the start before, and draws an id. A node shows the ids of the starts before as well: whoever remembers one of them
-// sees whether this store comes from it. A copy of the store that is put back, or started elsewhere, shares the starts
-// until the copy was made, and no later one. It may have started as often as the original, or more often: it has other
-// ids.
+// Package lineage detects that a node's store has been replaced by an older copy.
 //
-// It can't tell a store put back that the original has not been started on since the copy was made: its starts are the same.
-// Then only the log that a replica lacks gives it away (raftcore.ErrQuarantine).
+// Each start of a node on a store gets the next start number and a random ID. The node also
+// presents the IDs of its earlier starts, so a peer that remembers one start can check that the
+// store descends from it. A copy that is restored, or started on another machine, shares only the
+// starts from before it was made. Its later starts have different IDs, even if it has been started
+// as often as the original or more often.
+//
+// A restored copy cannot be detected if the original was not restarted after the copy was made,
+// because both then have the same start history. In that case only the log entries missing from a
+// replica reveal the rollback (raftcore.ErrQuarantine).
 package lineage

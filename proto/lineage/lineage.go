@@ -2,30 +2,32 @@ package lineage
 
 import "bytes"
 
-// Limits.
+// Size limits of a Start.
 const (
 	IDBytes    = 16
-	EarlierMax = 64 // starts before the present one that a node remembers
+	EarlierMax = 64 // number of earlier starts that a node remembers
 )
 
-// Start is one start of a node on its store.
+// Start identifies one start of a node on its store, and carries the history of earlier starts.
 type Start struct {
-	Number  uint64   // from 1; 0 = none
-	ID      []byte   // random; empty = not known
-	Earlier [][]byte // ids of the starts Number-1, Number-2, ..., as far as they are known, at most EarlierMax
+	Number uint64 // counts from 1; 0 means never started
+	ID     []byte // random; empty if unknown
+	// Earlier holds the known IDs of starts Number-1, Number-2 and so on, at most EarlierMax.
+	Earlier [][]byte
 }
 
-// Next is the start that follows, with the id that was drawn for it.
+// Next returns the start that follows s, with the given random ID.
 func (s Start) Next(id []byte) Start {
 	next := Start{Number: s.Number + 1, ID: id}
-	if len(s.ID) > 0 { // else there is a gap, and nothing is known before it
+	if len(s.ID) > 0 { // a start without an ID cuts off all earlier history
 		next.Earlier = append([][]byte{s.ID}, s.Earlier[:min(len(s.Earlier), EarlierMax-1)]...)
 	}
 	return next
 }
 
-// ForkedFrom says that s is not a later start on the store of known, nor known itself, but one on a copy of it. Where
-// the ids that this takes are not known, it is false.
+// ForkedFrom reports whether s comes from a copy of the store that diverged before the start known:
+// s is at least as recent as known, but has a different ID for that start number. It returns false
+// if either ID is unknown.
 func (s Start) ForkedFrom(known Start) bool {
 	if len(known.ID) == 0 || s.Number < known.Number {
 		return false
@@ -39,9 +41,10 @@ func (s Start) ForkedFrom(known Start) bool {
 	return len(id) > 0 && !bytes.Equal(id, known.ID)
 }
 
-// Follows says that s is known, or shows that it comes from it. It is also true where no start could: when the id of
-// known is not known, or further back than starts are remembered. A start that shows nothing follows none: it is for
-// those who know that s has to know its earlier ones, as it does if it told the id of known itself.
+// Follows reports whether s is the start known or proves that it descends from known. It also
+// returns true if no proof is possible, because known has no ID or is more than EarlierMax starts
+// back. Otherwise a start without history follows nothing, so use Follows only if the node must
+// have a history, for example because it reported the ID of known itself.
 func (s Start) Follows(known Start) bool {
 	if len(known.ID) == 0 || s.Number > known.Number+EarlierMax {
 		return true
@@ -49,7 +52,8 @@ func (s Start) Follows(known Start) bool {
 	return s.Number >= known.Number && s.Number-known.Number <= uint64(len(s.Earlier)) && !s.ForkedFrom(known) && (s.Number > known.Number || len(s.ID) > 0)
 }
 
-// Valid says whether all ids have their length, and there are not too many. An id may be missing.
+// Valid reports whether all IDs have the right length and Earlier is within EarlierMax. The ID
+// field may be empty.
 func (s Start) Valid() bool {
 	if len(s.Earlier) > EarlierMax || len(s.ID) != 0 && len(s.ID) != IDBytes {
 		return false

@@ -9,7 +9,7 @@ import (
 
 func id(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
 
-// starts is a store that has been started with these ids.
+// starts returns the latest Start of a store that was started once with each of the IDs.
 func starts(ids ...byte) (s Start) {
 	for _, b := range ids {
 		s = s.Next(id(b))
@@ -17,7 +17,7 @@ func starts(ids ...byte) (s Start) {
 	return s
 }
 
-func TestACopyIsToldFromTheStoreItWasMadeOf(t *testing.T) {
+func TestStartDetectsCopiedStore(t *testing.T) {
 	for _, row := range []struct {
 		what            string
 		known, claim    Start
@@ -41,8 +41,8 @@ func TestACopyIsToldFromTheStoreItWasMadeOf(t *testing.T) {
 	}
 }
 
-func TestOnlySoManyStartsAreRemembered(t *testing.T) {
-	s := Start{Number: 7} // of a version that drew no ids: a gap
+func TestStartHistoryIsBounded(t *testing.T) {
+	s := Start{Number: 7} // written by a version without start IDs, so there is no history
 	for b := range byte(2*EarlierMax + 1) {
 		if s = s.Next(id(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
 			t.Fatalf("start %d: %d earlier ones", s.Number, len(s.Earlier))
@@ -60,8 +60,8 @@ func TestOnlySoManyStartsAreRemembered(t *testing.T) {
 	}
 }
 
-// TestNoOtherHistoryIsTakenForTheSame draws two stores that were one for a while.
-func TestNoOtherHistoryIsTakenForTheSame(t *testing.T) {
+// TestRandomForksAreDetected generates two stores whose start histories share a random prefix.
+func TestRandomForksAreDetected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		common := starts(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
 		grow := func(s Start, label string, from, to byte) Start {

@@ -1,3 +1,3 @@
-// Package partitioner says to which partition a key belongs, as Kafka's default partitioner does: whoever appends, records with one key
-// stay in one partition.
+// Package partitioner maps a record key to a partition in the same way as Kafka's default
+// partitioner, so that records with the same key go to the same partition from any client.
 package partitioner

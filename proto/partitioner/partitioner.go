@@ -1,9 +1,9 @@
 package partitioner
 
-// Of is the partition of a key among n.
+// Of returns the partition for key in a topic with n partitions.
 func Of(key []byte, n int) int { return int(murmur2(key)&0x7fffffff) % n }
 
-// murmur2 is the hash of Kafka's clients: MurmurHash2 with their seed.
+// murmur2 is MurmurHash2 with the seed that Kafka clients use.
 func murmur2(data []byte) uint32 {
 	const (
 		seed = 0x9747b28c

@@ -2,8 +2,8 @@ package partitioner
 
 import "testing"
 
-// The values are those of the tests of Kafka's own clients.
-func TestKeysHashAsInKafka(t *testing.T) {
+// The expected values come from the tests of Kafka's Java client.
+func TestMurmur2MatchesKafka(t *testing.T) {
 	for key, want := range map[string]int32{
 		"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536,
 		"a-little-bit-longer-string": -1486304829, "lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8": -58897971,

@@ -1,2 +1,3 @@
-// Package recordjson is how records look as JSON, for people and programs, whoever prints them.
+// Package recordjson defines the JSON representation of a record, shared by all tools that print
+// records.
 package recordjson

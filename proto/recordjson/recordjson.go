@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// record is a line. A key or value, of a header too, that is not UTF-8 is in the field with "_base64", and the plain field is left out;
-// null = absent.
+// record is one line of output. A key or value (also of a header) that is not valid UTF-8 goes in
+// the "_base64" field, and the plain field is omitted. A nil key or value is printed as null.
 type record struct {
 	Partition   uint32   `json:"partition"`
 	Offset      int64    `json:"offset"`
@@ -29,11 +29,11 @@ type header struct {
 	ValueBase64 string `json:"value_base64,omitempty"`
 }
 
-// null is printed; an interface that holds nothing at all is left out.
+// null is a typed nil that is encoded as JSON null. With omitempty, a nil interface is omitted.
 var null *string
 
-// field returns what the plain field has, or what the one in base64 has.
-func field(b []byte) (any, string) {
+// encodeField returns the values of the plain field and the base64 field for b. Only one is set.
+func encodeField(b []byte) (any, string) {
 	switch {
 	case b == nil:
 		return null, ""
@@ -43,18 +43,18 @@ func field(b []byte) (any, string) {
 	return nil, base64.StdEncoding.EncodeToString(b)
 }
 
-// Write writes a record in one line.
+// Write writes r to w as one line of JSON.
 func Write(w io.Writer, partition uint32, r *recordbatch.Record) error {
 	j := record{Partition: partition, Offset: r.Offset, Timestamp: r.TimestampMillis}
-	j.Key, j.KeyBase64 = field(r.Key)
-	j.Value, j.ValueBase64 = field(r.Value)
+	j.Key, j.KeyBase64 = encodeField(r.Key)
+	j.Value, j.ValueBase64 = encodeField(r.Value)
 	for _, h := range r.Headers {
 		var jh header
-		jh.Key, jh.KeyBase64 = field([]byte(h.Key))
-		jh.Value, jh.ValueBase64 = field(h.Value)
+		jh.Key, jh.KeyBase64 = encodeField([]byte(h.Key))
+		jh.Value, jh.ValueBase64 = encodeField(h.Value)
 		j.Headers = append(j.Headers, jh)
 	}
 	enc := json.NewEncoder(w)
-	enc.SetEscapeHTML(false) // it is not for a web page
+	enc.SetEscapeHTML(false) // the output is not embedded in HTML
 	return enc.Encode(&j)
 }

@@ -1,13 +1,14 @@
-// Package scram is the server's half of SCRAM (RFC 5802 and 7677), and what is kept of a password for it.
+// Package scram implements the server side of SCRAM authentication (RFC 5802 and RFC 7677) and
+// derives the keys that a server stores instead of a password.
 //
-//	client                         server
-//	n,,n=billing,r=CLIENT    -->   Begin
-//	                         <--   Challenge: r=CLIENT+SERVER,s=SALT,i=4096
-//	c=biws,r=CLIENT+SERVER,p=PROOF  -->   Finish: the client knows the password
-//	                         <--   v=SIGNATURE: and the server what is kept of it
+//	client                               server
+//	n,,n=billing,r=CLIENT           -->  Begin
+//	                                <--  Challenge: r=CLIENT+SERVER,s=SALT,i=4096
+//	c=biws,r=CLIENT+SERVER,p=PROOF  -->  Finish: verifies that the client has the password
+//	                                <--  v=SIGNATURE: proves that the server has the keys
 //
-// Passwords are taken as their bytes are, as Kafka and its clients do, and not prepared as RFC 4013 says: for ASCII it is the same.
-// There is no channel binding.
+// As in Kafka and its clients, passwords are used as raw bytes, without SASLprep (RFC 4013). This
+// makes no difference for ASCII. Channel binding is not supported.
 //
-// It draws no nonce, and knows no users.
+// The caller generates nonces and looks up users.
 package scram

@@ -8,21 +8,21 @@ import (
 	"strings"
 )
 
-// Exchange is one attempt to log in.
+// Exchange holds the server's state for one authentication attempt.
 type Exchange struct {
-	mechanism Mechanism
-	user      string
-	header    string // of GS2, as the client began
-	bare      string // the client's first message without it
-	challenge string
-	nonce     string
-	keys      Keys
+	mechanism       Mechanism
+	user            string
+	gs2Header       string // GS2 header of the client's first message
+	clientFirstBare string // the client's first message without the GS2 header
+	challenge       string
+	nonce           string
+	keys            Keys
 }
 
 var (
-	// ErrMalformed: a message is not one of SCRAM's, or not the one that is due.
+	// ErrMalformed means that a client message is not valid SCRAM or arrived out of sequence.
 	ErrMalformed = errors.New("scram: malformed client message")
-	// ErrRefused: the client has not proved that it knows the password.
+	// ErrRefused means that the client's proof does not match the stored keys.
 	ErrRefused = errors.New("scram: user or password is wrong")
 )
 
@@ -30,14 +30,14 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }
 
-// Begin reads a client's first message.
+// Begin parses the client's first message and starts an exchange.
 func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	parts := strings.SplitN(string(first), ",", 3)
 	if len(parts) < 3 {
 		return nil, malformed("missing GS2 header at the start of the client's first SCRAM message")
 	}
-	x := &Exchange{mechanism: m, header: parts[0] + "," + parts[1] + ",", bare: parts[2]}
-	if err := x.readBare(); err != nil {
+	x := &Exchange{mechanism: m, gs2Header: parts[0] + "," + parts[1] + ",", clientFirstBare: parts[2]}
+	if err := x.parseClientFirstBare(); err != nil {
 		return nil, err
 	}
 	if err := x.checkHeader(parts[0], parts[1]); err != nil {
@@ -46,8 +46,8 @@ func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	return x, nil
 }
 
-func (x *Exchange) readBare() (err error) {
-	fields := strings.Split(x.bare, ",")
+func (x *Exchange) parseClientFirstBare() (err error) {
+	fields := strings.Split(x.clientFirstBare, ",")
 	if len(fields) < 2 || !strings.HasPrefix(fields[0], "n=") || !strings.HasPrefix(fields[1], "r=") {
 		return malformed("missing user name or nonce")
 	}
@@ -63,22 +63,23 @@ func (x *Exchange) readBare() (err error) {
 	return err
 }
 
-// checkHeader judges what GS2 adds: a client may name the user once more as the one that it wants to be.
-func (x *Exchange) checkHeader(binding, wanted string) error {
+// checkHeader validates the GS2 header. An authorization identity is allowed only if it equals the
+// user name.
+func (x *Exchange) checkHeader(binding, authzID string) error {
 	if binding != "n" && binding != "y" {
 		return malformed("invalid GS2 flag %.20q: channel binding is not supported", binding)
 	}
-	if wanted == "" {
+	if authzID == "" {
 		return nil
 	}
-	name, ok := strings.CutPrefix(wanted, "a=")
+	name, ok := strings.CutPrefix(authzID, "a=")
 	if other, err := unescape(name); !ok || err != nil || other != x.user {
 		return malformed("the authorization identity must match the user name")
 	}
 	return nil
 }
 
-// unescape reads a name, in which commas and equal signs are written otherwise.
+// unescape decodes a user name, in which "," is written as "=2C" and "=" as "=3D".
 func unescape(name string) (string, error) {
 	plain := strings.NewReplacer("=2C", ",", "=3D", "").Replace(name)
 	if name == "" || strings.Contains(plain, "=") {
@@ -87,38 +88,41 @@ func unescape(name string) (string, error) {
 	return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(name), nil
 }
 
-// User is who wants to log in.
+// User returns the user name that the client sent.
 func (x *Exchange) User() string { return x.user }
 
-// Challenge answers the first message. nonce is drawn for it, and printable without commas.
+// Challenge returns the response to the client's first message. nonce must be random, new for this
+// exchange, printable and free of commas.
 func (x *Exchange) Challenge(k Keys, nonce string) []byte {
 	x.keys, x.nonce = k, x.nonce+nonce
 	x.challenge = fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
 	return []byte(x.challenge)
 }
 
-// Finish reads a client's last message. Without an error the client has proved that it knows the password, and is answered so.
+// Finish verifies the proof in the client's final message. A nil error means that the client is
+// authenticated, and the returned bytes are the server's final message.
 func (x *Exchange) Finish(last []byte) ([]byte, error) {
-	said, proof, ok := strings.Cut(string(last), ",p=")
-	fields := strings.Split(said, ",")
+	withoutProof, proof, ok := strings.Cut(string(last), ",p=")
+	fields := strings.Split(withoutProof, ",")
 	if !ok || len(fields) < 2 || !strings.HasPrefix(fields[0], "c=") || !strings.HasPrefix(fields[1], "r=") {
 		return nil, malformed("missing proof, nonce or channel binding field in the client's final SCRAM message")
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
-	if err != nil || string(header) != x.header {
+	if err != nil || string(header) != x.gs2Header {
 		return nil, malformed("the GS2 header in the client's final message differs from the header in its first message")
 	}
-	// librdkafka before 2.6.1 puts its own part of the nonce in front once more.
+	// Compare only the suffix, because librdkafka before 2.6.1 prepends its part of the nonce a
+	// second time.
 	if !strings.HasSuffix(fields[1][2:], x.nonce) {
 		return nil, malformed("the nonce does not match the server's nonce")
 	}
-	proved, err := base64.StdEncoding.DecodeString(proof)
-	if err != nil || len(proved) != len(x.keys.Stored) {
+	clientKey, err := base64.StdEncoding.DecodeString(proof)
+	if err != nil || len(clientKey) != len(x.keys.Stored) {
 		return nil, malformed("the client proof has an invalid encoding or length")
 	}
-	text := x.bare + "," + x.challenge + "," + said
-	subtle.XORBytes(proved, proved, x.mechanism.mac(x.keys.Stored, text))
-	if subtle.ConstantTimeCompare(x.mechanism.digest(proved), x.keys.Stored) != 1 {
+	text := x.clientFirstBare + "," + x.challenge + "," + withoutProof
+	subtle.XORBytes(clientKey, clientKey, x.mechanism.mac(x.keys.Stored, text))
+	if subtle.ConstantTimeCompare(x.mechanism.digest(clientKey), x.keys.Stored) != 1 {
 		return nil, ErrRefused
 	}
 	return []byte("v=" + base64.StdEncoding.EncodeToString(x.mechanism.mac(x.keys.Server, text))), nil

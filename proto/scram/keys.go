@@ -11,28 +11,28 @@ import (
 	"hash"
 )
 
-// Mechanism is one of SCRAM's, by its name in SASL.
+// Mechanism is the SASL name of a SCRAM mechanism.
 type Mechanism string
 
-// The mechanisms.
+// The supported mechanisms.
 const (
 	SHA256 Mechanism = "SCRAM-SHA-256"
 	SHA512 Mechanism = "SCRAM-SHA-512"
 )
 
-// Iterations is how often a new password is hashed: as Kafka does.
+// Iterations is the PBKDF2 iteration count for new passwords, the same as in Kafka.
 const Iterations = 4096
 
-// IterationsMax is how often one may be hashed at most: a log-in costs as much.
+// IterationsMax is the highest iteration count allowed. It limits the CPU cost of a login.
 const IterationsMax = 16384
 
-// SaltBytes is how long the salt of a new password is.
+// SaltBytes is the length of the salt for a new password.
 const SaltBytes = 24
 
-// Valid says whether there is such a mechanism.
+// Valid reports whether m is a supported mechanism.
 func (m Mechanism) Valid() bool { return m == SHA256 || m == SHA512 }
 
-// KeyBytes is how long its keys are.
+// KeyBytes returns the length of the mechanism's stored key and server key.
 func (m Mechanism) KeyBytes() int { return m.hash().Size() }
 
 func (m Mechanism) hash() hash.Hash {
@@ -54,21 +54,22 @@ func (m Mechanism) mac(key []byte, text string) []byte {
 	return h.Sum(nil)
 }
 
-// Keys are what is kept of a password: enough to check it, and not enough to log in.
+// Keys is the credential that a server stores for a password. It is enough to verify a login, but
+// not to log in.
 type Keys struct {
 	Salt           []byte
 	Iterations     int
 	Stored, Server []byte
 }
 
-// New derives them with a salt that it draws.
+// New derives the keys for password with a random salt.
 func (m Mechanism) New(password string) (Keys, error) {
 	salt := make([]byte, SaltBytes)
-	_, _ = rand.Read(salt) // it never fails
+	_, _ = rand.Read(salt) // never fails
 	return m.Keys(password, salt, Iterations)
 }
 
-// Keys derives them. It takes a millisecond, which is what it is for.
+// Keys derives the keys for password. It is deliberately slow (about a millisecond).
 func (m Mechanism) Keys(password string, salt []byte, iterations int) (Keys, error) {
 	salted, err := pbkdf2.Key(m.hash, password, salt, iterations, m.hash().Size())
 	if err != nil {
@@ -77,12 +78,13 @@ func (m Mechanism) Keys(password string, salt []byte, iterations int) (Keys, err
 	return m.Salted(salted, salt, iterations), nil
 }
 
-// Salted derives them from a password that is hashed already, as Kafka's tools send it.
+// Salted derives the keys from a password that is already salted and hashed, which is how Kafka's
+// admin tools send it.
 func (m Mechanism) Salted(password, salt []byte, iterations int) Keys {
 	return Keys{Salt: salt, Iterations: iterations, Stored: m.digest(m.mac(password, "Client Key")), Server: m.mac(password, "Server Key")}
 }
 
-// Holds says whether the keys are those of a password.
+// Holds reports whether k was derived from password.
 func (m Mechanism) Holds(k Keys, password string) bool {
 	again, err := m.Keys(password, k.Salt, k.Iterations)
 	return err == nil && subtle.ConstantTimeCompare(again.Stored, k.Stored) == 1

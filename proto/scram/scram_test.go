@@ -9,8 +9,8 @@ import (
 	"github.com/xdg-go/scram"
 )
 
-// login has another implementation's client log in.
-func login(t *testing.T, m Mechanism, kept Keys, user, password string) (string, error) {
+// login runs an exchange against a third-party SCRAM client and returns the user name.
+func login(t *testing.T, m Mechanism, keys Keys, user, password string) (string, error) {
 	t.Helper()
 	hash := scram.SHA256
 	if m == SHA512 {
@@ -29,7 +29,7 @@ func login(t *testing.T, m Mechanism, kept Keys, user, password string) (string,
 	if err != nil {
 		return "", err
 	}
-	last, err := conv.Step(string(x.Challenge(kept, "servers-part")))
+	last, err := conv.Step(string(x.Challenge(keys, "servers-part")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,40 +43,40 @@ func login(t *testing.T, m Mechanism, kept Keys, user, password string) (string,
 	return x.User(), nil
 }
 
-func TestClientsOfOthersLogInWithTheirPasswordOnly(t *testing.T) {
+func TestExchangeWithThirdPartyClient(t *testing.T) {
 	for _, m := range []Mechanism{SHA256, SHA512} {
-		kept, err := m.Keys("pencil", []byte("some salt"), Iterations)
+		keys, err := m.Keys("pencil", []byte("some salt"), Iterations)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, user := range []string{"billing", "a,b=c", "=2C", "ü"} {
-			if who, err := login(t, m, kept, user, "pencil"); err != nil || who != user {
+			if who, err := login(t, m, keys, user, "pencil"); err != nil || who != user {
 				t.Errorf("%s, %q: got %q and %v", m, user, who, err)
 			}
 		}
-		if _, err := login(t, m, kept, "billing", "Pencil"); !errors.Is(err, ErrRefused) {
+		if _, err := login(t, m, keys, "billing", "Pencil"); !errors.Is(err, ErrRefused) {
 			t.Errorf("%s with a wrong password: %v", m, err)
 		}
-		if !m.Holds(kept, "pencil") || m.Holds(kept, "Pencil") {
+		if !m.Holds(keys, "pencil") || m.Holds(keys, "Pencil") {
 			t.Errorf("%s: the keys hold for the wrong password", m)
 		}
 	}
 }
 
-// exampleOf7677 is in RFC 7677, section 3.
+// The example exchange from RFC 7677, section 3.
 const (
-	exampleFirst     = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
-	exampleChallenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
-	exampleLast      = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
-	exampleAnswer    = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
+	exampleFirst       = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
+	exampleChallenge   = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
+	exampleLast        = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
+	exampleServerFinal = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
 )
 
 func exampleSalt() []byte {
 	return []byte{0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa, 0x81}
 }
 
-func TestTheExchangeIsThatOfTheRFC(t *testing.T) {
-	kept, err := SHA256.Keys("pencil", exampleSalt(), 4096)
+func TestExchangeMatchesRFCExample(t *testing.T) {
+	keys, err := SHA256.Keys("pencil", exampleSalt(), 4096)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,15 +84,15 @@ func TestTheExchangeIsThatOfTheRFC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := x.Challenge(kept, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"); string(got) != exampleChallenge {
+	if got := x.Challenge(keys, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"); string(got) != exampleChallenge {
 		t.Errorf("got %s", got)
 	}
-	if got, err := x.Finish([]byte(exampleLast)); err != nil || string(got) != exampleAnswer {
+	if got, err := x.Finish([]byte(exampleLast)); err != nil || string(got) != exampleServerFinal {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
 
-func TestMessagesThatAreNoneOfTheExchangeAreRefused(t *testing.T) {
+func TestExchangeRejectsMalformedMessages(t *testing.T) {
 	for _, first := range []string{"", "n,,", "n,,n=user", "n,,n=,r=x", "n,,r=x,n=user", "p=tls-unique,,n=user,r=x", "q,,n=user,r=x", "n,a=other,n=user,r=x",
 		"n,,n=us=er,r=x", "n,,n=user,r=", "n,,n=user,r=x,tokenauth=true", "user\x00user\x00pencil"} {
 		if _, err := Begin(SHA256, []byte(first)); !errors.Is(err, ErrMalformed) {
@@ -111,7 +111,7 @@ func TestMessagesThatAreNoneOfTheExchangeAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzExchange: whatever a client says, it is let in only by a proof, and never ends the server.
+// FuzzExchange checks that no client input panics or authenticates without a valid proof.
 func FuzzExchange(f *testing.F) {
 	f.Add([]byte(exampleFirst), []byte(exampleLast))
 	f.Add([]byte("y,a=user,n=user,r=x"), []byte("c=eSxhPXVzZXIs,r=xservers,p=AAAA"))
@@ -120,7 +120,7 @@ func FuzzExchange(f *testing.F) {
 		if err != nil {
 			return
 		}
-		stored := bytes.Repeat([]byte{7}, 32) // of no key that anybody knows
+		stored := bytes.Repeat([]byte{7}, 32) // matches no known password
 		x.Challenge(Keys{Salt: []byte("s"), Iterations: 4096, Stored: stored, Server: stored}, "servers")
 		if _, err := x.Finish(last); err == nil {
 			t.Errorf("%q and %q prove a password", first, last)

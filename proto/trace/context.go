@@ -6,16 +6,17 @@ import (
 	"encoding/hex"
 )
 
-// Context names one span of a sampled trace. The zero value is no context: not sampled, or nobody said.
+// Context identifies one span of a sampled trace. The zero value means that the operation is not
+// sampled or that no context was propagated.
 type Context struct {
 	TraceID [16]byte
 	SpanID  [8]byte
 }
 
-// Valid says that the context names a span.
+// Valid reports whether c identifies a span.
 func (c Context) Valid() bool { return c.TraceID != [16]byte{} && c.SpanID != [8]byte{} }
 
-// ID is the trace id in hexadecimal, as people and tools write it; empty without a context.
+// ID returns the trace ID in hexadecimal, or "" if c is not valid.
 func (c Context) ID() string {
 	if !c.Valid() {
 		return ""
@@ -23,10 +24,10 @@ func (c Context) ID() string {
 	return hex.EncodeToString(c.TraceID[:])
 }
 
-// traceparentBytes is the length of a traceparent of version 00: 00-<trace id>-<span id>-<flags>.
+// traceparentBytes is the length of a version 00 traceparent: 00-<trace ID>-<span ID>-<flags>.
 const traceparentBytes = 2 + 1 + 32 + 1 + 16 + 1 + 2
 
-// Traceparent is the context as W3C Trace Context writes it; empty without a context.
+// Traceparent formats c as a W3C traceparent header. It returns "" if c is not valid.
 func (c Context) Traceparent() string {
 	if !c.Valid() {
 		return ""
@@ -40,28 +41,29 @@ func (c Context) Traceparent() string {
 	return string(b[:])
 }
 
-// Decision is what a traceparent says about sampling.
+// Decision is the sampling decision in a traceparent header.
 type Decision uint8
 
-// The decisions.
+// The sampling decisions.
 const (
-	// Undecided: there is no traceparent, or none that can be read. The standard wants such a one ignored.
+	// Undecided means that the traceparent is missing or invalid. The W3C standard requires an
+	// invalid header to be ignored.
 	Undecided Decision = iota
-	// Dropped: the caller has decided that the trace is not sampled.
+	// Dropped means that the caller decided not to sample the trace.
 	Dropped
-	// Sampled: the caller samples the trace, and the context names its span.
+	// Sampled means that the caller samples the trace. The Context identifies the caller's span.
 	Sampled
 )
 
-// Parse reads a traceparent. Only a sampled one has a context. Of versions after 00 what 00 has is read, as the
-// standard wants it.
+// Parse parses a traceparent header. The Context is valid only if the decision is Sampled. For
+// versions after 00, Parse reads only the fields of version 00, as the W3C standard requires.
 func Parse(s string) (Context, Decision) {
 	if len(s) < traceparentBytes || s[2] != '-' || s[35] != '-' || s[52] != '-' {
 		return Context{}, Undecided
 	}
 	var version, flags [1]byte
 	var c Context
-	ok := lowerHex(version[:], s[:2]) && lowerHex(c.TraceID[:], s[3:35]) && lowerHex(c.SpanID[:], s[36:52]) && lowerHex(flags[:], s[53:55])
+	ok := decodeLowerHex(version[:], s[:2]) && decodeLowerHex(c.TraceID[:], s[3:35]) && decodeLowerHex(c.SpanID[:], s[36:52]) && decodeLowerHex(flags[:], s[53:55])
 	switch {
 	case !ok || !c.Valid() || version[0] == 0xff:
 		return Context{}, Undecided
@@ -73,29 +75,30 @@ func Parse(s string) (Context, Decision) {
 	return c, Sampled
 }
 
-// Derive makes a context that follows from its arguments alone, for what several processes work on without telling each
-// other.
+// Derive computes a context deterministically from its arguments, so that several processes can add
+// spans to one trace without exchanging a context.
 func Derive(seed string, parts ...uint64) Context {
 	data := []byte(seed)
 	for _, p := range parts {
 		data = binary.BigEndian.AppendUint64(data, p)
 	}
 	sum := sha256.Sum256(data)
-	sum[0] |= 1 // never all 0
+	sum[0] |= 1 // an all-zero ID is invalid
 	sum[16] |= 1
 	return Context{TraceID: [16]byte(sum[:16]), SpanID: [8]byte(sum[16:24])}
 }
 
-// ParseID reads a trace id as ID writes it.
+// ParseID parses a trace ID in the format that Context.ID returns.
 func ParseID(s string) (id [16]byte, ok bool) {
-	ok = len(s) == 32 && lowerHex(id[:], s) && id != [16]byte{}
+	ok = len(s) == 32 && decodeLowerHex(id[:], s) && id != [16]byte{}
 	return id, ok
 }
 
-// lowerHex decodes s, which must be in lower case, into dst, twice as short.
-func lowerHex(dst []byte, s string) bool {
+// decodeLowerHex decodes the lowercase hexadecimal string s into dst, and reports whether s is
+// valid. s must be twice as long as dst.
+func decodeLowerHex(dst []byte, s string) bool {
 	for i := range dst {
-		hi, lo := digit(s[2*i]), digit(s[2*i+1])
+		hi, lo := hexDigit(s[2*i]), hexDigit(s[2*i+1])
 		if hi > 15 || lo > 15 {
 			return false
 		}
@@ -104,7 +107,7 @@ func lowerHex(dst []byte, s string) bool {
 	return true
 }
 
-func digit(c byte) byte {
+func hexDigit(c byte) byte {
 	switch {
 	case '0' <= c && c <= '9':
 		return c - '0'

@@ -1,11 +1,12 @@
-// Package trace is what all rooms know of tracing: the context that names a span of a sampled trace, as W3C Trace
-// Context has it; a Span as plain data while it goes on and after; and the names of spans and attributes, which
-// docs/traces.md lists.
+// Package trace defines the tracing types that all packages share: Context, which identifies a span
+// of a sampled trace as in W3C Trace Context; Span, a plain data structure; and the span and
+// attribute names that docs/traces.md lists.
 //
-// It does not sample, keep, export or tell the time: whoever implements a room's Tracer does (node/tracing), and the
-// simulator has none.
+// It does not sample, store or export spans, and it does not read the clock. Each instrumented
+// package declares a Tracer interface for that, which node/tracing implements. The simulator has no
+// tracer.
 //
-// Ownership: a Span belongs to one goroutine at a time and is handed on with the message that it is about. After End
-// it belongs to the tracer and is not changed any more. A nil *Span is an operation that nobody traces: its methods
-// do nothing, so that the rooms ask no questions.
+// A Span is owned by one goroutine at a time and is passed along with the message that it traces.
+// After End, the tracer owns it and it is immutable. A nil *Span stands for an untraced operation.
+// Its methods do nothing, so callers need no nil checks.
 package trace

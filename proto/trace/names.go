@@ -1,9 +1,9 @@
 package trace
 
-// Name is the name of a span or attribute, and what it stands for.
+// Name pairs the name of a span or attribute with its description.
 type Name struct{ Name, Means string }
 
-// Names of spans; Spans says what they stand for.
+// Span names. Spans describes each of them.
 const (
 	SpanClientAppend = "append"
 	SpanAppend       = "append receive"
@@ -32,7 +32,8 @@ const (
 	SpanConsume      = "consume"
 )
 
-// Names of attributes; Attributes says what they stand for. Those with a prefix of their own are OpenTelemetry's.
+// Attribute names. Attributes describes each of them. Names without the "multiraft." prefix are
+// OpenTelemetry semantic conventions.
 const (
 	AttrNode               = "multiraft.node"
 	AttrGroup              = "multiraft.group"
@@ -69,7 +70,7 @@ const (
 	AttrClientAddress      = "client.address"
 )
 
-// Spans are all spans. docs/traces.md has this table.
+// Spans describes every span. The table in docs/traces.md must match it.
 var Spans = []Name{
 	{SpanClientAppend, "The client's span for one record batch, from the first send to the acknowledgment, including retries."},
 	{SpanAppend, "A node's handling of one record batch, from the batch's arrival until the node writes the response to the client."},
@@ -98,7 +99,7 @@ var Spans = []Name{
 	{SpanConsume, "Time from a consumer receiving a batch until the consumer group commits an offset past the batch."},
 }
 
-// Attributes are all attributes. docs/traces.md has this table.
+// Attributes describes every attribute. The table in docs/traces.md must match it.
 var Attributes = []Name{
 	{AttrNode, "Node ID. This is a resource attribute of the process, not a span attribute."},
 	{AttrGroup, "Raft group ID."},

@@ -11,12 +11,13 @@ import (
 	"testing"
 )
 
-func TestEverySpanAndAttributeHasItsRowInTheDocumentation(t *testing.T) {
+func TestNamesMatchDocumentation(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/traces.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, tables, found := strings.Cut(string(doc), "\n| Span |") // the table before it is of variables
+	// Skip the earlier table, which lists variables.
+	_, tables, found := strings.Cut(string(doc), "\n| Span |")
 	if !found {
 		t.Fatal("docs/traces.md has no table of spans")
 	}

@@ -2,7 +2,7 @@ package trace
 
 import "time"
 
-// Limits of one span: what is above is left out.
+// Limits per span. Further attributes and links are dropped.
 const (
 	attrsMax = 32
 	linksMax = 128
@@ -11,7 +11,7 @@ const (
 // Kind is OpenTelemetry's span kind.
 type Kind uint8
 
-// The kinds, in OpenTelemetry's order.
+// The span kinds, in the same order as in OpenTelemetry.
 const (
 	Internal Kind = iota
 	Server
@@ -20,7 +20,7 @@ const (
 	Consumer
 )
 
-// Attr is a named value of a span: a text or a number.
+// Attr is a span attribute with a string or integer value.
 type Attr struct {
 	Key    string
 	Text   string
@@ -28,39 +28,40 @@ type Attr struct {
 	IsText bool
 }
 
-// Text is an attribute with a text.
+// Text returns a string attribute.
 func Text(key, value string) Attr { return Attr{Key: key, Text: value, IsText: true} }
 
-// Number is an attribute with a number.
+// Number returns an integer attribute.
 func Number[N ~int | ~int64 | ~uint64 | ~uint32](key string, value N) Attr {
 	return Attr{Key: key, Number: int64(value)}
 }
 
-// Sink takes a span that has ended: it notes the time, unless the span has one, and keeps it. It must not block.
+// Sink receives finished spans. Ended sets the end time if the span has none, and stores the span.
+// It must not block.
 type Sink interface{ Ended(*Span) }
 
-// Span is one operation of a sampled trace. See the package comment for who owns it when.
+// Span is one operation of a sampled trace. The package comment describes its ownership.
 type Span struct {
 	Name    string
 	Kind    Kind
 	Context Context
-	Parent  [8]byte // span of the same trace; zero = the trace begins here
+	Parent  [8]byte // ID of the parent span; zero for a root span
 	Began   time.Time
-	Over    time.Time // zero until it has ended
+	Over    time.Time // end time; zero until the span has ended
 	Attrs   []Attr
 	Links   []Context
-	Failure string // empty = it went well
+	Failure string // error message; empty on success
 
 	sink  Sink
 	ended bool
 }
 
-// New returns a span that has begun. Its sink hears of its end.
+// New returns a started span. End passes it to sink.
 func New(name string, at Context, parent [8]byte, began time.Time, sink Sink) *Span {
 	return &Span{Name: name, Context: at, Parent: parent, Began: began, sink: sink}
 }
 
-// At returns the span's context: what its children and links name.
+// At returns the span's context, which child spans and links refer to.
 func (s *Span) At() Context {
 	if s == nil {
 		return Context{}
@@ -68,7 +69,7 @@ func (s *Span) At() Context {
 	return s.Context
 }
 
-// As sets the kind, and returns the span.
+// As sets the span kind and returns s.
 func (s *Span) As(k Kind) *Span {
 	if s != nil {
 		s.Kind = k
@@ -76,7 +77,7 @@ func (s *Span) As(k Kind) *Span {
 	return s
 }
 
-// Set adds attributes, and returns the span.
+// Set adds attributes and returns s.
 func (s *Span) Set(attrs ...Attr) *Span {
 	if s != nil && !s.ended {
 		s.Attrs = append(s.Attrs, attrs[:min(len(attrs), attrsMax-len(s.Attrs))]...)
@@ -84,7 +85,7 @@ func (s *Span) Set(attrs ...Attr) *Span {
 	return s
 }
 
-// Link names spans of this or another trace that this one has to do with.
+// Link adds links to related spans, which may be in other traces.
 func (s *Span) Link(to ...Context) {
 	if s == nil || s.ended {
 		return
@@ -96,14 +97,14 @@ func (s *Span) Link(to ...Context) {
 	}
 }
 
-// Fail says why the operation did not do what it was for. nil changes nothing.
+// Fail records err as the reason why the operation failed. A nil error is ignored.
 func (s *Span) Fail(err error) {
 	if s != nil && !s.ended && err != nil {
 		s.Failure = err.Error()
 	}
 }
 
-// Since says that the operation has begun earlier than the span, and returns the span.
+// Since sets the start time, for an operation that began before its span was created. It returns s.
 func (s *Span) Since(began time.Time) *Span {
 	if s != nil && !s.ended {
 		s.Began = began
@@ -111,7 +112,8 @@ func (s *Span) Since(began time.Time) *Span {
 	return s
 }
 
-// EndAt is End for an operation that was over before; never before it had begun.
+// EndAt is like End, but with an explicit end time. A time before the start is raised to the start
+// time.
 func (s *Span) EndAt(over time.Time) {
 	if s == nil || s.ended {
 		return
@@ -122,7 +124,7 @@ func (s *Span) EndAt(over time.Time) {
 	s.End()
 }
 
-// End ends the span. Ending it again does nothing, and neither does anything else from then on.
+// End ends the span and passes it to the sink. Later calls to End, Set, Link or Fail do nothing.
 func (s *Span) End() {
 	if s == nil || s.ended {
 		return
@@ -133,8 +135,9 @@ func (s *Span) End() {
 	}
 }
 
-// Carried is a context on its way to another node beside a message: that of the entry at Index, or, with index 0, of
-// the message itself. Sending ends when the message has been given to the connection, or was dropped.
+// Carried is a trace context that is sent to another node along with a Raft message. It belongs to
+// the entry at Index, or to the message itself if Index is 0. The Sending span ends when the
+// message is written to the connection or dropped.
 type Carried struct {
 	Index   uint64
 	Context Context

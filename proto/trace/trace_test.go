@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-const example = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+const exampleTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
-func TestATraceparentIsReadAsTheStandardWantsIt(t *testing.T) {
+func TestParseTraceparent(t *testing.T) {
 	for in, want := range map[string]Decision{
-		example:                                  Sampled,
-		strings.TrimSuffix(example, "01") + "03": Sampled, // a flag that is not known yet
-		strings.TrimSuffix(example, "01") + "00": Dropped,
-		"cc" + example[2:]:                       Sampled,
-		"cc" + example[2:] + "-more":             Sampled,
-		"cc" + example[2:] + "more":              Undecided,
-		example + "-more":                        Undecided, // version 00 has no more
-		"ff" + example[2:]:                       Undecided,
-		strings.ToUpper(example):                 Undecided,
-		"":                                       Undecided,
-		example[:54]:                             Undecided,
+		exampleTraceparent: Sampled,
+		strings.TrimSuffix(exampleTraceparent, "01") + "03":       Sampled, // an unknown flag
+		strings.TrimSuffix(exampleTraceparent, "01") + "00":       Dropped,
+		"cc" + exampleTraceparent[2:]:                             Sampled,
+		"cc" + exampleTraceparent[2:] + "-more":                   Sampled,
+		"cc" + exampleTraceparent[2:] + "more":                    Undecided,
+		exampleTraceparent + "-more":                              Undecided, // too long for 00
+		"ff" + exampleTraceparent[2:]:                             Undecided,
+		strings.ToUpper(exampleTraceparent):                       Undecided,
+		"":                                                        Undecided,
+		exampleTraceparent[:54]:                                   Undecided,
 		"00-00000000000000000000000000000000-b7ad6b7169203331-01": Undecided,
 		"00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01": Undecided,
 		"00-0af7651916cd43dd8448eb211c80319c.b7ad6b7169203331-01": Undecided,
@@ -32,14 +32,14 @@ func TestATraceparentIsReadAsTheStandardWantsIt(t *testing.T) {
 			t.Errorf("%q: %v %v, want %v", in, got, c, want)
 		}
 	}
-	if c, _ := Parse(example); c.Traceparent() != example || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
-		t.Errorf("%q comes back as %q, id %q", example, c.Traceparent(), c.ID())
+	if c, _ := Parse(exampleTraceparent); c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
+		t.Errorf("%q comes back as %q, id %q", exampleTraceparent, c.Traceparent(), c.ID())
 	}
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(example)
-	f.Add("cc" + example[2:] + "-more")
+	f.Add(exampleTraceparent)
+	f.Add("cc" + exampleTraceparent[2:] + "-more")
 	f.Fuzz(func(t *testing.T, in string) {
 		c, d := Parse(in)
 		if (d == Sampled) != c.Valid() {
@@ -51,12 +51,12 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-type kept struct{ spans []*Span }
+type recordingSink struct{ spans []*Span }
 
-func (k *kept) Ended(s *Span) { k.spans = append(k.spans, s) }
+func (k *recordingSink) Ended(s *Span) { k.spans = append(k.spans, s) }
 
-func TestASpanEndsOnceAndHoldsABoundedNumberOfThings(t *testing.T) {
-	var k kept
+func TestSpanEndsOnceAndIsBounded(t *testing.T) {
+	var k recordingSink
 	s := New("s", Context{TraceID: [16]byte{1}, SpanID: [8]byte{2}}, [8]byte{3}, time.Time{}, &k)
 	for range 2 * linksMax {
 		s.Set(Number("n", 1), Text("t", "x"))
@@ -73,7 +73,7 @@ func TestASpanEndsOnceAndHoldsABoundedNumberOfThings(t *testing.T) {
 	}
 }
 
-func TestASpanThatNobodyTracesDoesNothingAndCostsNoAllocation(t *testing.T) {
+func TestNilSpanDoesNotAllocate(t *testing.T) {
 	var s *Span
 	err := errors.New("broken")
 	if per := testing.AllocsPerRun(100, func() {
