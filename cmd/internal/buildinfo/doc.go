@@ -1,3 +1,3 @@
-// Package buildinfo reports the version of the running program. The version comes from a linker flag or
-// from the build information that Go embeds; the package never runs git.
+// Package buildinfo reports the version of the running program. The version comes from a linker
+// flag or from the build information that Go embeds. The package never runs git.
 package buildinfo

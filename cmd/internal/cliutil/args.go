@@ -9,64 +9,68 @@ import (
 )
 
 const (
-	required = "typed_required" // annotation of flags
-	besides  = "typed_besides"  // annotation of commands
+	requiredAnnotation     = "typed_required" // set on flags by Require
+	extraArgHintAnnotation = "typed_besides"  // set on commands by Besides
 )
 
-// Require makes flags obligatory: Args misses them.
+// Require marks flags as required. The validator that Args returns reports them if they are
+// missing.
 func Require(cmd *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		f := cmd.Flags().Lookup(name)
 		if f.Annotations == nil {
 			f.Annotations = map[string][]string{}
 		}
-		f.Annotations[required] = []string{"true"}
+		f.Annotations[requiredAnnotation] = []string{"true"}
 	}
 }
 
-// Besides has the complaint about an argument too many end with where else such a thing goes.
+// Besides sets a hint that is appended to the "unexpected argument" error of cmd. The hint explains
+// where such a value belongs.
 func Besides(cmd *cobra.Command, where string) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
-	cmd.Annotations[besides] = where
+	cmd.Annotations[extraArgHintAnnotation] = where
 }
 
-// Args is a rule for arguments, one of cobra's, that says what is wrong by the names that cmd.Use gives them: all that is
-// missing at once, with the flags of Require. What Use calls DIR or FILE is read as Path does.
+// Args wraps a cobra argument validator with better errors. It reports all missing arguments, by
+// their names in cmd.Use, together with the missing flags that Require marked. It also expands ~ in
+// arguments named DIR or FILE, as Path does.
 func Args(rule cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		var err error
 		if rule != nil {
 			err = rule(cmd, args)
 		}
-		names := argsOf(cmd)
+		names := requiredArgNames(cmd)
 		if err != nil && len(names) == 0 && cmd.HasSubCommands() {
-			return command(cmd, args[0])
+			return unknownCommandError(cmd, args[0])
 		}
 		var missing []string
 		if err != nil {
 			missing = append(missing, names[min(len(args), len(names)):]...)
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if f.Annotations[required] != nil && !f.Changed {
+			if f.Annotations[requiredAnnotation] != nil && !f.Changed {
 				missing = append(missing, "--"+f.Name)
 			}
 		})
 		switch {
 		case len(missing) > 0:
-			return fmt.Errorf("%s needs %s", cmd.CommandPath(), listed(missing, "and"))
+			return fmt.Errorf("%s needs %s", cmd.CommandPath(), joinWords(missing, "and"))
 		case err != nil && len(args) > len(names):
-			return tooMany(cmd, names, args[len(names)])
+			return tooManyArgsError(cmd, names, args[len(names)])
 		case err != nil:
 			return err
 		}
-		return readPaths(names, args)
+		return expandPathArgs(names, args)
 	}
 }
 
-// readPaths reads paths in place: the command gets the same slice.
-func readPaths(names, args []string) error {
+// expandPathArgs expands ~ in the DIR and FILE arguments. It modifies args in place, because cobra
+// passes the same slice to the command.
+func expandPathArgs(names, args []string) error {
 	for i, name := range names[:min(len(names), len(args))] {
 		if name == "DIR" || name == "FILE" {
 			if err := Paths(&args[i]); err != nil {
@@ -77,20 +81,21 @@ func readPaths(names, args []string) error {
 	return nil
 }
 
-func tooMany(cmd *cobra.Command, names []string, first string) error {
+func tooManyArgsError(cmd *cobra.Command, names []string, first string) error {
 	takes := "no arguments"
 	if len(names) > 0 {
-		takes = "only " + listed(names, "and")
+		takes = "only " + joinWords(names, "and")
 	}
-	where := cmd.Annotations[besides]
+	where := cmd.Annotations[extraArgHintAnnotation]
 	if where != "" {
 		where = "; " + where
 	}
 	return fmt.Errorf("unexpected argument %q: %s takes %s%s", first, cmd.CommandPath(), takes, where)
 }
 
-// argsOf are the arguments that a command's usage names before flags and what is optional.
-func argsOf(cmd *cobra.Command) (names []string) {
+// requiredArgNames returns the argument names in cmd.Use, up to the first flag or optional
+// argument.
+func requiredArgNames(cmd *cobra.Command) (names []string) {
 	for _, word := range strings.Fields(cmd.Use)[1:] {
 		if word[0] == '-' || word[0] == '[' {
 			break

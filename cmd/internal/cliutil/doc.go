@@ -1,5 +1,6 @@
-// Package cliutil helps with what people type: it says which argument or flag is missing, which command or flag was probably
-// meant, and reads ~ in paths as a shell does.
+// Package cliutil holds command-line helpers that the programs share. It reports missing arguments
+// and flags, suggests corrections for mistyped commands and flags, parses sizes and durations,
+// reads passwords, and expands ~ in paths.
 //
-// It does not guess: what can't be understood stays an error, and nothing else is run in its place.
+// It only suggests. Invalid input is always an error, and no other command is run instead.
 package cliutil

@@ -13,19 +13,21 @@ const (
 	passwordFileEnv = "MULTIRAFT_PASSWORD_FILE"
 )
 
-// Login is for whom a tool asks, as people say it. No flag has a password itself: others see command lines, and shells keep them.
+// Login holds the credential flags of a tool. There is no flag for the password itself, because
+// command lines are visible to other users and are saved in shell history.
 type Login struct {
-	User         string // empty = nobody logs in
+	User         string // empty for an unauthenticated connection
 	PasswordFile string
 }
 
-// Bind adds the flags.
+// Bind adds --user and --password-file to f.
 func (l *Login) Bind(f *pflag.FlagSet) {
 	f.StringVar(&l.User, "user", os.Getenv(userEnv), "user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
 	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password for --user (environment "+passwordFileEnv+"); you can instead put the password in the environment variable "+passwordEnv)
 }
 
-// Password returns the user's password; empty = nobody has said it, or nobody logs in. The one in the environment is that of the user there.
+// Password returns the user's password, or "" if no user or no password was given.
+// MULTIRAFT_PASSWORD is ignored if MULTIRAFT_USER names a different user.
 func (l *Login) Password() (string, error) {
 	switch {
 	case l.User == "" && l.PasswordFile != "":

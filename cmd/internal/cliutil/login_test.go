@@ -8,13 +8,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestThePasswordInTheEnvironmentIsThatOfTheUserThere(t *testing.T) {
+func TestLoginEnvPasswordBelongsToEnvUser(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("of a file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
-		user, password string // in the environment
+		user, password string // values of the environment variables
 		args           []string
 		wantUser, want string
 		wrong          bool

@@ -13,10 +13,12 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// passwordBytesMax is far above any password, and keeps a wrong file out of memory.
+// passwordBytesMax is far longer than any password. It avoids loading a large file that was named
+// by mistake.
 const passwordBytesMax = 4096
 
-// Password reads the password in a file: its one line, in whichever encoding an editor has saved it, without what ends it.
+// Password reads a password from a one-line file and strips the line ending. The file may be UTF-8,
+// or UTF-16 with a byte order mark.
 func Password(file string) (string, error) {
 	path, err := Path(file)
 	if err != nil {
@@ -33,10 +35,10 @@ func Password(file string) (string, error) {
 	if len(b) > passwordBytesMax {
 		return "", fmt.Errorf("password file %s has more than %d bytes: the file must contain only the password", file, passwordBytesMax)
 	}
-	return passwordIn(file, b)
+	return parsePassword(file, b)
 }
 
-func passwordIn(file string, b []byte) (string, error) {
+func parsePassword(file string, b []byte) (string, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
 	if err != nil || !utf8.Valid(text) {
 		return "", fmt.Errorf("password file %s is not UTF-8 text", file)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAPasswordIsTheSameHoweverItsFileWasSaved(t *testing.T) {
+func TestPasswordFileEncodings(t *testing.T) {
 	for name, saved := range map[string]string{
 		"as typed":                "s3cret ü",
 		"with a line end":         "s3cret ü\n",
@@ -24,7 +24,7 @@ func TestAPasswordIsTheSameHoweverItsFileWasSaved(t *testing.T) {
 	}
 }
 
-func TestAFileThatHasNoPasswordSaysWhatIsWrong(t *testing.T) {
+func TestPasswordFileErrors(t *testing.T) {
 	for saved, why := range map[string]string{"": "is empty", "\r\n": "is empty", "a\nb\n": "more than one line", "\xe4": "not UTF-8", strings.Repeat("x", passwordBytesMax+1): "more than 4096 bytes"} {
 		file := filepath.Join(t.TempDir(), "password")
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {

@@ -8,9 +8,12 @@ import (
 	"strings"
 )
 
-// Path reads a path as a shell does, which leaves a ~ behind --data-dir= alone and never sees the one in a file of
-// settings: ~ at the beginning is the home directory, ~NAME that of a user. What is no user's stays as it is, and so does
-// the path when something here has that very name: earlier builds made such directories, and nodes have their data in them.
+// Path expands a leading ~ or ~NAME to a home directory. This is needed because a shell does not
+// expand ~ after "--data-dir=" or in a configuration file.
+//
+// The path is returned unchanged if NAME is not a user, or if the working directory has an entry
+// with that literal name. Earlier versions created such directories, and nodes may have data in
+// them.
 func Path(p string) (string, error) {
 	if !strings.HasPrefix(p, "~") {
 		return p, nil
@@ -29,7 +32,8 @@ func Path(p string) (string, error) {
 	return filepath.Join(home, rest), nil
 }
 
-// homeOf returns the home directory of a user, "" = of who runs this; nothing when there is no such user.
+// homeOf returns the home directory of the named user, or of the current user if name is empty. It
+// returns "" if the user does not exist.
 func homeOf(name string) (string, error) {
 	if name == "" {
 		home, err := os.UserHomeDir()
@@ -40,12 +44,12 @@ func homeOf(name string) (string, error) {
 	}
 	u, err := user.Lookup(name)
 	if err != nil {
-		return "", nil // as a shell has it: a name like any other
+		return "", nil // like a shell, treat ~NAME as a literal file name
 	}
 	return u.HomeDir, nil
 }
 
-// Paths is Path in place, for all that are given.
+// Paths applies Path to each string in place.
 func Paths(all ...*string) error {
 	for _, p := range all {
 		path, err := Path(*p)

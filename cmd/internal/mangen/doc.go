@@ -1,4 +1,6 @@
-// Package mangen writes the man pages and the shell completion of a program, from its commands.
+// Package mangen generates the man pages and shell completions of a program from its cobra
+// commands.
 //
-// It is in no program that people run: those built with the tag manual call it and do nothing else, for make dist.
+// It is not linked into released programs. "make dist" builds each program with the "manual" build
+// tag, which makes the program call Main and exit.
 package mangen

@@ -2,14 +2,14 @@ package buildinfo
 
 import "testing"
 
-func TestTheLinkersWordCountsThenTheModulesVersion(t *testing.T) {
+func TestVersionPrefersLinkerThenModule(t *testing.T) {
 	for _, tt := range []struct{ linked, module, want string }{
 		{"v1.2.3", "v1.0.0", "v1.2.3"},
 		{"", "v1.0.0", "v1.0.0"},
 		{"", "(devel)", "devel"},
 		{"", "", "devel"},
 	} {
-		if got := choose(tt.linked, tt.module, "devel"); got != tt.want {
+		if got := chooseVersion(tt.linked, tt.module, "devel"); got != tt.want {
 			t.Errorf("linked %q, module %q: %q, want %q", tt.linked, tt.module, got, tt.want)
 		}
 	}

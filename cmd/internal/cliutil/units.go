@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// amountBytesMax bounds what is taken for a number with its unit.
+// amountBytesMax limits the length of a size or duration string.
 const amountBytesMax = 40
 
-const digits = "0123456789." // of a number, which may have a fraction
+const digits = "0123456789." // the characters of a decimal number
 
 var sizeUnits = map[string]int64{
 	"": 1, "b": 1,
@@ -22,15 +22,16 @@ var sizeUnits = map[string]int64{
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 }
 
-// Size reads a number of bytes, at least 1: 10GiB, 500 MB, 1.5gib or 1000. A bare G may be meant either way, and is refused.
+// Size parses a size of at least 1 byte, such as 10GiB, 500 MB, 1.5gib or 1000. A one-letter unit
+// such as G is rejected because it could be decimal or binary.
 func Size(s string) (int64, error) {
-	number, unit := amount(s)
+	number, unit := splitNumber(s)
 	if strings.Contains("kKmMgGtT", unit) && len(unit) == 1 {
 		unit = strings.ToUpper(unit)
 		return 0, fmt.Errorf("ambiguous unit %s: use %sB (powers of 1000) or %siB (powers of 1024)", unit, unit, unit)
 	}
 	factor, known := sizeUnits[strings.ToLower(unit)]
-	if n, whole := product(number, factor); known && whole && n > 0 {
+	if n, whole := multiplyDecimal(number, factor); known && whole && n > 0 {
 		return n, nil
 	}
 	return 0, errors.New("the value must be a size of at least 1 byte, such as 10GiB, 500MB or 1000")
@@ -38,7 +39,8 @@ func Size(s string) (int64, error) {
 
 var longUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour}
 
-// Duration reads what time.ParseDuration reads, and 7d, 2w, 1d 12h or 24 H as well. A day has 24 hours.
+// Duration parses everything that time.ParseDuration accepts, and also days, weeks, spaces and
+// uppercase units, as in 7d, 2w, 1d 12h or 24 H. A day is 24 hours.
 func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
@@ -49,7 +51,7 @@ func Duration(s string) (time.Duration, error) {
 	}
 	sum, rest := time.Duration(0), strings.ReplaceAll(s, " ", "")
 	for rest != "" {
-		number, more := amount(rest)
+		number, more := splitNumber(rest)
 		end := strings.IndexAny(more, digits)
 		if end < 0 {
 			end = len(more)
@@ -58,7 +60,7 @@ func Duration(s string) (time.Duration, error) {
 		if unit == "M" {
 			return 0, errors.New("ambiguous unit M: use m for minutes, or give months as days, such as 30d")
 		}
-		d, err := one(number, strings.ToLower(unit))
+		d, err := parseDurationTerm(number, strings.ToLower(unit))
 		if err != nil || d > math.MaxInt64-sum {
 			return 0, want
 		}
@@ -67,27 +69,28 @@ func Duration(s string) (time.Duration, error) {
 	return sum, nil
 }
 
-// one reads a number of one unit.
-func one(number, unit string) (time.Duration, error) {
+// parseDurationTerm parses one number and its unit, such as the "12h" in "1d 12h".
+func parseDurationTerm(number, unit string) (time.Duration, error) {
 	long, ok := longUnits[unit]
 	if !ok {
 		return time.ParseDuration(number + unit)
 	}
-	if n, whole := product(number, int64(long)); whole {
+	if n, whole := multiplyDecimal(number, int64(long)); whole {
 		return time.Duration(n), nil
 	}
 	return 0, errors.New("not a number")
 }
 
-// amount splits a number from what follows it.
-func amount(s string) (number, rest string) {
+// splitNumber splits s into its leading decimal number and the rest.
+func splitNumber(s string) (number, rest string) {
 	s = strings.TrimSpace(s)
 	rest = strings.TrimLeft(s, digits)
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 
-// product multiplies what amount has found. whole is false when it is no whole number, or too large.
-func product(number string, factor int64) (n int64, whole bool) {
+// multiplyDecimal multiplies a decimal number by factor. whole is false if the result is not an
+// integer or overflows int64.
+func multiplyDecimal(number string, factor int64) (n int64, whole bool) {
 	r, ok := new(big.Rat), len(number) <= amountBytesMax
 	if ok {
 		_, ok = r.SetString(number)
@@ -98,21 +101,21 @@ func product(number string, factor int64) (n int64, whole bool) {
 	return r.Num().Int64(), true
 }
 
-// duration is a flag that is read by Duration.
-type duration time.Duration
+// durationFlag is a pflag.Value that is parsed by Duration.
+type durationFlag time.Duration
 
-func (d *duration) String() string { return time.Duration(*d).String() }
-func (d *duration) Type() string   { return "duration" }
-func (d *duration) Set(s string) (err error) {
+func (d *durationFlag) String() string { return time.Duration(*d).String() }
+func (d *durationFlag) Type() string   { return "duration" }
+func (d *durationFlag) Set(s string) (err error) {
 	v, err := Duration(s)
 	if err == nil {
-		*d = duration(v)
+		*d = durationFlag(v)
 	}
 	return err
 }
 
-// DurationVar defines a flag for a duration.
+// DurationVar defines a duration flag that accepts the formats of Duration.
 func DurationVar(f *pflag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
 	*to = value
-	f.Var((*duration)(to), name, usage)
+	f.Var((*durationFlag)(to), name, usage)
 }

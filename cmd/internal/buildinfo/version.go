@@ -2,7 +2,8 @@ package buildinfo
 
 import "runtime/debug"
 
-// unversioned is what Go notes of a build from a working directory, unless it stamps that with its commit.
+// unversioned is the module version that Go embeds in a build from a working directory without
+// version control information.
 const unversioned = "(devel)"
 
 // Version returns linked, the version set by the linker (-X main.version=v1.2.3). If linked is
@@ -10,12 +11,12 @@ const unversioned = "(devel)"
 // neither, it returns otherwise.
 func Version(linked, otherwise string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
-		return choose(linked, info.Main.Version, otherwise)
+		return chooseVersion(linked, info.Main.Version, otherwise)
 	}
-	return choose(linked, "", otherwise)
+	return chooseVersion(linked, "", otherwise)
 }
 
-func choose(linked, module, otherwise string) string {
+func chooseVersion(linked, module, otherwise string) string {
 	switch {
 	case linked != "":
 		return linked

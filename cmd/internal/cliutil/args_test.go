@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// program is a command line with groups, arguments and flags.
-func program() *cobra.Command {
+// newTestProgram returns a command tree with command groups, arguments and flags.
+func newTestProgram() *cobra.Command {
 	run := func(*cobra.Command, []string) error { return nil }
 	root := &cobra.Command{Use: "prog", RunE: run, Args: Args(cobra.NoArgs), SilenceErrors: true, SilenceUsage: true}
 	root.SetFlagErrorFunc(Flag)
@@ -28,7 +28,7 @@ func program() *cobra.Command {
 	return root
 }
 
-func TestWhatIsMissingOrWrongIsNamed(t *testing.T) {
+func TestUsageErrorsAndSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"topic create":                  "prog topic create needs NAME, DIR, --partitions and --replicas",
 		"topic create a":                "prog topic create needs DIR, --partitions and --replicas",
@@ -50,7 +50,7 @@ func TestWhatIsMissingOrWrongIsNamed(t *testing.T) {
 		"topic list":                                     "",
 		"topic create a b --partitions 1 --replicas 1": "",
 	} {
-		root := program()
+		root := newTestProgram()
 		root.SetArgs(strings.Fields(line))
 		err := root.Execute()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.HasSuffix(err.Error(), want)) {
@@ -59,7 +59,7 @@ func TestWhatIsMissingOrWrongIsNamed(t *testing.T) {
 	}
 }
 
-func TestATildeIsTheHomeDirectoryUnlessSomethingHereHasThatName(t *testing.T) {
+func TestPathExpandsTilde(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
@@ -79,7 +79,7 @@ func TestATildeIsTheHomeDirectoryUnlessSomethingHereHasThatName(t *testing.T) {
 	}
 }
 
-func TestATildeWithoutAHomeDirectoryIsRefused(t *testing.T) {
+func TestPathFailsWithoutHomeDirectory(t *testing.T) {
 	t.Setenv("HOME", "")
 	t.Setenv("USERPROFILE", "")
 	t.Chdir(t.TempDir())
@@ -89,13 +89,13 @@ func TestATildeWithoutAHomeDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-func TestACommandGetsItsDirectoriesWithoutTildes(t *testing.T) {
+func TestArgsExpandsTildeInDirectories(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
 	t.Chdir(t.TempDir())
 	args := []string{"~/name", "~/dir"}
-	cmd, _, err := program().Find([]string{"topic", "create"})
+	cmd, _, err := newTestProgram().Find([]string{"topic", "create"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,8 @@ func TestACommandGetsItsDirectoriesWithoutTildes(t *testing.T) {
 	}
 }
 
-// FuzzPath: what does not begin with ~ is what it was, and what follows ~/ is found below the home directory.
+// FuzzPath checks that a path without a leading ~ is unchanged, and that ~/ expands to the home
+// directory.
 func FuzzPath(f *testing.F) {
 	home := f.TempDir()
 	f.Setenv("HOME", home)

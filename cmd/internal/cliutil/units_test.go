@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestSizesAreReadAsPeopleTypeThem(t *testing.T) {
+func TestSizeFormats(t *testing.T) {
 	for in, want := range map[string]int64{"10GiB": 10 << 30, "512mib": 512 << 20, "1 KiB": 1024, "1.5GiB": 3 << 29, "1TiB": 1 << 40, "500MB": 500e6, "1gb": 1e9,
 		"0.5 kB": 500, "7": 7, "7B": 7, " 1000 ": 1000, "9223372036854775807": math.MaxInt64} {
 		if got, err := Size(in); err != nil || got != want {
@@ -20,7 +20,7 @@ func TestSizesAreReadAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-func TestDurationsAreReadAsPeopleTypeThem(t *testing.T) {
+func TestDurationFormats(t *testing.T) {
 	const day = 24 * time.Hour
 	for in, want := range map[string]time.Duration{"168h": 7 * day, "7d": 7 * day, "7 D": 7 * day, "2w": 14 * day, "1d 12h": 36 * time.Hour, "0.5d": 12 * time.Hour, "24H": day,
 		"1h30m": 90 * time.Minute, "1.5s": 1500 * time.Millisecond, "0": 0, "-1h": -time.Hour} {

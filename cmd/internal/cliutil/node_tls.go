@@ -1,0 +1,33 @@
+package cliutil
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+const (
+	tlsEnvPrefix = "MULTIRAFT_TLS_"
+	// nodeTLSDir is where "multiraftd open" and "multiraftd join" store the certificates of a node
+	// that was installed from a package.
+	nodeTLSDir = "/etc/multiraftd/tls"
+)
+
+// NodesFile returns the path of the named TLS file of the node installed on this machine, so that
+// root can run the tools without TLS flags. It returns "" if the caller cannot read the node's
+// private key, or if any MULTIRAFT_TLS_ environment variable is set.
+func NodesFile(name string) string { return nodeTLSFile(nodeTLSDir, name, os.Environ()) }
+
+func nodeTLSFile(dir, name string, environment []string) string {
+	for _, variable := range environment {
+		if strings.HasPrefix(variable, tlsEnvPrefix) {
+			return ""
+		}
+	}
+	key, err := os.Open(filepath.Join(dir, "node.key"))
+	if err != nil {
+		return "" // no node is installed, or its key is not readable
+	}
+	_ = key.Close() // opened read-only
+	return filepath.Join(dir, name)
+}
