@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestACompressedLoadIsVerifiedAndSaysWhatItWas(t *testing.T) {
+func TestAppendCompressedIsVerified(t *testing.T) {
 	cluster := startCluster(t)
 	r := benchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 --window 4000 --verify --compress zstd", exitDone)
 	if r.Verify.Acknowledged != 5000 || r.Verify.failed() || !r.Load.Text || r.Load.Compression != "zstd" {
@@ -16,7 +16,7 @@ func TestACompressedLoadIsVerifiedAndSaysWhatItWas(t *testing.T) {
 	}
 }
 
-func TestALoadThatWouldNotBeCompressedIsRefused(t *testing.T) {
+func TestAppendRejectsUnsupportedCompression(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.SetPlainOnly(true)
 	for line, want := range map[string]int{"--compress lz4": exitFailed, "--compress brotli": exitUsage} {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// cpuTime is what this process has used so far, in user and kernel mode.
+// cpuTime returns the user and system CPU time that this process has used.
 func cpuTime() (time.Duration, error) {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

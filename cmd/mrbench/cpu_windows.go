@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// cpuTime is what this process has used so far, in user and kernel mode.
+// cpuTime returns the user and system CPU time that this process has used.
 func cpuTime() (time.Duration, error) {
 	self, err := syscall.GetCurrentProcess()
 	if err != nil {
@@ -19,7 +19,7 @@ func cpuTime() (time.Duration, error) {
 	return filetime(kernel) + filetime(user), nil
 }
 
-// filetime is a duration counted in 100 ns, which Filetime.Nanoseconds would take for a date.
+// filetime converts a duration in units of 100 ns. Filetime.Nanoseconds would treat it as a date.
 func filetime(f syscall.Filetime) time.Duration {
 	return time.Duration(int64(f.HighDateTime)<<32|int64(f.LowDateTime)) * 100
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// Exit codes, as documented for scripts.
+// Exit codes. They are documented, and scripts depend on them.
 const (
 	exitDone        = 0
 	exitFailed      = 1
@@ -15,22 +15,24 @@ const (
 )
 
 var (
-	// errVerify: read back, the topic does not hold what was acknowledged. The report has the figures.
+	// errVerify means that the records read back differ from the acknowledged records. The report
+	// has the counts.
 	errVerify = errors.New("record verification failed")
-	// errLoad: some records were not acknowledged.
+	// errLoad means that some records were not acknowledged.
 	errLoad = errors.New("producing records failed")
-	// errInterrupted: a signal ended the run early. What it did until then has been reported.
+	// errInterrupted means that a signal ended the run early. The partial results have been
+	// reported.
 	errInterrupted = errors.New("the benchmark was interrupted")
-	// errDone ends reading once enough has been read.
+	// errDone stops the readers once they have read enough.
 	errDone = errors.New("the benchmark has read enough records")
 )
 
-// usageError is a command line that makes no sense.
+// usageError marks an error in the command line.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-func usage(err error) error {
+func asUsageError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -44,7 +46,8 @@ func exitCode(err error) int {
 		return exitDone
 	case errors.As(err, &u):
 		return exitUsage
-	case errors.Is(err, errLoad), errors.Is(err, errVerify): // somebody was there
+	// The cluster was reachable when the run began.
+	case errors.Is(err, errLoad), errors.Is(err, errVerify):
 		return exitFailed
 	case errors.Is(err, client.ErrUnreachable):
 		return exitUnreachable

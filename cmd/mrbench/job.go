@@ -11,25 +11,26 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// job is one run of a command.
+// job holds the state of one run of the append, read or mixed command.
 type job struct {
 	*options
 	name           string
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	client         *client.Client // for all but the load
+	client         *client.Client // for admin requests and reads; producers have their own
 	topic          *topicInfo
 	report         report
 }
 
-// runJob prepares the topic, runs f and reports, also on what a failed f has done.
+// runJob prepares the topic, runs f and prints the report. If f fails, the partial results are
+// still printed.
 func runJob(ctx context.Context, j *job, f func(context.Context, *job) error) (err error) {
 	if j.client, err = j.open(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
-	if err := j.bounded(ctx, func(ctx context.Context) (err error) {
-		j.topic, err = prepare(ctx, j.client, j.options, j.name != "append" || j.verify, j.stderr)
+	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
+		j.topic, err = prepareTopic(ctx, j.client, j.options, j.name != "append" || j.verify, j.stderr)
 		return err
 	}); err != nil {
 		return err
@@ -42,8 +43,8 @@ func runJob(ctx context.Context, j *job, f func(context.Context, *job) error) (e
 	return errors.Join(err, j.report.print(j.stdout, j.output))
 }
 
-// bounded gives f the time limit of one call.
-func (j *job) bounded(ctx context.Context, f func(context.Context) error) error {
+// withTimeout calls f with a context that expires after --timeout.
+func (j *job) withTimeout(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, j.timeout)
 	defer cancel()
 	return f(ctx)
@@ -51,7 +52,7 @@ func (j *job) bounded(ctx context.Context, f func(context.Context) error) error 
 
 func runAppend(ctx context.Context, j *job) error {
 	p := j.payload()
-	l, err := j.load(ctx, p)
+	l, err := j.runLoad(ctx, p)
 	if l == nil {
 		return err
 	}
@@ -59,23 +60,25 @@ func runAppend(ctx context.Context, j *job) error {
 		return err
 	}
 	check := newChecker(p, j.clients, j.topic.partitions)
-	back := &tally{next: check.take}
+	back := &readCounter{next: check.consume}
 	begun := time.Now()
-	ranges, rerr := j.grown(ctx)
+	ranges, rerr := j.appendedRanges(ctx)
 	if rerr == nil {
-		rerr = readRanges(ctx, j.client, j.options, ranges, back.take)
+		rerr = readRanges(ctx, j.client, j.options, ranges, back.consume)
 	}
 	if rerr != nil {
 		return errors.Join(err, fmt.Errorf("cannot read the records back for verification: %w", rerr))
 	}
-	j.report.read(back, time.Since(begun))
-	return errors.Join(err, j.judge(check, l.Outcomes()))
+	j.report.setReadStats(back, time.Since(begun))
+	return errors.Join(err, j.verifyAppended(check, l.Outcomes()))
 }
 
-// load runs the load and reports on it. Without a load there was none; its error says what was wrong with it.
-func (j *job) load(ctx context.Context, p *load.Payload) (*clusterLoad, error) {
+// runLoad runs the producers and adds their results to the report. It returns a nil load if the
+// load could not be run or measured. An interrupted or partly failed load is returned along with
+// its error.
+func (j *job) runLoad(ctx context.Context, p *load.Payload) (*clusterLoad, error) {
 	var l *clusterLoad
-	if err := j.bounded(ctx, func(ctx context.Context) (err error) {
+	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
 		l, err = newLoad(ctx, j.options, j.topic.partitions, p)
 		return err
 	}); err != nil {
@@ -83,19 +86,20 @@ func (j *job) load(ctx context.Context, p *load.Payload) (*clusterLoad, error) {
 	}
 	res, cpu, err := l.run(ctx, j)
 	err = errors.Join(err, l.close())
-	j.report.load(j, res, cpu)
+	j.report.setLoadResult(j, res, cpu)
 	switch {
 	case res == nil || err != nil:
 		return nil, err
 	case ctx.Err() != nil:
 		return l, errInterrupted
-	case res.Err != nil || res.Errors > 0: // what was stored and what not is known; that nobody is there any more is not the point
+	// Format res.Err with %v: this is a failed load even if the cause is an unreachable cluster.
+	case res.Err != nil || res.Errors > 0:
 		return l, fmt.Errorf("%w: %d records not acknowledged: %v", errLoad, res.Errors, res.Err)
 	}
 	return l, nil
 }
 
-// input is what ends the load when it ends; nil = nothing does.
+// input returns the reader whose EOF ends the load, or nil without --until-eof.
 func (j *job) input() io.Reader {
 	if j.untilEOF {
 		return j.stdin
@@ -103,11 +107,11 @@ func (j *job) input() io.Reader {
 	return nil
 }
 
-// grown is what has come to the partitions since the job began.
-func (j *job) grown(ctx context.Context) ([]bounds, error) {
+// appendedRanges returns, for each partition, the range of offsets appended since the job began.
+func (j *job) appendedRanges(ctx context.Context) ([]offsetRange, error) {
 	var now *topicInfo
-	if err := j.bounded(ctx, func(ctx context.Context) (err error) {
-		now, err = look(ctx, j.client, j.options.topic)
+	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
+		now, err = describeOffsets(ctx, j.client, j.options.topic)
 		return err
 	}); err != nil {
 		return nil, err
@@ -115,14 +119,14 @@ func (j *job) grown(ctx context.Context) ([]bounds, error) {
 	if now.partitions != j.topic.partitions {
 		return nil, fmt.Errorf("the topic's partition count changed from %d to %d during the benchmark, which mrbench does not support", j.topic.partitions, now.partitions)
 	}
-	ranges := make([]bounds, now.partitions)
+	ranges := make([]offsetRange, now.partitions)
 	for p := range ranges {
-		ranges[p] = bounds{j.topic.bounds[p].to, now.bounds[p].to}
+		ranges[p] = offsetRange{j.topic.offsets[p].to, now.offsets[p].to}
 	}
 	return ranges, nil
 }
 
-func (j *job) judge(check *checker, outcomes []load.Outcome) error {
+func (j *job) verifyAppended(check *checker, outcomes []load.Outcome) error {
 	j.report.Verify = check.finish(outcomes)
 	if v := j.report.Verify; v.failed() {
 		return fmt.Errorf("%w: %s", errVerify, v.Example)
@@ -133,23 +137,23 @@ func (j *job) judge(check *checker, outcomes []load.Outcome) error {
 func runMixed(ctx context.Context, j *job) error {
 	p := j.payload()
 	check := newChecker(p, j.clients, j.topic.partitions)
-	followed := &tally{}
+	followed := &readCounter{}
 	if j.verify {
-		followed.next = check.take
+		followed.next = check.consume
 	}
 	begun := time.Now()
-	f := follow(ctx, j.client, j.options, j.topic.bounds, followed.take)
-	l, err := j.load(f.ctx, p) // a follower that fails ends the load
+	f := startTailReaders(ctx, j.client, j.options, j.topic.offsets, followed.consume)
+	l, err := j.runLoad(f.ctx, p) // a failing consumer cancels f.ctx, which ends the load
 	loadEnd := time.Now()
 	switch {
 	case l == nil || ctx.Err() != nil:
 		f.abort(errDone)
 		return err
 	case f.ctx.Err() != nil:
-		f.abort(errDone) // too late to be the cause
+		f.abort(errDone) // the consumer's error remains the cause
 		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}
-	ranges, rerr := j.grown(ctx)
+	ranges, rerr := j.appendedRanges(ctx)
 	if rerr != nil {
 		f.abort(rerr)
 		return errors.Join(err, rerr)
@@ -158,16 +162,16 @@ func runMixed(ctx context.Context, j *job) error {
 	if ferr != nil {
 		return errors.Join(err, fmt.Errorf("consuming failed while the producers were running: %w", ferr))
 	}
-	j.report.read(followed, time.Since(begun))
+	j.report.setReadStats(followed, time.Since(begun))
 	j.report.Read.CaughtUpMillis = millis(late)
 	if !j.verify {
 		return err
 	}
-	return errors.Join(err, j.judge(check, l.Outcomes()))
+	return errors.Join(err, j.verifyAppended(check, l.Outcomes()))
 }
 
 func runRead(ctx context.Context, j *job) error {
-	t := &tally{limit: j.records}
+	t := &readCounter{limit: j.records}
 	limited := ctx
 	if j.duration > 0 {
 		var cancel context.CancelFunc
@@ -179,29 +183,30 @@ func runRead(ctx context.Context, j *job) error {
 		return err
 	}
 	begun := time.Now()
-	err = readRanges(limited, j.client, j.options, j.topic.bounds, t.take)
+	err = readRanges(limited, j.client, j.options, j.topic.offsets, t.consume)
 	elapsed := time.Since(begun)
 	ended := errors.Is(err, errDone)
 	if ended {
 		err = nil
 	}
 	after, cerr := cpuTime()
-	j.report.read(t, elapsed)
-	j.report.cpu(after-before, t.records.Load(), elapsed)
+	j.report.setReadStats(t, elapsed)
+	j.report.setCPUUsage(after-before, t.records.Load(), elapsed)
 	if ctx.Err() != nil {
 		err = errInterrupted
 	}
 	if err = errors.Join(err, cerr); err != nil || !j.verify {
 		return err
 	}
-	return j.judgeRead(t, ended)
+	return j.verifyRead(t, ended)
 }
 
-// judgeRead compares what was read with what the leaders said is there, unless the read ended where it was told to. The
-// reader itself has checked that offsets continue and that checksums are right.
-func (j *job) judgeRead(t *tally, ended bool) error {
-	v, read := &verdict{}, t.records.Load()
-	for _, b := range j.topic.bounds {
+// verifyRead compares the number of records read with the offset ranges that the leaders reported,
+// unless --records or --duration ended the read early. The client's reader has already checked
+// offset continuity and checksums.
+func (j *job) verifyRead(t *readCounter, ended bool) error {
+	v, read := &verifyResult{}, t.records.Load()
+	for _, b := range j.topic.offsets {
 		v.Acknowledged += uint64(b.to - b.from)
 	}
 	if ended {

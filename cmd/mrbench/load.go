@@ -11,22 +11,24 @@ import (
 )
 
 const (
-	producersPerClient = 64      // share one set of connections: nodes limit the streams of each
-	recordSlackBytes   = 256     // what a record may cost a producer's buffer beyond its value
-	bufferBytesMin     = 1 << 20 // of a producer
+	// producersPerClient is how many producers share one set of connections. Nodes limit the
+	// streams per connection.
+	producersPerClient = 64
+	recordSlackBytes   = 256     // buffer space per record in addition to its value
+	bufferBytesMin     = 1 << 20 // minimum buffer size of a producer
 )
 
-// clusterLoad is a load and the connections that it goes through.
+// clusterLoad is a load together with its producers and their connections to the cluster.
 type clusterLoad struct {
 	*load.Load
 	producers []load.Producer
-	clients   []*client.Client // for the producers only
+	clients   []*client.Client // used only by the producers
 }
 
-// producer is a client.Producer as the load wants it; OnAck tells the fate of records.
+// producer adapts client.Producer to load.Producer. Results are reported through OnAck.
 type producer struct{ *client.Producer }
 
-// Append is part of load.Producer. The ticket is not needed: OnAck tells.
+// Append implements load.Producer. It discards the ticket, because OnAck reports the result.
 func (p producer) Append(ctx context.Context, partition int, _ uint64, value []byte) error {
 	_, err := p.Producer.Append(ctx, partition, client.Record{Value: value})
 	return err
@@ -59,13 +61,14 @@ func newLoad(ctx context.Context, o *options, partitions int, p *load.Payload) (
 	return l, nil
 }
 
-// close gives up; after the run there is nothing left to give up.
+// close closes the producers without flushing, and then the clients. After a run, no records are
+// left to flush.
 func (l *clusterLoad) close() error {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	var errs []error
 	for _, p := range l.producers {
-		_ = p.Close(ended) // that nothing was flushed is known
+		_ = p.Close(ended) // fails as expected, because the context is canceled
 	}
 	for _, c := range l.clients {
 		errs = append(errs, c.Close())
@@ -73,7 +76,7 @@ func (l *clusterLoad) close() error {
 	return errors.Join(errs...)
 }
 
-// run runs the load, and says what it cost this process.
+// run runs the load and returns its result and the CPU time that this process used.
 func (l *clusterLoad) run(ctx context.Context, j *job) (res *load.Result, cpu time.Duration, err error) {
 	before, err := cpuTime()
 	if err != nil {

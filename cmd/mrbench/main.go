@@ -16,33 +16,35 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// version is set by the build: -ldflags "-X main.version=v1.2.3"; release is what this build is called.
+// version is set at link time with -ldflags "-X main.version=v1.2.3". release is the version that
+// the program reports.
 var (
 	version string
 	release = buildinfo.Version(version, "devel")
 )
 
-// gcPercent trades memory for processor time, which the load shares with the nodes on a small machine.
+// gcPercent trades memory for CPU time, because on a small machine the benchmark shares CPUs with
+// the nodes.
 const gcPercent = 400
 
 func main() {
 	debug.SetGCPercent(gcPercent)
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, cancel) // a second signal ends the process at once
+	context.AfterFunc(ctx, cancel) // a second signal kills the process immediately
 	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	cancel()
 	os.Exit(code)
 }
 
-// run is main without the process.
+// run executes a command line and returns the exit code. Tests call it instead of main.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.InitDefaultCompletionCmd() // it remembers stdout
+	root.InitDefaultCompletionCmd() // after SetOut, because the command captures stdout
 	for _, cmd := range root.Commands() {
-		if !cmd.Runnable() { // it only groups others
+		if !cmd.Runnable() { // a command group, such as "completion"
 			cmd.Args, cmd.RunE = root.Args, root.RunE
 		}
 	}
@@ -66,20 +68,20 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage(cliutil.Args(cobra.NoArgs)(cmd, args))
+				return asUsageError(cliutil.Args(cobra.NoArgs)(cmd, args))
 			}
-			cmd.SetOut(cmd.ErrOrStderr()) // stdout is for results
+			cmd.SetOut(cmd.ErrOrStderr()) // print help to stderr; stdout is for results
 			if err := cmd.Help(); err != nil {
 				return err
 			}
-			return usage(fmt.Errorf("%s needs a command", cmd.CommandPath()))
+			return asUsageError(fmt.Errorf("%s needs a command", cmd.CommandPath()))
 		},
 		Args:    cobra.ArbitraryArgs,
 		Version: release,
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cliutil.Flag(cmd, err)) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.Flag(cmd, err)) })
 	root.AddCommand(
 		newCommand("append", "Produce records from many clients, and measure throughput and latency",
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
@@ -113,5 +115,5 @@ func newCommand(name, short, exampleFlags string, appends bool, f func(context.C
 }
 
 func noArgs(cmd *cobra.Command, args []string) error {
-	return usage(cliutil.Args(cobra.NoArgs)(cmd, args))
+	return asUsageError(cliutil.Args(cobra.NoArgs)(cmd, args))
 }

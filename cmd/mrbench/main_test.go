@@ -52,7 +52,7 @@ func benchJSON(t *testing.T, cluster *clienttest.Cluster, line string, want int)
 	return r
 }
 
-func held(t *testing.T, cluster *clienttest.Cluster, topic string, partitions int) (n, used int) {
+func countStored(t *testing.T, cluster *clienttest.Cluster, topic string, partitions int) (n, used int) {
 	t.Helper()
 	for p := range partitions {
 		records, err := cluster.Records(topic, p)
@@ -65,7 +65,7 @@ func held(t *testing.T, cluster *clienttest.Cluster, topic string, partitions in
 	return n, used
 }
 
-func TestAppendStoresWhatItReportsOverAllPartitions(t *testing.T) {
+func TestAppendReportMatchesStoredRecords(t *testing.T) {
 	for _, mode := range []string{"stream", "unary"} {
 		t.Run(mode, func(t *testing.T) {
 			cluster := startCluster(t)
@@ -74,7 +74,7 @@ func TestAppendStoresWhatItReportsOverAllPartitions(t *testing.T) {
 			if a == nil || a.Records != 10007 || a.Errors != 0 || a.RecordsPerS <= 0 || a.Batches == 0 || a.LatencyMillis.Max <= 0 {
 				t.Fatalf("append %+v", a)
 			}
-			if n, used := held(t, cluster, "t", 6); n != 10007 || used != 6 {
+			if n, used := countStored(t, cluster, "t", 6); n != 10007 || used != 6 {
 				t.Errorf("%d records in %d partitions", n, used)
 			}
 			if r.Verify == nil || r.Verify.Acknowledged != 10007 || r.Verify.failed() || r.Read.Records != 10007 || r.CPU == nil {
@@ -87,7 +87,7 @@ func TestAppendStoresWhatItReportsOverAllPartitions(t *testing.T) {
 	}
 }
 
-func TestAppendVerifiesThroughFaultsAndBesideOlderRecords(t *testing.T) {
+func TestAppendVerifiesDespiteFaults(t *testing.T) {
 	cluster := startCluster(t)
 	benchJSON(t, cluster, "append --topic t --create --partitions 2 --records 100", exitDone)
 	calls := 0
@@ -105,7 +105,7 @@ func TestAppendVerifiesThroughFaultsAndBesideOlderRecords(t *testing.T) {
 	}
 }
 
-func TestAFailedBatchEndsTheRunWithItsFigures(t *testing.T) {
+func TestAppendFailurePrintsPartialReport(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.CreateTopic("t", 2)
 	calls := 0
@@ -121,15 +121,15 @@ func TestAFailedBatchEndsTheRunWithItsFigures(t *testing.T) {
 	}
 }
 
-func TestLostRecordsFailTheVerification(t *testing.T) {
+func TestVerifyFailsOnLostRecords(t *testing.T) {
 	j := &job{}
-	err := j.judge(newChecker(load.NewPayload(3, 16), 1, 1), []load.Outcome{{Client: 0, Appended: 10}})
+	err := j.verifyAppended(newChecker(load.NewPayload(3, 16), 1, 1), []load.Outcome{{Client: 0, Appended: 10}})
 	if exitCode(err) != exitFailed || !errors.Is(err, errVerify) || j.report.Verify.Missing != 10 {
 		t.Errorf("%v, %+v", err, j.report.Verify)
 	}
 }
 
-func TestReadReadsAllOrAsMuchAsItIsTold(t *testing.T) {
+func TestReadHonorsRecordLimit(t *testing.T) {
 	cluster := startCluster(t)
 	benchJSON(t, cluster, "append --topic t --create --partitions 5 --records 4000 --size 100", exitDone)
 	r := benchJSON(t, cluster, "read --topic t --clients 2 --verify", exitDone)
@@ -150,7 +150,7 @@ func TestReadReadsAllOrAsMuchAsItIsTold(t *testing.T) {
 	}
 }
 
-func TestMixedFollowsWhatItAppends(t *testing.T) {
+func TestMixedConsumesAppendedRecords(t *testing.T) {
 	cluster := startCluster(t)
 	benchJSON(t, cluster, "append --topic t --create --partitions 3 --records 500", exitDone)
 	r := benchJSON(t, cluster, "mixed --topic t --records 5000 --size 20 --clients 2 --window 200 --verify", exitDone)
@@ -162,7 +162,7 @@ func TestMixedFollowsWhatItAppends(t *testing.T) {
 	}
 }
 
-func TestARunEndsAfterItsDuration(t *testing.T) {
+func TestAppendEndsAfterDuration(t *testing.T) {
 	cluster := startCluster(t)
 	r := benchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitDone)
 	if r.Append.Records == 0 || r.Append.BehindMillis == nil || r.Verify.Acknowledged != r.Append.Records {
@@ -170,7 +170,7 @@ func TestARunEndsAfterItsDuration(t *testing.T) {
 	}
 }
 
-func TestASignalEndsTheRunWithWhatItHasDone(t *testing.T) {
+func TestSignalPrintsPartialReport(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.CreateTopic("t", 1)
 	for _, command := range []string{"append", "mixed"} {
@@ -190,7 +190,7 @@ func TestASignalEndsTheRunWithWhatItHasDone(t *testing.T) {
 	}
 }
 
-func TestTextNamesTheLoadAndTheFigures(t *testing.T) {
+func TestTextReportContents(t *testing.T) {
 	cluster := startCluster(t)
 	code, out, errs := bench(t, cluster, "mixed --topic t --create --partitions 2 --records 64 --size 16 --clients 2 --window 8 --rate 100000 --verify")
 	if code != exitDone {
@@ -214,7 +214,8 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 			t.Errorf("%q: exit %d\n%s%s", line, code, out, errs)
 		}
 	}
-	if code, _, errs := bench(t, cluster, "append --topic t --addr nowhere"); code != exitFailed { // the last --addr counts
+	// Bench appends a valid --addr, which overrides this one.
+	if code, _, errs := bench(t, cluster, "append --topic t --addr nowhere"); code != exitFailed {
 		t.Errorf("unknown topic: exit %d: %s", code, errs)
 	}
 	var out, errs bytes.Buffer
@@ -223,7 +224,7 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeDoneIsSaidBeforeTheLoad(t *testing.T) {
+func TestSetupErrorsPrecedeLoad(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.CreateTopic("t", 3)
 	cluster.SetRecordBytesMax(1000)
@@ -240,7 +241,7 @@ func TestWhatCannotBeDoneIsSaidBeforeTheLoad(t *testing.T) {
 	}
 }
 
-func TestExit4SaysThatNobodyIsThere(t *testing.T) {
+func TestUnreachableClusterExitsWith4(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t)
 	addr := cluster.Addrs()[0]
@@ -253,7 +254,7 @@ func TestExit4SaysThatNobodyIsThere(t *testing.T) {
 	}
 }
 
-func TestCompletionNeedsAShellThatItKnows(t *testing.T) {
+func TestCompletionRequiresKnownShell(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		code int

@@ -21,16 +21,16 @@ import (
 const (
 	addrDefault     = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
 	addrEnv         = "MULTIRAFT_ADDR"
-	tlsEnv          = "MULTIRAFT_TLS_" // CA, CERT, KEY and SERVER_NAME
+	tlsEnvPrefix    = "MULTIRAFT_TLS_" // prefix for CA, CERT, KEY and SERVER_NAME
 	durationDefault = 10 * time.Second // when neither --records nor --duration is given
 	sizeMax         = 64 << 20
 	windowMax       = 1 << 24
-	// unreachableTimeout is how long to look for the cluster when no node answers at all.
+	// unreachableTimeout is how long the client keeps trying when no node responds.
 	unreachableTimeout = 2 * time.Second
 )
 
-// options are the flags. All commands have all of them, so that one line needs only its first word changed;
-// read has no use for those that are about appending.
+// options holds the flags. Every command accepts every flag, so that a command line can be reused
+// by changing only the command. The read command ignores the flags for producing.
 type options struct {
 	addrs, tlsServerName string
 	tls                  tlsfiles.Paths
@@ -43,7 +43,7 @@ type options struct {
 	untilEOF             bool
 	size                 int
 	clients, window      int
-	send                 string
+	mode                 string
 	rate                 float64
 	verify               bool
 	batchBytes           int
@@ -56,10 +56,10 @@ type options struct {
 
 func (o *options) bind(f *pflag.FlagSet) {
 	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnv+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
-	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
+	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
 	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed commands only)")
@@ -71,7 +71,7 @@ func (o *options) bind(f *pflag.FlagSet) {
 	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
 	f.IntVar(&o.clients, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
 	f.IntVar(&o.window, "window", 16384, "maximum number of unacknowledged records, across all clients")
-	f.StringVar(&o.send, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
+	f.StringVar(&o.mode, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
 	f.Float64Var(&o.rate, "rate", 0, "target records per second, across all clients; 0 means unlimited")
 	f.BoolVar(&o.verify, "verify", false, "read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
 	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
@@ -82,7 +82,8 @@ func (o *options) bind(f *pflag.FlagSet) {
 	f.StringVarP(&o.output, "output", "o", "text", "output format: text or json")
 }
 
-// validate reports every fault of the flags. appends says that the command appends.
+// validate reports all invalid flags in one error. appends is true for commands that produce
+// records.
 func (o *options) validate(appends bool) error {
 	var errs []error
 	refuse := func(bad bool, format string, args ...any) {
@@ -92,7 +93,7 @@ func (o *options) validate(appends bool) error {
 	}
 	refuse(o.topic == "", "--topic is required")
 	refuse(o.output != "text" && o.output != "json", "-o must be text or json, not %q", o.output)
-	refuse(o.send != "stream" && o.send != "unary", "--mode must be stream or unary, not %q", o.send)
+	refuse(o.mode != "stream" && o.mode != "unary", "--mode must be stream or unary, not %q", o.mode)
 	refuse(o.clients < 1 || o.clients > load.ClientsMax, "--clients must be between 1 and %d, not %d", load.ClientsMax, o.clients)
 	refuse(o.duration < 0 || o.linger < 0 || o.rate < 0, "--duration, --linger and --rate cannot be negative")
 	refuse(o.timeout <= 0, "--timeout must be positive")
@@ -112,10 +113,10 @@ func (o *options) validate(appends bool) error {
 	} else {
 		refuse(o.create, "--create cannot be used with the read command: a new topic has no records")
 	}
-	return usage(errors.Join(errs...))
+	return asUsageError(errors.Join(errs...))
 }
 
-// payload makes the values of a run.
+// payload returns the generator of record values for a new run.
 func (o *options) payload() *load.Payload {
 	if o.text {
 		return load.NewText(rand.Uint32(), o.size)
@@ -123,36 +124,37 @@ func (o *options) payload() *load.Payload {
 	return load.NewPayload(rand.Uint32(), o.size)
 }
 
-// open returns a client. Each has its own connections.
+// open returns a new client with its own connections.
 func (o *options) open() (*client.Client, error) {
 	var addrs []string
 	for a := range strings.SplitSeq(o.addrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
 	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
-		return nil, usage(err)
+		return nil, asUsageError(err)
 	}
 	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)
 	if len(faults) > 0 {
-		return nil, usage(errors.New(strings.Join(faults, "; ")))
+		return nil, asUsageError(errors.New(strings.Join(faults, "; ")))
 	}
 	password, err := o.login.Password()
 	if err == nil && password == "" && o.login.User != "" {
 		err = errors.New("--user needs a password: use --password-file or set MULTIRAFT_PASSWORD")
 	}
 	if err != nil {
-		return nil, usage(err)
+		return nil, asUsageError(err)
 	}
 	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.timeout/2)})
-	return c, usage(err)
+	return c, asUsageError(err)
 }
 
-// producerConfig makes the producer's buffer large enough that the window alone holds a client back.
+// producerConfig sizes the producer's buffer so that only the window, never the buffer, blocks a
+// client.
 func (o *options) producerConfig(onAck func(client.Ack)) client.ProducerConfig {
 	linger := o.linger
 	if linger == 0 {
-		linger = -1 // the library's none
+		linger = -1 // in the client library, a negative value disables lingering
 	}
-	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.timeout, Unary: o.send == "unary", OnAck: onAck, Compression: o.compression,
+	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.timeout, Unary: o.mode == "unary", OnAck: onAck, Compression: o.compression,
 		BufferBytes: max(bufferBytesMin, o.window/o.clients*(o.size+recordSlackBytes))}
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// report is what a run prints. Absent parts were not part of it.
+// report is the output of a run. Sections that do not apply to the command are nil.
 type report struct {
 	Command string        `json:"command"`
 	Topic   string        `json:"topic"`
-	Load    definition    `json:"load"`
+	Load    loadParams    `json:"load"`
 	Append  *load.Figures `json:"append,omitempty"`
 	Stops   *load.Stops   `json:"stops,omitempty"`
-	Read    *readings     `json:"read,omitempty"`
-	CPU     *cpuUse       `json:"client_cpu,omitempty"`
-	Verify  *verdict      `json:"verify,omitempty"`
+	Read    *readStats    `json:"read,omitempty"`
+	CPU     *cpuUsage     `json:"client_cpu,omitempty"`
+	Verify  *verifyResult `json:"verify,omitempty"`
 }
 
-// definition says what the figures are about: without it they cannot be compared.
-type definition struct {
+// loadParams records the benchmark parameters, which are needed to compare results.
+type loadParams struct {
 	Durable      string  `json:"durable"`
 	Partitions   int     `json:"partitions"`
 	Replicas     int     `json:"replicas"`
@@ -35,18 +35,20 @@ type definition struct {
 	Clients      int     `json:"clients"`
 	Window       int     `json:"window,omitempty"`
 	Mode         string  `json:"mode,omitempty"`
-	Rate         float64 `json:"rate"` // 0 = as fast as the window allows
+	Rate         float64 `json:"rate"` // records per second; 0 means no rate limit
 }
 
-type readings struct {
-	Records        uint64  `json:"records"`
-	Seconds        float64 `json:"seconds"`
-	RecordsPerS    float64 `json:"records_per_s"`
-	MBPerS         float64 `json:"mb_per_s"`
-	CaughtUpMillis float64 `json:"caught_up_ms"` // mixed: the last record came so long after the load's end
+type readStats struct {
+	Records     uint64  `json:"records"`
+	Seconds     float64 `json:"seconds"`
+	RecordsPerS float64 `json:"records_per_s"`
+	MBPerS      float64 `json:"mb_per_s"`
+	// CaughtUpMillis is, for the mixed command, the time from the end of the load until the last
+	// record was read.
+	CaughtUpMillis float64 `json:"caught_up_ms"`
 }
 
-type cpuUse struct {
+type cpuUsage struct {
 	Seconds         float64 `json:"seconds"`
 	MicrosPerRecord float64 `json:"us_per_record"`
 	Cores           float64 `json:"cores"`
@@ -54,8 +56,8 @@ type cpuUse struct {
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// per is a ratio that may be asked for when there was nothing.
-func per(a, b float64) float64 {
+// ratio returns a/b, or 0 if b is 0.
+func ratio(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}
@@ -63,19 +65,19 @@ func per(a, b float64) float64 {
 }
 
 func newReport(j *job) report {
-	d := definition{Durable: "majority-fsync", Partitions: j.topic.partitions, Replicas: j.topic.replicas, Clients: j.clients}
+	d := loadParams{Durable: "majority-fsync", Partitions: j.topic.partitions, Replicas: j.topic.replicas, Clients: j.clients}
 	if j.name != "read" {
 		d.RecordBytes, d.BatchBytes, d.LingerMillis = j.size, j.batchBytes, millis(j.linger)
 		d.Text, d.Compression = j.text, j.compression.String()
-		d.Window, d.Mode, d.Rate = j.window/j.clients*j.clients, j.send, j.rate
+		d.Window, d.Mode, d.Rate = j.window/j.clients*j.clients, j.mode, j.rate
 	}
 	return report{Command: j.name, Topic: j.options.topic, Load: d}
 }
 
-// empty says that nothing was measured.
+// empty reports whether nothing was measured.
 func (r *report) empty() bool { return r.Append == nil && r.Read == nil }
 
-func (r *report) load(j *job, res *load.Result, cpu time.Duration) {
+func (r *report) setLoadResult(j *job, res *load.Result, cpu time.Duration) {
 	if res == nil {
 		return
 	}
@@ -85,16 +87,16 @@ func (r *report) load(j *job, res *load.Result, cpu time.Duration) {
 		r.Append.BehindMillis = &behind
 	}
 	r.Stops = res.Stops
-	r.cpu(cpu, res.Acknowledged, res.Elapsed)
+	r.setCPUUsage(cpu, res.Acknowledged, res.Elapsed)
 }
 
-func (r *report) cpu(used time.Duration, records uint64, elapsed time.Duration) {
-	r.CPU = &cpuUse{Seconds: used.Seconds(), MicrosPerRecord: per(float64(used)/1e3, float64(records)), Cores: per(float64(used), float64(elapsed))}
+func (r *report) setCPUUsage(used time.Duration, records uint64, elapsed time.Duration) {
+	r.CPU = &cpuUsage{Seconds: used.Seconds(), MicrosPerRecord: ratio(float64(used)/1e3, float64(records)), Cores: ratio(float64(used), float64(elapsed))}
 }
 
-func (r *report) read(t *tally, elapsed time.Duration) {
+func (r *report) setReadStats(t *readCounter, elapsed time.Duration) {
 	n, seconds := t.records.Load(), elapsed.Seconds()
-	r.Read = &readings{Records: n, Seconds: seconds, RecordsPerS: per(float64(n), seconds), MBPerS: per(float64(t.bytes.Load())/1e6, seconds)}
+	r.Read = &readStats{Records: n, Seconds: seconds, RecordsPerS: ratio(float64(n), seconds), MBPerS: ratio(float64(t.bytes.Load())/1e6, seconds)}
 }
 
 func (r *report) print(w io.Writer, format string) error {
@@ -104,11 +106,11 @@ func (r *report) print(w io.Writer, format string) error {
 		return enc.Encode(r)
 	}
 	tw := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	r.text(tw)
+	r.writeText(tw)
 	return tw.Flush()
 }
 
-func (r *report) text(w io.Writer) {
+func (r *report) writeText(w io.Writer) {
 	d := r.Load
 	fmt.Fprintf(w, "%s\ttopic=%s partitions=%d replicas=%d durable=%s clients=%d", r.Command, r.Topic, d.Partitions, d.Replicas, d.Durable, d.Clients)
 	if r.Command != "read" {
@@ -120,10 +122,10 @@ func (r *report) text(w io.Writer) {
 	}
 	fmt.Fprintln(w)
 	if a := r.Append; a != nil {
-		figuresText(w, a)
+		writeAppendStats(w, a)
 	}
 	if s := r.Stops; s != nil {
-		stopsText(w, s)
+		writeStalls(w, s)
 	}
 	if c := r.CPU; c != nil {
 		fmt.Fprintf(w, "client CPU\t%.2f s, %.3f us/record, %.2f cores\n", c.Seconds, c.MicrosPerRecord, c.Cores)
@@ -135,11 +137,11 @@ func (r *report) text(w io.Writer) {
 		}
 	}
 	if v := r.Verify; v != nil {
-		v.text(w)
+		v.writeText(w)
 	}
 }
 
-func figuresText(w io.Writer, a *load.Figures) {
+func writeAppendStats(w io.Writer, a *load.Figures) {
 	fmt.Fprintf(w, "appended\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", a.Records, a.Seconds, a.RecordsPerS, a.MBPerS)
 	fmt.Fprintf(w, "batches\t%d, averaging %.1f records each\n", a.Batches, a.RecordsPerBatch)
 	l := a.LatencyMillis
@@ -150,7 +152,7 @@ func figuresText(w io.Writer, a *load.Figures) {
 	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.Errors)
 }
 
-func (v *verdict) text(w io.Writer) {
+func (v *verifyResult) writeText(w io.Writer) {
 	result := "OK"
 	if v.failed() {
 		result = "FAILED"
@@ -159,7 +161,7 @@ func (v *verdict) text(w io.Writer) {
 		result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered, v.Refused, v.Foreign)
 }
 
-func stopsText(w io.Writer, s *load.Stops) {
+func writeStalls(w io.Writer, s *load.Stops) {
 	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.All.Millis)
 	if len(s.Partitions) > 0 {
 		p := s.Partitions[0]

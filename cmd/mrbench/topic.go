@@ -11,17 +11,18 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// bounds are the offsets of a partition that are of interest; to is exclusive.
-type bounds struct{ from, to int64 }
+// offsetRange is a range of offsets in one partition; to is exclusive.
+type offsetRange struct{ from, to int64 }
 
-// topicInfo is what a run needs to know of its topic.
+// topicInfo describes the topic under test.
 type topicInfo struct {
 	partitions, replicas int
-	bounds               []bounds // stored, linearizable
+	offsets              []offsetRange // stored offsets of each partition, from a linearizable read
 }
 
-// prepare creates the topic if asked to and looks at it. Its bounds are known only to a job that reads.
-func prepare(ctx context.Context, c *client.Client, o *options, reads bool, stderr io.Writer) (*topicInfo, error) {
+// prepareTopic creates the topic if --create is set, and describes it. The offset ranges are
+// guaranteed to be set only if reads is true.
+func prepareTopic(ctx context.Context, c *client.Client, o *options, reads bool, stderr io.Writer) (*topicInfo, error) {
 	if o.create {
 		_, _, err := c.CreateTopic(ctx, o.topic, o.partitions, o.replicas)
 		switch {
@@ -31,32 +32,35 @@ func prepare(ctx context.Context, c *client.Client, o *options, reads bool, stde
 			return nil, err
 		}
 	}
-	see := glance
+	describe := describeTopic
 	if reads {
-		see = look
+		describe = describeOffsets
 	}
-	t, err := see(ctx, c, o.topic)
+	t, err := describe(ctx, c, o.topic)
 	if err == nil && o.partitions > 0 && t.partitions != int(o.partitions) {
 		err = fmt.Errorf("topic %s has %d partitions, but --partitions is %d", o.topic, t.partitions, o.partitions)
 	}
 	return t, err
 }
 
-// glance asks no partition if a node knows all their leaders: to wake thousands of groups is a load of its own.
-func glance(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
+// describeTopic describes the topic from one node's metadata if that node knows every leader. This
+// avoids querying the partitions, because waking thousands of quiesced groups is a load in itself.
+func describeTopic(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
 	desc, err := c.Describe(ctx, topic, false)
-	if err != nil && !errors.Is(err, client.UnknownTopic) { // the node may not have heard of it yet
+	// The node's metadata may not have the topic yet.
+	if err != nil && !errors.Is(err, client.UnknownTopic) {
 		return nil, err
 	}
 	all := desc.GetPartitions()
 	if len(all) == 0 || slices.ContainsFunc(all, func(p *multiraftv1.PartitionInfo) bool { return p.GetLeader() == 0 }) {
-		return look(ctx, c, topic)
+		return describeOffsets(ctx, c, topic)
 	}
 	return &topicInfo{partitions: len(all), replicas: len(all[0].GetReplicas())}, nil
 }
 
-// look asks every partition's leader for its bounds, and goes on asking while one has none.
-func look(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
+// describeOffsets queries each partition's leader for its offset range. The client retries while a
+// partition has no leader.
+func describeOffsets(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
 	desc, err := c.Describe(ctx, topic, true)
 	if err != nil {
 		return nil, err
@@ -67,7 +71,7 @@ func look(ctx context.Context, c *client.Client, topic string) (*topicInfo, erro
 			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d", topic, p.GetPartition())
 		}
 		t.replicas = len(p.GetReplicas())
-		t.bounds = append(t.bounds, bounds{max(p.GetLogStart(), 0), p.GetHighWatermark()})
+		t.offsets = append(t.offsets, offsetRange{max(p.GetLogStart(), 0), p.GetHighWatermark()})
 	}
 	if t.partitions == 0 {
 		return nil, fmt.Errorf("topic %s has no partitions", topic)

@@ -8,34 +8,37 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// verdict is what reading back has shown.
-type verdict struct {
+// verifyResult holds the counts from reading the records back.
+type verifyResult struct {
 	Acknowledged uint64 `json:"acknowledged"`
-	Missing      uint64 `json:"missing"`            // acknowledged, not there
-	Doubled      uint64 `json:"doubled"`            // there again
-	Changed      uint64 `json:"changed"`            // of this run, but not as it was appended
-	Reordered    uint64 `json:"reordered"`          // behind a later one of the same client in its partition
-	Refused      uint64 `json:"refused_but_stored"` // not acknowledged, and there: legitimate where the outcome was unknown
-	Foreign      uint64 `json:"foreign"`            // of other runs or programs
-	Example      string `json:"example,omitempty"`
+	Missing      uint64 `json:"missing"` // acknowledged but not stored
+	Doubled      uint64 `json:"doubled"` // stored more than once
+	Changed      uint64 `json:"changed"` // from this run, but modified
+	// Stored after a later record of the same client.
+	Reordered uint64 `json:"reordered"`
+	// Refused counts records that failed but were stored. That is legitimate if the outcome of the
+	// append was unknown.
+	Refused uint64 `json:"refused_but_stored"`
+	Foreign uint64 `json:"foreign"` // written by other runs or programs
+	Example string `json:"example,omitempty"`
 }
 
-func (v *verdict) failed() bool { return v.Missing+v.Doubled+v.Changed+v.Reordered > 0 }
+func (v *verifyResult) failed() bool { return v.Missing+v.Doubled+v.Changed+v.Reordered > 0 }
 
-func (v *verdict) example(format string, args ...any) {
+func (v *verifyResult) setExample(format string, args ...any) {
 	if v.Example == "" {
 		v.Example = fmt.Sprintf(format, args...)
 	}
 }
 
-// checker remembers which records of a run it has seen: one bit each.
+// checker verifies the records of a run. It keeps one bit per record to mark it as seen.
 type checker struct {
 	payload *load.Payload
 
-	mu   sync.Mutex
-	v    verdict
-	seen [][]uint64 // per client, a bit per sequence
-	last [][]uint64 // per partition and client: 1 + the highest sequence so far
+	mu     sync.Mutex
+	result verifyResult
+	seen   [][]uint64 // for each client, a bitmap indexed by sequence number
+	last   [][]uint64 // for each partition and client, the highest sequence number seen, plus 1
 }
 
 func newChecker(p *load.Payload, clients, partitions int) *checker {
@@ -46,8 +49,8 @@ func newChecker(p *load.Payload, clients, partitions int) *checker {
 	return c
 }
 
-// take is a sink.
-func (c *checker) take(partition int, records []client.Record) error {
+// consume is a recordSink that checks each record.
+func (c *checker) consume(partition int, records []client.Record) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range records {
@@ -60,16 +63,16 @@ func (c *checker) check(partition int, r *client.Record) {
 	id, seq, ours, intact := c.payload.Read(r.Value)
 	switch {
 	case !ours:
-		c.v.Foreign++
+		c.result.Foreign++
 		return
 	case !intact || id >= len(c.seen) || r.Key != nil:
-		c.v.Changed++
-		c.v.example("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
+		c.result.Changed++
+		c.result.setExample("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
 		return
 	}
 	if last := &c.last[partition][id]; seq+1 < *last {
-		c.v.Reordered++
-		c.v.example("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
+		c.result.Reordered++
+		c.result.setExample("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
 	} else {
 		*last = seq + 1
 	}
@@ -78,20 +81,20 @@ func (c *checker) check(partition int, r *client.Record) {
 		c.seen[id] = append(c.seen[id], make([]uint64, word+1-n)...)
 	}
 	if c.seen[id][word]&bit != 0 {
-		c.v.Doubled++
-		c.v.example("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
+		c.result.Doubled++
+		c.result.setExample("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
 	}
 	c.seen[id][word] |= bit
 }
 
-// has says whether a record has been seen.
+// has reports whether record seq of client id has been seen.
 func (c *checker) has(id int, seq uint64) bool {
 	word := seq / 64
 	return word < uint64(len(c.seen[id])) && c.seen[id][word]>>(seq%64)&1 != 0
 }
 
-// finish compares what was seen with what a client appended, for each.
-func (c *checker) finish(outcomes []load.Outcome) *verdict {
+// finish compares the records seen with the records that each client appended.
+func (c *checker) finish(outcomes []load.Outcome) *verifyResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range outcomes {
@@ -103,27 +106,27 @@ func (c *checker) finish(outcomes []load.Outcome) *verdict {
 		}
 		c.compare(o, refused)
 	}
-	return &c.v
+	return &c.result
 }
 
 func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
 	for seq := range o.Appended {
 		switch there := c.has(o.Client, seq); {
 		case refused[seq] && there:
-			c.v.Refused++
+			c.result.Refused++
 		case refused[seq]:
 		case there:
-			c.v.Acknowledged++
+			c.result.Acknowledged++
 		default:
-			c.v.Acknowledged++
-			c.v.Missing++
-			c.v.example("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.Client)
+			c.result.Acknowledged++
+			c.result.Missing++
+			c.result.setExample("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.Client)
 		}
 	}
 	for seq := o.Appended; seq < 64*uint64(len(c.seen[o.Client])); seq++ {
 		if c.has(o.Client, seq) {
-			c.v.Changed++
-			c.v.example("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
+			c.result.Changed++
+			c.result.setExample("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
 		}
 	}
 }

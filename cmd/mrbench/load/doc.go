@@ -1,23 +1,26 @@
-// Package load is the load that mrbench puts on a cluster, without the cluster: clients that append records through
-// whatever Producer they are given, and the figures of what was acknowledged. `make compare` puts the same load on other
-// systems with it (test/tools/peers).
+// Package load is the load generator of mrbench. Its clients append records through any Producer
+// and collect throughput and latency statistics. "make compare" uses it to put the same load on
+// other systems (test/tools/peers).
 //
-// Every client has its own share of the window: it takes in a record only while fewer than window/clients of its
-// records are in flight. So the load is closed; with a rate it is paced as well, and the result says by how much it fell
-// behind, because latencies of a load that waits for the cluster look better than they are.
+// The load is closed-loop: a client appends a record only while it has fewer than Window/Clients
+// records in flight. With a target rate, clients also follow a schedule, and the result reports how
+// far they fell behind it. That lag matters because a load that waits for the cluster understates
+// latency.
 //
 //	Generator (one per client) -> window -> Producer ~~> cluster ~~> Acked -> window, histogram
 //
-// A client stays on a partition until a batch is full, the linger is over, or a quarter of its window went there, and
-// then takes the next one.
+// A client moves to the next partition when it has filled a batch, when the linger time has passed,
+// or when it has sent a quarter of its window to the current partition.
 //
-// Throughput counts acknowledged records from the first Append to the last acknowledgement, and values only. There is
-// no warm-up. Quantiles come from a histogram whose buckets are less than 1/128 wide; the bucket's upper edge is shown.
+// Throughput counts acknowledged records from the first Append to the last acknowledgment. Only
+// values count toward bytes, and there is no warm-up. Quantiles come from a histogram whose buckets
+// are less than 1/128 wide, and are reported as the bucket's upper edge.
 //
-// Long-lived goroutines: one per client and one that prints progress, to the end of Run; with an input one that reads
-// it, to its end or that of the process.
+// Run starts one goroutine per client and one that prints progress, all of which end before it
+// returns. If Run is given an input, one more goroutine reads it until EOF or process exit.
 //
-// Values are noise, each another one, so that no layer below gains by compressing them; or text, for those that shall.
+// By default every value is different pseudorandom data, so that no lower layer benefits from
+// compression. Text values are available for measuring compression.
 //
-// It knows no system and no command line, and it judges nothing.
+// The package does not depend on the system under test, parse flags or evaluate results.
 package load

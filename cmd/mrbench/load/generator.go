@@ -11,59 +11,67 @@ import (
 )
 
 const (
-	runsPerWindow = 4                // a client spreads its window over at least so many batches
-	paceMin       = time.Millisecond // a paced client looks no more often, and takes in all that is due
+	batchesPerWindowMin = 4 // a client spreads its window over at least this many batches
+	// sleepMin is the shortest sleep of a rate-limited client. On waking, the client appends all
+	// records that are due.
+	sleepMin = time.Millisecond
 )
 
-// Producer is what a Generator appends through. It tells the fate of each record to the Generator's Acked or AckedOne.
+// Producer is the client of the system under test. It reports the result of each record by calling
+// the Generator's Acked or AckedOne method.
 type Producer interface {
-	// Append takes in the record with a sequence, for a partition. It may wait, and must not keep value. An error says
-	// that the record was not taken in: its fate is never told.
+	// Append submits the record with the given sequence number to a partition. It may block, and
+	// must not retain value. If it returns an error, the record was not accepted and no result is
+	// reported for it.
 	Append(ctx context.Context, partition int, sequence uint64, value []byte) error
-	// Close returns when the fate of every record that was taken in has been told, and fails if some was lost.
+	// Close waits until the result of every accepted record has been reported. It returns an error
+	// if any record was lost.
 	Close(ctx context.Context) error
 }
 
-// Generator is one client of the load: it appends from one goroutine and hears of acknowledgements from others.
+// Generator is one client of the load. It appends from one goroutine and receives acknowledgments
+// from others.
 type Generator struct {
 	id         int
 	payload    *Payload
 	partitions int
-	records    uint64        // how many to append; 0 = until told to stop
-	interval   float64       // ns between two records; 0 = as fast as the window allows
-	offset     time.Duration // of the first, so that clients do not act in step
-	batchBytes int           // of one run on a partition
-	linger     time.Duration // likewise; 0 = no bound
+	records    uint64        // number of records to append; 0 means until stopped
+	interval   float64       // nanoseconds between records; 0 means no rate limit
+	startDelay time.Duration // delay of the first record, to stagger the clients
+	batchBytes int           // most bytes sent to a partition before moving on
+	linger     time.Duration // longest time on one partition; 0 means no limit
 	clock      func() time.Duration
-	failed     func(error) // hears of every failure; the first ends the load
+	onFailure  func(error) // called for every failure; the first ends the load
 	window     *window
-	stops      *stopWatch // of all generators
+	stalls     *stallTracker // shared by all generators
 
-	// Written by the appending goroutine, read after its end.
-	appended uint64 // records taken in; their sequences are 0 to appended-1
-	behind   time.Duration
+	// These fields are written by the appending goroutine and read after it has ended.
+	appended uint64 // records accepted, with sequence numbers 0 to appended-1
+	maxLag   time.Duration
 
-	partition, runLeft, bytesLeft int
-	runEnds                       time.Duration
+	partition, batchRecordsLeft, batchBytesLeft int
+	batchDeadline                               time.Duration
 
-	// Written by Acked and AckedOne, read after the producer's Close, but for the counter.
-	settling     sync.Mutex
+	// These fields are written by Acked and AckedOne. Except for the atomic counter, they are read
+	// only after the producer is closed.
+	ackMu        sync.Mutex
 	acknowledged atomic.Uint64
 	batches      uint64
 	latency      *histogram
-	refused      Spans // sequences that were not acknowledged
-	failure      error // of the first of them
+	refused      Spans // sequence numbers of the records that failed
+	failure      error // error of the first failed record
 	lastAck      time.Duration
 }
 
-// run appends until ctx ends or all records are taken in, and returns when every one of them is settled.
+// run appends until ctx is done or all records are submitted, and then waits for the result of
+// every record.
 func (g *Generator) run(ctx context.Context, p Producer) {
 	if err := g.generate(ctx, p); err != nil {
-		g.failed(err)
+		g.onFailure(err)
 	}
-	// What is in flight is settled even if ctx has ended: the producer gives up by itself in time.
+	// Wait for the records in flight even if ctx is done. The producer has its own timeout.
 	if err := p.Close(context.WithoutCancel(ctx)); err != nil {
-		g.failed(err)
+		g.onFailure(err)
 	}
 }
 
@@ -72,14 +80,14 @@ func (g *Generator) generate(ctx context.Context, p Producer) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for seq := uint64(0); g.records == 0 || seq < g.records; seq++ {
-		if !g.mayTakeIn(ctx, timer, seq) {
+		if !g.waitToAppend(ctx, timer, seq) {
 			return nil
 		}
 		now := g.clock()
-		g.choose(now, len(value))
+		g.choosePartition(now, len(value))
 		g.payload.Stamp(value, g.id, seq)
 		if g.window.add(g.partition, seq, now) {
-			g.stops.waiting(g.partition, now)
+			g.stalls.startWaiting(g.partition, now)
 		}
 		if err := p.Append(ctx, g.partition, seq, value); err != nil {
 			if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
@@ -92,66 +100,70 @@ func (g *Generator) generate(ctx context.Context, p Producer) error {
 	return nil
 }
 
-// mayTakeIn waits until the next record is due and the window has room; no when ctx ends first.
-func (g *Generator) mayTakeIn(ctx context.Context, timer *time.Timer, seq uint64) bool {
+// waitToAppend blocks until the next record is due and the window has a free slot. It returns false
+// if ctx is done first.
+func (g *Generator) waitToAppend(ctx context.Context, timer *time.Timer, seq uint64) bool {
 	select {
 	case <-ctx.Done():
 		return false
 	default:
 	}
-	if g.interval > 0 && !g.pace(ctx, timer, seq) {
+	if g.interval > 0 && !g.waitUntilDue(ctx, timer, seq) {
 		return false
 	}
 	for g.window.full() {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-g.window.room:
+		case <-g.window.slotFreed:
 		}
 	}
 	return true
 }
 
-// pace waits until a record is due, and notes how late it is then.
-func (g *Generator) pace(ctx context.Context, timer *time.Timer, seq uint64) bool {
-	due := g.offset + time.Duration(float64(seq)*g.interval)
+// waitUntilDue sleeps until record seq is due and records the lag behind the schedule. It returns
+// false if ctx is done first.
+func (g *Generator) waitUntilDue(ctx context.Context, timer *time.Timer, seq uint64) bool {
+	due := g.startDelay + time.Duration(float64(seq)*g.interval)
 	for early := due - g.clock(); early > 0; early = due - g.clock() {
-		timer.Reset(max(early, paceMin))
+		timer.Reset(max(early, sleepMin))
 		select {
 		case <-ctx.Done():
 			return false
 		case <-timer.C:
 		}
 	}
-	g.behind = max(g.behind, g.clock()-due)
+	g.maxLag = max(g.maxLag, g.clock()-due)
 	return true
 }
 
-// choose finds the partition of the next record: the same one until a batch's worth went there.
-func (g *Generator) choose(now time.Duration, bytes int) {
-	if g.runLeft <= 0 || g.bytesLeft < bytes || g.linger > 0 && now >= g.runEnds {
+// choosePartition sets the partition for the next record. It moves to the next partition after one
+// batch's worth of records.
+func (g *Generator) choosePartition(now time.Duration, bytes int) {
+	if g.batchRecordsLeft <= 0 || g.batchBytesLeft < bytes || g.linger > 0 && now >= g.batchDeadline {
 		g.partition = (g.partition + 1) % g.partitions
-		g.runLeft = max(1, len(g.window.slots)/runsPerWindow)
-		g.bytesLeft, g.runEnds = max(g.batchBytes, bytes), now+g.linger
+		g.batchRecordsLeft = max(1, len(g.window.slots)/batchesPerWindowMin)
+		g.batchBytesLeft, g.batchDeadline = max(g.batchBytes, bytes), now+g.linger
 	}
-	g.runLeft--
-	g.bytesLeft -= bytes
+	g.batchRecordsLeft--
+	g.batchBytesLeft -= bytes
 }
 
-// Acked hears the fate of the records of a partition that have been in flight longest, from a producer that settles each
-// partition's in order.
+// Acked reports the result of a partition's oldest records in flight. It is for producers that
+// complete the records of each partition in order.
 func (g *Generator) Acked(partition, records int, err error) {
-	g.settle(partition, records, err, func(see func(*slot)) (int, bool) { return g.window.settle(partition, records, see) })
+	g.recordResult(partition, records, err, func(visit func(*slot)) (int, bool) { return g.window.complete(partition, records, visit) })
 }
 
-// AckedOne hears the fate of the record with a sequence, from a producer that settles them in any order.
+// AckedOne reports the result of the record with the given sequence number. It is for producers
+// that complete records in any order.
 func (g *Generator) AckedOne(partition int, sequence uint64, err error) {
-	g.settle(partition, 1, err, func(see func(*slot)) (int, bool) { return g.window.settleOne(partition, sequence, see) })
+	g.recordResult(partition, 1, err, func(visit func(*slot)) (int, bool) { return g.window.completeOne(partition, sequence, visit) })
 }
 
-func (g *Generator) settle(partition, records int, err error, take func(see func(*slot)) (taken int, empty bool)) {
-	g.settling.Lock()
-	defer g.settling.Unlock()
+func (g *Generator) recordResult(partition, records int, err error, take func(visit func(*slot)) (taken int, empty bool)) {
+	g.ackMu.Lock()
+	defer g.ackMu.Unlock()
 	now := g.clock()
 	taken, empty := take(func(s *slot) {
 		if err != nil {
@@ -162,29 +174,29 @@ func (g *Generator) settle(partition, records int, err error, take func(see func
 	})
 	g.lastAck = now
 	if taken > 0 {
-		g.stops.acknowledged(partition, now, empty)
+		g.stalls.acknowledged(partition, now, empty)
 	}
 	switch {
 	case taken != records:
-		g.failed(fmt.Errorf("the producer reported results for %d records of partition %d, but only %d records were in flight", records, partition, taken))
+		g.onFailure(fmt.Errorf("the producer reported results for %d records of partition %d, but only %d records were in flight", records, partition, taken))
 	case err != nil:
 		g.failure = cmp.Or(g.failure, err)
-		g.failed(err)
+		g.onFailure(err)
 	default:
 		g.batches++
 		g.acknowledged.Add(uint64(taken))
 	}
 }
 
-// Outcome is what became of one client's records: those with the sequences 0 to Appended-1 were taken in, and all but
-// the refused ones acknowledged.
+// Outcome describes the results of one client's records. Sequence numbers 0 to Appended-1 were
+// submitted, and all except those in Refused were acknowledged.
 type Outcome struct {
 	Client   int
 	Appended uint64
 	Refused  Spans
 }
 
-// Spans is a set of sequences, for runs of them.
+// Spans is a set of sequence numbers, stored as ranges.
 type Spans []struct{ From, To uint64 } // To is exclusive
 
 func (s *Spans) add(sequence uint64) {

@@ -10,23 +10,23 @@ import (
 	"time"
 )
 
-// fakeProducer acknowledges from a goroutine of its own, several records of a partition at a time.
+// fakeProducer acknowledges records from its own goroutine, several of one partition at a time.
 type fakeProducer struct {
 	onAck func(partition, records int, err error)
-	err   error // of every acknowledgement
+	err   error // result reported for every record
 
-	mu         sync.Mutex
-	grown      sync.Cond
-	partitions []int // of records without an acknowledgement, in the order of Append
-	inFlight   int
-	most       int
-	closed     bool
-	done       sync.WaitGroup
+	mu          sync.Mutex
+	changed     sync.Cond
+	partitions  []int // partition of each unacknowledged record, in append order
+	inFlight    int
+	maxInFlight int
+	closed      bool
+	done        sync.WaitGroup
 }
 
 func newFakeProducer(onAck func(partition, records int, err error), err error) *fakeProducer {
 	f := &fakeProducer{onAck: onAck, err: err}
-	f.grown.L = &f.mu
+	f.changed.L = &f.mu
 	f.done.Go(f.acknowledge)
 	return f
 }
@@ -36,27 +36,28 @@ func (f *fakeProducer) Append(_ context.Context, partition int, _ uint64, _ []by
 	defer f.mu.Unlock()
 	f.partitions = append(f.partitions, partition)
 	f.inFlight++
-	f.most = max(f.most, f.inFlight)
-	f.grown.Signal()
+	f.maxInFlight = max(f.maxInFlight, f.inFlight)
+	f.changed.Signal()
 	return nil
 }
 
 func (f *fakeProducer) Close(context.Context) error {
 	f.mu.Lock()
 	f.closed = true
-	f.grown.Signal()
+	f.changed.Signal()
 	f.mu.Unlock()
 	f.done.Wait()
 	return f.err
 }
 
-// acknowledge takes random runs from the front.
+// acknowledge repeatedly acknowledges a random number of the oldest records until the producer is
+// closed.
 func (f *fakeProducer) acknowledge() {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for {
 		f.mu.Lock()
 		for len(f.partitions) == 0 && !f.closed {
-			f.grown.Wait()
+			f.changed.Wait()
 		}
 		if len(f.partitions) == 0 {
 			f.mu.Unlock()
@@ -68,7 +69,7 @@ func (f *fakeProducer) acknowledge() {
 			n++
 		}
 		f.partitions = f.partitions[n:]
-		f.inFlight -= n // before the generator hears of it: it may take in more at once
+		f.inFlight -= n // before onAck, which lets the generator append more
 		f.mu.Unlock()
 		f.onAck(p, n, f.err)
 	}
@@ -77,17 +78,17 @@ func (f *fakeProducer) acknowledge() {
 func newTestGenerator(window int, records uint64) *Generator {
 	start := time.Now()
 	return &Generator{payload: NewPayload(7, 16), partitions: 5, records: records, batchBytes: 1 << 20,
-		clock: func() time.Duration { return time.Since(start) }, failed: func(error) {}, window: newWindow(window, 5), stops: newStopWatch(5), latency: newHistogram()}
+		clock: func() time.Duration { return time.Since(start) }, onFailure: func(error) {}, window: newWindow(window, 5), stalls: newStallTracker(5), latency: newHistogram()}
 }
 
-func TestAClientNeverHasMoreRecordsInFlightThanItsWindow(t *testing.T) {
+func TestGeneratorRespectsWindow(t *testing.T) {
 	for _, size := range []int{1, 7, 64} {
 		g := newTestGenerator(size, 5000)
-		g.failed = func(err error) { t.Error(err) }
+		g.onFailure = func(err error) { t.Error(err) }
 		p := newFakeProducer(g.Acked, nil)
 		g.run(t.Context(), p)
-		if p.most > size || p.most == 0 {
-			t.Errorf("window %d: %d in flight", size, p.most)
+		if p.maxInFlight > size || p.maxInFlight == 0 {
+			t.Errorf("window %d: %d in flight", size, p.maxInFlight)
 		}
 		if g.appended != 5000 || g.acknowledged.Load() != 5000 || g.latency.total != 5000 || g.batches == 0 {
 			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appended, g.acknowledged.Load(), g.latency.total)
@@ -95,17 +96,17 @@ func TestAClientNeverHasMoreRecordsInFlightThanItsWindow(t *testing.T) {
 	}
 }
 
-func TestAFailedBatchIsCountedAndItsRecordsAreKnown(t *testing.T) {
+func TestGeneratorTracksFailedRecords(t *testing.T) {
 	g := newTestGenerator(8, 100)
 	failures := 0
-	g.failed = func(error) { failures++ }
+	g.onFailure = func(error) { failures++ }
 	g.run(t.Context(), newFakeProducer(g.Acked, errors.New("invalid batch")))
 	if g.refused.count() != 100 || g.acknowledged.Load() != 0 || failures == 0 {
 		t.Errorf("%d refused, %d acknowledged, %d failures", g.refused.count(), g.acknowledged.Load(), failures)
 	}
 }
 
-func TestAClientWithAFullWindowStopsWhenItIsTold(t *testing.T) {
+func TestGeneratorCancelWithFullWindow(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	p := &stuckProducer{full: make(chan struct{}), limit: 4}
@@ -138,10 +139,10 @@ func (s *stuckProducer) Close(context.Context) error {
 	return nil
 }
 
-func TestAnAcknowledgementOfRecordsThatAreNotInFlightIsAFailure(t *testing.T) {
+func TestGeneratorFailsOnUnexpectedAck(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	var failure error
-	g.failed = func(err error) { failure = err }
+	g.onFailure = func(err error) { failure = err }
 	g.window.add(2, 0, 0)
 	g.Acked(2, 2, nil)
 	if failure == nil || g.acknowledged.Load() != 0 {
@@ -149,32 +150,32 @@ func TestAnAcknowledgementOfRecordsThatAreNotInFlightIsAFailure(t *testing.T) {
 	}
 }
 
-func TestAPacedClientIsDueAtItsRate(t *testing.T) {
+func TestGeneratorFollowsTargetRate(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	now := 10 * time.Second
 	g.clock = func() time.Duration { return now }
-	g.interval, g.offset = float64(time.Second), time.Second
+	g.interval, g.startDelay = float64(time.Second), time.Second
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	if !g.pace(t.Context(), timer, 9) || g.behind != 0 {
-		t.Errorf("record 9 is due at 10 s; behind %v", g.behind)
+	if !g.waitUntilDue(t.Context(), timer, 9) || g.maxLag != 0 {
+		t.Errorf("record 9 is due at 10 s; behind %v", g.maxLag)
 	}
-	if !g.pace(t.Context(), timer, 6) || g.behind != 3*time.Second {
-		t.Errorf("record 6 was due at 7 s; behind %v", g.behind)
+	if !g.waitUntilDue(t.Context(), timer, 6) || g.maxLag != 3*time.Second {
+		t.Errorf("record 6 was due at 7 s; behind %v", g.maxLag)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if g.pace(ctx, timer, 10) {
+	if g.waitUntilDue(ctx, timer, 10) {
 		t.Error("record 10 is taken in too early")
 	}
 }
 
-func TestAClientStaysOnAPartitionForABatchOrItsLinger(t *testing.T) {
+func TestGeneratorRotatesPartitionPerBatch(t *testing.T) {
 	g := newTestGenerator(400, 0)
 	g.batchBytes, g.linger = 160, time.Second
 	visit := func(n int, now time.Duration) (visited []int) {
 		for range n {
-			g.choose(now, 16)
+			g.choosePartition(now, 16)
 			visited = append(visited, g.partition)
 		}
 		return visited
@@ -187,7 +188,7 @@ func TestAClientStaysOnAPartitionForABatchOrItsLinger(t *testing.T) {
 	}
 }
 
-func TestTheWindowKeepsEachPartitionsOrder(t *testing.T) {
+func TestWindowKeepsPartitionOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	w := newWindow(16, 3)
 	var model [3][]uint64
@@ -203,7 +204,7 @@ func TestTheWindowKeepsEachPartitionsOrder(t *testing.T) {
 		} else {
 			n := rng.IntN(5)
 			var got []uint64
-			taken, empty := w.settle(p, n, func(s *slot) { got = append(got, s.sequence) })
+			taken, empty := w.complete(p, n, func(s *slot) { got = append(got, s.sequence) })
 			if taken != min(n, len(model[p])) || taken != len(got) {
 				t.Fatalf("%d taken of %d in flight", taken, len(model[p]))
 			}
@@ -224,7 +225,7 @@ func TestTheWindowKeepsEachPartitionsOrder(t *testing.T) {
 	}
 }
 
-func TestARecordCanBeSettledOutOfItsPartitionsOrder(t *testing.T) {
+func TestWindowCompletesOutOfOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(8, 9))
 	w := newWindow(16, 2)
 	var model [2][]uint64
@@ -240,7 +241,7 @@ func TestARecordCanBeSettledOutOfItsPartitionsOrder(t *testing.T) {
 		at := rng.IntN(len(model[p]))
 		want := model[p][at]
 		model[p] = slices.Delete(model[p], at, at+1)
-		taken, empty := w.settleOne(p, want, func(s *slot) {
+		taken, empty := w.completeOne(p, want, func(s *slot) {
 			if s.sequence != want || s.start != time.Duration(want) {
 				t.Fatalf("settled %+v, want %d", s, want)
 			}
@@ -249,23 +250,23 @@ func TestARecordCanBeSettledOutOfItsPartitionsOrder(t *testing.T) {
 			t.Fatalf("taken %d, empty %v with %d left", taken, empty, len(model[p]))
 		}
 	}
-	for p := range model { // the order of what is left has survived
-		w.settle(p, 16, func(s *slot) {
+	for p := range model { // the remaining records must still be in order
+		w.complete(p, 16, func(s *slot) {
 			if s.sequence != model[p][0] {
 				t.Fatalf("%d is first, want %d", s.sequence, model[p][0])
 			}
 			model[p] = model[p][1:]
 		})
-		if len(model[p]) != 0 || w.first[p] != none || w.last[p] != none {
+		if len(model[p]) != 0 || w.first[p] != noSlot || w.last[p] != noSlot {
 			t.Errorf("partition %d: %v left", p, model[p])
 		}
 	}
-	if taken, _ := w.settleOne(0, 12345, func(*slot) {}); taken != 0 {
+	if taken, _ := w.completeOne(0, 12345, func(*slot) {}); taken != 0 {
 		t.Error("a record is settled that is not in flight")
 	}
 }
 
-// nullProducer acknowledges in the caller's place, once per batch of 500.
+// nullProducer acknowledges synchronously from Append, once per 500 records of a partition.
 type nullProducer struct {
 	g       *Generator
 	pending [5]int
@@ -281,7 +282,7 @@ func (n *nullProducer) Append(_ context.Context, partition int, _ uint64, _ []by
 
 func (n *nullProducer) Close(context.Context) error { return errors.New("not all is acknowledged") }
 
-// What the generator itself costs: window, stamp, clock, latency.
+// BenchmarkGenerator measures the generator's own overhead: window, stamp, clock and histogram.
 func BenchmarkGenerator(b *testing.B) {
 	g := newTestGenerator(4096, uint64(b.N))
 	b.ReportAllocs()

@@ -6,12 +6,15 @@ import (
 )
 
 const (
-	subBucketBits = 7                                                               // buckets per power of two: 128, each less than 1/128 of its values wide
-	valueBits     = 40                                                              // values from 2^40 ns (18 minutes) on share the last bucket
-	buckets       = (valueBits-subBucketBits)<<subBucketBits + 1<<subBucketBits + 1 // the first 256 values have one each
+	// Each power of two has 128 buckets, so a bucket's width is less than 1/128 of its values.
+	subBucketBits = 7
+	// Values of 2^40 ns (18 minutes) and more share the last bucket.
+	valueBits = 40
+	// Each of the first 256 values has its own bucket.
+	buckets = (valueBits-subBucketBits)<<subBucketBits + 1<<subBucketBits + 1
 )
 
-// histogram counts durations in buckets that grow with their values. It never allocates after the first.
+// histogram counts durations in log-linear buckets. Recording a value never allocates.
 type histogram struct {
 	counts []uint64
 	total  uint64
@@ -32,15 +35,15 @@ func bucketOf(v uint64) int {
 	return min(shift<<subBucketBits+int(v>>shift), buckets-1)
 }
 
-// upperEdge is the largest value of a bucket.
+// upperEdge returns the largest value that falls in a bucket.
 func upperEdge(bucket int) uint64 {
 	shift := max(bucket>>subBucketBits-1, 0)
 	first := uint64(bucket - shift<<subBucketBits)
 	return (first+1)<<shift - 1
 }
 
-// quantile is a value that at least the share q of all values do not exceed: the upper edge of the bucket
-// that the smallest such value is in.
+// quantile returns the upper edge of the bucket that contains the q-quantile, capped at the
+// maximum. It never understates the true quantile.
 func (h *histogram) quantile(q float64) time.Duration {
 	rank := uint64(q*float64(h.total) + 0.999999)
 	seen := uint64(0)

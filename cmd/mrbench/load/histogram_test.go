@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestEveryValueIsInABucketLessThanOne128thWide(t *testing.T) {
+func TestHistogramBucketWidth(t *testing.T) {
 	for shift := range valueBits + 4 {
 		for _, v := range []uint64{1 << shift, 1<<shift + 1, 1<<shift - 1, 3 << shift / 2} {
 			b := bucketOf(v)
@@ -28,7 +28,7 @@ func TestEveryValueIsInABucketLessThanOne128thWide(t *testing.T) {
 	}
 }
 
-func TestQuantilesAreNeverUnderstatedAndAtMost1In128Over(t *testing.T) {
+func TestHistogramQuantileAccuracy(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	a, b := newHistogram(), newHistogram()
 	var values []time.Duration
@@ -50,7 +50,7 @@ func TestQuantilesAreNeverUnderstatedAndAtMost1In128Over(t *testing.T) {
 	}
 }
 
-func TestAnEmptyHistogramAndExtremeValuesHaveQuantiles(t *testing.T) {
+func TestHistogramEmptyAndExtremeValues(t *testing.T) {
 	h := newHistogram()
 	if h.quantile(0.99) != 0 {
 		t.Error("nothing has a quantile")

@@ -12,57 +12,59 @@ import (
 
 const progressInterval = 5 * time.Second
 
-// errOver ends a load whose time or input is over.
-var errOver = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
+// errFinished is the cancellation cause when a load reaches its duration or the end of its input.
+var errFinished = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
 
-// Config says what load. Partitions, Clients and Window are required.
+// Config describes a load. Partitions, Clients and Window are required.
 type Config struct {
 	Partitions int
 	Clients    int           // at most ClientsMax
-	Window     int           // records in flight at most, all clients together; at least Clients
-	Records    uint64        // how many to append, all clients together; 0 = until the end of Run's time or input
-	Rate       float64       // records per second, all clients together; 0 = as many as the window allows
-	BatchBytes int           // a client stays on a partition for so many at most
-	Linger     time.Duration // likewise; 0 = no bound
+	Window     int           // maximum records in flight across all clients; at least Clients
+	Records    uint64        // total records to append; 0 means until Run's duration or input ends
+	Rate       float64       // total records per second; 0 means no rate limit
+	BatchBytes int           // most bytes that a client sends to a partition before moving on
+	Linger     time.Duration // longest time on one partition; 0 means no limit
 }
 
-// Load is all clients of one run.
+// Load holds all clients of one benchmark run.
 type Load struct {
 	generators []*Generator
-	stops      *stopWatch
+	stalls     *stallTracker
 	started    time.Time
-	stop       context.CancelCauseFunc // the first cause stands
+	stop       context.CancelCauseFunc // ends the run; only the first cause is kept
 }
 
-// Result is what a load did.
+// Result holds the totals of a finished load.
 type Result struct {
 	Acknowledged, Batches, Errors uint64
 	Elapsed, Behind               time.Duration
 	Stops                         *Stops
-	Err                           error // why it ended early, or else why a record was not acknowledged
+	Err                           error // why the load ended early, or else why a record failed
 	latency                       *histogram
 }
 
-// New makes the clients of a load. Each needs a Producer in Run.
+// New creates the clients of a load. Run needs one Producer for each of them.
 func New(c Config, p *Payload) *Load {
-	l := &Load{stops: newStopWatch(c.Partitions)}
+	l := &Load{stalls: newStallTracker(c.Partitions)}
 	for id := range c.Clients {
-		l.generators = append(l.generators, l.generator(c, id, p))
+		l.generators = append(l.generators, l.newGenerator(c, id, p))
 	}
 	return l
 }
 
-// Clients are the clients, by id; whoever makes their producers needs them.
+// Clients returns the generators, indexed by client ID. Each producer reports results to its
+// generator.
 func (l *Load) Clients() []*Generator { return l.generators }
 
-// generator makes the client with an id: its share of records, rate and window. It is used after started is set.
-func (l *Load) generator(c Config, id int, p *Payload) *Generator {
+// newGenerator creates client id with its share of the records, rate and window. The generator must
+// not be used before l.started is set.
+func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 	g := &Generator{id: id, payload: p, partitions: c.Partitions, partition: id * c.Partitions / c.Clients, batchBytes: c.BatchBytes, linger: c.Linger,
-		clock: func() time.Duration { return time.Since(l.started) }, failed: func(err error) { l.stop(err) },
-		window: newWindow(c.Window/c.Clients, c.Partitions), stops: l.stops, latency: newHistogram()}
+		clock: func() time.Duration { return time.Since(l.started) }, onFailure: func(err error) { l.stop(err) },
+		window: newWindow(c.Window/c.Clients, c.Partitions), stalls: l.stalls, latency: newHistogram()}
 	if c.Rate > 0 {
 		g.interval = float64(time.Second) * float64(c.Clients) / c.Rate
-		g.offset = time.Duration(g.interval * float64(id) / float64(c.Clients))
+		g.startDelay = time.Duration(g.interval * float64(id) / float64(c.Clients))
 	}
 	if c.Records > 0 {
 		g.records = c.Records / uint64(c.Clients)
@@ -73,25 +75,26 @@ func (l *Load) generator(c Config, id int, p *Payload) *Generator {
 	return g
 }
 
-// Run appends through producers, one for each client, until ctx ends, the time is over, input ends, the records are used
-// up, or an append fails, and returns when all is settled. It closes the producers.
+// Run appends through producers, one per client, until ctx is done, the duration has elapsed, input
+// reaches EOF, all records are appended or an append fails. It then closes the producers, which
+// waits for the results of all records.
 func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Duration, input io.Reader, progress io.Writer) *Result {
 	ctx, l.stop = context.WithCancelCause(ctx)
 	defer l.stop(nil)
 	if duration > 0 {
-		timer := time.AfterFunc(duration, func() { l.stop(errOver) })
+		timer := time.AfterFunc(duration, func() { l.stop(errFinished) })
 		defer timer.Stop()
 	}
-	if input != nil { // it ends with the input or the process
+	if input != nil { // this goroutine ends at EOF or process exit
 		go func() {
-			_, _ = io.Copy(io.Discard, input) // whatever ends it
-			l.stop(errOver)
+			_, _ = io.Copy(io.Discard, input) // a read error ends the load like EOF
+			l.stop(errFinished)
 		}()
 	}
 	l.started = time.Now()
 	var wg, printing sync.WaitGroup
 	over := make(chan struct{})
-	printing.Go(func() { l.progress(over, progress) })
+	printing.Go(func() { l.printProgress(over, progress) })
 	for i, g := range l.generators {
 		if g.records > 0 || duration > 0 || input != nil {
 			wg.Go(func() { g.run(ctx, producers[i]) })
@@ -101,14 +104,14 @@ func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Dura
 	close(over)
 	printing.Wait()
 	res := l.result()
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errOver) {
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errFinished) {
 		res.Err = cause
 	}
 	return res
 }
 
 func (l *Load) result() *Result {
-	r := &Result{latency: newHistogram(), Stops: l.stops.seen(l.started)}
+	r := &Result{latency: newHistogram(), Stops: l.stalls.report(l.started)}
 	for _, g := range l.generators {
 		r.Acknowledged += g.acknowledged.Load()
 		r.Batches += g.batches
@@ -116,12 +119,12 @@ func (l *Load) result() *Result {
 		r.Err = cmp.Or(r.Err, g.failure)
 		r.latency.add(g.latency)
 		r.Elapsed = max(r.Elapsed, g.lastAck)
-		r.Behind = max(r.Behind, g.behind)
+		r.Behind = max(r.Behind, g.maxLag)
 	}
 	return r
 }
 
-// Outcomes says what became of each client's records. After Run.
+// Outcomes returns the results of each client's records. Call it after Run.
 func (l *Load) Outcomes() []Outcome {
 	outcomes := make([]Outcome, len(l.generators))
 	for i, g := range l.generators {
@@ -130,8 +133,8 @@ func (l *Load) Outcomes() []Outcome {
 	return outcomes
 }
 
-// progress tells now and then that something happens.
-func (l *Load) progress(over <-chan struct{}, w io.Writer) {
+// printProgress prints the acknowledged total and the current rate every progressInterval.
+func (l *Load) printProgress(over <-chan struct{}, w io.Writer) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	before := uint64(0)

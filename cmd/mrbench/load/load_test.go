@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestALoadEndsWithItsInput(t *testing.T) {
+func TestLoadEndsAtInputEOF(t *testing.T) {
 	l := New(Config{Partitions: 5, Clients: 1, Window: 10, BatchBytes: 1 << 20}, NewPayload(7, 16))
 	g := l.Clients()[0]
 	r, w := io.Pipe()
@@ -28,7 +28,7 @@ func TestALoadEndsWithItsInput(t *testing.T) {
 	}
 }
 
-func TestTheFiguresAreThoseOfAllClients(t *testing.T) {
+func TestLoadSumsResultsOfAllClients(t *testing.T) {
 	l := New(Config{Partitions: 5, Clients: 3, Window: 30, Records: 1000, BatchBytes: 1 << 20}, NewPayload(7, 16))
 	var producers []Producer
 	for _, g := range l.Clients() {
@@ -51,7 +51,7 @@ func TestTheFiguresAreThoseOfAllClients(t *testing.T) {
 	}
 }
 
-// lateProducer refuses what it took in, when it is closed: after the end of the load.
+// lateProducer fails its record in Close, that is, after the load has ended.
 type lateProducer struct {
 	stuckProducer
 	g *Generator
@@ -64,7 +64,7 @@ func (p *lateProducer) Close(context.Context) error {
 	return nil
 }
 
-func TestARecordThatIsRefusedAfterTheEndOfTheLoadSaysWhy(t *testing.T) {
+func TestLoadReportsFailureDuringClose(t *testing.T) {
 	l := New(Config{Partitions: 1, Clients: 1, Window: 1, BatchBytes: 1}, NewPayload(7, 16))
 	p := &lateProducer{stuckProducer{full: make(chan struct{}), limit: 1}, l.Clients()[0]}
 	r, w := io.Pipe()

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 )
 
-// newNoise returns size bytes that look random.
+// newNoise returns size pseudorandom bytes, seeded by the run ID and the size.
 func newNoise(run uint32, size int) []byte {
 	noise := make([]byte, size)
 	rng := rand.New(rand.NewPCG(uint64(run), uint64(size)))
@@ -15,9 +15,9 @@ func newNoise(run uint32, size int) []byte {
 	return noise
 }
 
-// blend makes value of noise and a word. With another word no eight bytes of it are the same: that is all that a compressor
-// looks for, and it costs a load as little as a copy.
-func blend(value, noise []byte, word uint64) {
+// xorNoise fills value with noise XOR word. Values made with different words share no aligned
+// 8-byte group, which defeats compressors and is as cheap as a copy.
+func xorNoise(value, noise []byte, word uint64) {
 	noise = noise[:len(value)]
 	whole := len(value) &^ 7
 	for i := 0; i < whole; i += 8 {
@@ -28,8 +28,8 @@ func blend(value, noise []byte, word uint64) {
 	}
 }
 
-// blended says whether value is what blend makes of noise and word, of as many bytes.
-func blended(value, noise []byte, word uint64) bool {
+// matchesNoise reports whether value is what xorNoise produces from noise and word.
+func matchesNoise(value, noise []byte, word uint64) bool {
 	noise = noise[:len(value)]
 	whole, differ := len(value)&^7, uint64(0)
 	for i := 0; i < whole; i += 8 {
@@ -41,30 +41,32 @@ func blended(value, noise []byte, word uint64) bool {
 	return differ == 0
 }
 
-// mix is a permutation of 64 bits after which neighbours have nothing in common.
+// mix is an invertible 64-bit hash (the SplitMix64 finalizer). Consecutive inputs give unrelated
+// outputs.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
 
-// unmix takes mix back.
+// unmix is the inverse of mix.
 func unmix(x uint64) uint64 {
 	x = (x ^ x>>31 ^ x>>62) * 0x319642b2d24d8ec3
 	x = (x ^ x>>27 ^ x>>54) * 0x96de1b173f119089
 	return x ^ x>>30 ^ x>>60
 }
 
-// hide makes a stamp look like noise: its run is the same in all records of a load, and its name nearly.
-// A bit that changes afterwards still shows in the part where it was.
-func hide(stamp []byte) {
+// scrambleStamp makes a stamp incompressible. Otherwise the run ID would repeat in every record,
+// and the record IDs would barely differ. A bit flipped later still changes the field that it is
+// in.
+func scrambleStamp(stamp []byte) {
 	sum := binary.BigEndian.Uint32(stamp[12:])
 	binary.BigEndian.PutUint32(stamp, binary.BigEndian.Uint32(stamp)^sum)
 	binary.BigEndian.PutUint64(stamp[4:], mix(binary.BigEndian.Uint64(stamp[4:])))
 }
 
-// reveal takes hide back.
-func reveal(stamp []byte) {
+// unscrambleStamp is the inverse of scrambleStamp.
+func unscrambleStamp(stamp []byte) {
 	sum := binary.BigEndian.Uint32(stamp[12:])
 	binary.BigEndian.PutUint32(stamp, binary.BigEndian.Uint32(stamp)^sum)
 	binary.BigEndian.PutUint64(stamp[4:], unmix(binary.BigEndian.Uint64(stamp[4:])))

@@ -6,10 +6,11 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// notSmaller is the least that may be left of a load's records: lengths and offsets between the values do compress.
-const notSmaller = 0.98
+// compressedRatioMin is the lowest acceptable ratio of compressed to original size. It is below 1
+// because the lengths and offsets between the values do compress.
+const compressedRatioMin = 0.98
 
-func TestABatchOfALoadDoesNotCompress(t *testing.T) {
+func TestPayloadBatchIsIncompressible(t *testing.T) {
 	p := NewPayload(3, 1024)
 	records := make([]recordbatch.Record, 250)
 	for i := range records {
@@ -24,12 +25,12 @@ func TestABatchOfALoadDoesNotCompress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if ratio := float64(len(small)) / float64(len(batch)); ratio < notSmaller {
+	if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedRatioMin {
 		t.Errorf("%d bytes become %d, %.3f", len(batch), len(small), ratio)
 	}
 }
 
-func TestValuesOfAnySizeHaveNothingInCommon(t *testing.T) {
+func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 	for _, size := range []int{5, StampBytes, 21, 100} {
 		p := NewPayload(3, size)
 		var all []byte
@@ -46,13 +47,13 @@ func TestValuesOfAnySizeHaveNothingInCommon(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if ratio := float64(len(small)) / float64(len(batch)); ratio < notSmaller {
+		if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedRatioMin {
 			t.Errorf("of %d bytes each, %d become %d, %.3f", size, len(batch), len(small), ratio)
 		}
 	}
 }
 
-func TestEveryValueIsKnownAgainAndAnyBitThatChanged(t *testing.T) {
+func TestPayloadReadDetectsBitFlips(t *testing.T) {
 	for _, size := range []int{StampBytes, 21, 100} {
 		p := NewPayload(3, size)
 		for _, sequence := range []uint64{0, 1, 1 << 40, sequenceMask} {

@@ -6,24 +6,25 @@ import (
 )
 
 const (
-	// linesMax is how many lines a run has before they come again: more than a batch of 1 MB holds, so that none repeats another in it.
+	// linesMax is the number of distinct lines in a run. It is more than a 1 MB batch holds, so no
+	// line repeats within a batch.
 	linesMax = 1 << 14
-	// linesBytesMax bounds them all.
+	// linesBytesMax limits the total size of the lines.
 	linesBytesMax = 64 << 20
 )
 
-// NewText makes the payload of a run whose values are lines like those of a service's log. How far such text can be compressed depends on
-// how much in it changes from line to line: here the time, an address, an id, a number or two, and which of some messages it is.
+// NewText returns a payload whose values resemble the log lines of a service. The lines are
+// compressible: they differ only in the time, host, trace ID, message template and two numbers.
 func NewText(run uint32, size int) *Payload {
 	rng := rand.New(rand.NewPCG(uint64(run), uint64(size)))
 	p := &Payload{run: run, size: size, lines: make([][]byte, max(2, min(linesMax, linesBytesMax/max(size, 1))))}
 	for i := range p.lines {
-		p.lines[i] = line(rng, i, size)
+		p.lines[i] = newLogLine(rng, i, size)
 	}
 	return p
 }
 
-var messages = []string{
+var logTemplates = []string{
 	"INFO  http: GET /api/v1/orders/%d 200 in %d ms",
 	"INFO  http: POST /api/v1/orders 201 in %[2]d ms, order %[1]d",
 	"DEBUG cache: miss for order %d, %d entries",
@@ -32,12 +33,12 @@ var messages = []string{
 	"ERROR payment: order %d declined with code %d",
 }
 
-// line has size bytes, of as many entries as it takes, behind room for the stamp.
-func line(rng *rand.Rand, i, size int) []byte {
+// newLogLine returns size bytes: space for the stamp, followed by as many log entries as fit.
+func newLogLine(rng *rand.Rand, i, size int) []byte {
 	b := make([]byte, StampBytes, StampBytes+size+256)
 	for len(b) < size {
 		b = fmt.Appendf(b, " 2026-12-23T%02d:%02d:%02d.%03dZ host-%d trace=%016x ", i/3600%24, i/60%60, i%60, rng.IntN(1000), rng.IntN(20), rng.Uint64())
-		b = fmt.Appendf(b, messages[rng.IntN(len(messages))], rng.IntN(1_000_000), rng.IntN(500))
+		b = fmt.Appendf(b, logTemplates[rng.IntN(len(logTemplates))], rng.IntN(1_000_000), rng.IntN(500))
 	}
 	return b[:size:size]
 }

@@ -2,7 +2,7 @@ package load
 
 import "testing"
 
-func TestEveryLineIsKnownAgainAndNoneForAnother(t *testing.T) {
+func TestTextPayloadRoundTrip(t *testing.T) {
 	for _, size := range []int{StampBytes, 100, 5000} {
 		p := NewText(3, size)
 		value := p.Value()

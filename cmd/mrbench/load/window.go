@@ -5,54 +5,57 @@ import (
 	"time"
 )
 
-// none ends a list of slots.
-const none = -1
+// noSlot terminates a linked list of slots.
+const noSlot = -1
 
-// slot is a record in flight.
+// slot tracks one record in flight.
 type slot struct {
 	sequence uint64
-	start    time.Duration // when Append was called, since the load began
-	next     int32         // slot of the next record of the same partition, or next free one
+	start    time.Duration // time of the Append call, relative to the start of the load
+	next     int32         // next slot in the partition's queue or in the free list
 }
 
-// window holds the records of one client that are in flight. Its slots are allocated once: a record that
-// finds none free has to wait. Acknowledgements of a partition come in order, or nearly so: each partition has a queue.
+// window tracks one client's records in flight in a fixed number of slots. The client waits when no
+// slot is free. Each partition has its own queue of slots, because its acknowledgments arrive in
+// order or nearly so.
 type window struct {
 	mu          sync.Mutex
 	slots       []slot
 	free        int32
-	first, last []int32       // per partition
-	room        chan struct{} // holds one: some slot has become free
+	first, last []int32       // head and tail of each partition's queue
+	slotFreed   chan struct{} // signals that a slot became free; capacity 1
 }
 
 func newWindow(size, partitions int) *window {
-	w := &window{slots: make([]slot, size), first: make([]int32, partitions), last: make([]int32, partitions), room: make(chan struct{}, 1)}
+	w := &window{slots: make([]slot, size), first: make([]int32, partitions), last: make([]int32, partitions), slotFreed: make(chan struct{}, 1)}
 	for i := range w.slots {
 		w.slots[i].next = int32(i + 1)
 	}
-	w.slots[size-1].next = none
+	w.slots[size-1].next = noSlot
 	for p := range w.first {
-		w.first[p], w.last[p] = none, none
+		w.first[p], w.last[p] = noSlot, noSlot
 	}
 	return w
 }
 
-// full says that no record may be taken in. Only the generator adds, so the answer no stands for it.
+// full reports whether all slots are in use. Only the generator adds records, so a false result
+// stays valid until it adds one.
 func (w *window) full() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.free == none
+	return w.free == noSlot
 }
 
-// add notes a record, and says whether it is the only one of its partition. The caller has asked full.
+// add records an append and reports whether it is the partition's only record in flight. The caller
+// must have checked that the window is not full.
 func (w *window) add(partition int, sequence uint64, start time.Duration) (only bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	i := w.free
 	s := &w.slots[i]
 	w.free = s.next
-	*s = slot{sequence: sequence, start: start, next: none}
-	if last := w.last[partition]; last != none {
+	*s = slot{sequence: sequence, start: start, next: noSlot}
+	if last := w.last[partition]; last != noSlot {
 		w.slots[last].next = i
 	} else {
 		w.first[partition] = i
@@ -62,52 +65,53 @@ func (w *window) add(partition int, sequence uint64, start time.Duration) (only 
 	return only
 }
 
-// settle takes the first n records of a partition out and shows each to see, which must be quick. It returns
-// how many there were, and whether none is left.
-func (w *window) settle(partition, n int, see func(*slot)) (taken int, empty bool) {
+// complete removes up to n of the partition's oldest records and calls visit for each, with the
+// lock held. It returns the number removed and whether the partition's queue is now empty.
+func (w *window) complete(partition, n int, visit func(*slot)) (taken int, empty bool) {
 	w.mu.Lock()
-	head, tail := w.first[partition], int32(none)
-	for i := head; i != none && taken < n; i = w.slots[i].next {
-		see(&w.slots[i])
+	head, tail := w.first[partition], int32(noSlot)
+	for i := head; i != noSlot && taken < n; i = w.slots[i].next {
+		visit(&w.slots[i])
 		tail = i
 		taken++
 	}
 	if taken > 0 {
 		w.first[partition] = w.slots[tail].next
-		if w.first[partition] == none {
-			w.last[partition] = none
+		if w.first[partition] == noSlot {
+			w.last[partition] = noSlot
 		}
 		w.slots[tail].next, w.free = w.free, head
 	}
-	empty = w.first[partition] == none
+	empty = w.first[partition] == noSlot
 	w.mu.Unlock()
-	w.tellRoom()
+	w.signalSlotFreed()
 	return taken, empty
 }
 
-// settleOne is settle for the record with a sequence, wherever in its partition's queue it is.
-func (w *window) settleOne(partition int, sequence uint64, see func(*slot)) (taken int, empty bool) {
+// completeOne is like complete, but removes the record with the given sequence number from any
+// position in the queue.
+func (w *window) completeOne(partition int, sequence uint64, visit func(*slot)) (taken int, empty bool) {
 	w.mu.Lock()
-	before := int32(none)
+	before := int32(noSlot)
 	i := w.first[partition]
-	for i != none && w.slots[i].sequence != sequence {
+	for i != noSlot && w.slots[i].sequence != sequence {
 		before, i = i, w.slots[i].next
 	}
-	if i != none {
-		see(&w.slots[i])
+	if i != noSlot {
+		visit(&w.slots[i])
 		taken = 1
 		w.unlink(partition, before, i)
 		w.slots[i].next, w.free = w.free, i
 	}
-	empty = w.first[partition] == none
+	empty = w.first[partition] == noSlot
 	w.mu.Unlock()
-	w.tellRoom()
+	w.signalSlotFreed()
 	return taken, empty
 }
 
-// unlink takes slot i, which follows before, out of its partition's queue.
+// unlink removes slot i from the partition's queue. before is the slot that precedes it.
 func (w *window) unlink(partition int, before, i int32) {
-	if before == none {
+	if before == noSlot {
 		w.first[partition] = w.slots[i].next
 	} else {
 		w.slots[before].next = w.slots[i].next
@@ -117,9 +121,9 @@ func (w *window) unlink(partition int, before, i int32) {
 	}
 }
 
-func (w *window) tellRoom() {
+func (w *window) signalSlotFreed() {
 	select {
-	case w.room <- struct{}{}:
+	case w.slotFreed <- struct{}{}:
 	default:
 	}
 }

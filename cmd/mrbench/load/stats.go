@@ -1,0 +1,45 @@
+package load
+
+import "time"
+
+// Figures holds the throughput and latency statistics of a run. MBPerS counts record values only,
+// and 1 MB is 10^6 bytes.
+type Figures struct {
+	Records         uint64  `json:"records"`
+	Seconds         float64 `json:"seconds"`
+	RecordsPerS     float64 `json:"records_per_s"`
+	MBPerS          float64 `json:"mb_per_s"`
+	Batches         uint64  `json:"batches"`
+	RecordsPerBatch float64 `json:"records_per_batch"`
+	LatencyMillis   Latency `json:"latency_ms"`
+	Errors          uint64  `json:"errors"`
+	// BehindMillis is the largest lag behind the schedule. It is set only with a target rate.
+	BehindMillis *float64 `json:"behind_ms,omitempty"`
+}
+
+// Latency holds quantiles of the time from a record's Append to its acknowledgment, in
+// milliseconds.
+type Latency struct {
+	P50  float64 `json:"p50"`
+	P99  float64 `json:"p99"`
+	P999 float64 `json:"p99_9"`
+	Max  float64 `json:"max"`
+}
+
+// Figures computes the statistics for records whose values have size bytes.
+func (r *Result) Figures(size int) *Figures {
+	n, seconds := float64(r.Acknowledged), r.Elapsed.Seconds()
+	return &Figures{Records: r.Acknowledged, Seconds: seconds, RecordsPerS: ratio(n, seconds), MBPerS: ratio(n*float64(size)/1e6, seconds),
+		Batches: r.Batches, RecordsPerBatch: ratio(n, float64(r.Batches)), Errors: r.Errors,
+		LatencyMillis: Latency{millis(r.latency.quantile(0.5)), millis(r.latency.quantile(0.99)), millis(r.latency.quantile(0.999)), millis(r.latency.max)}}
+}
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// ratio returns a/b, or 0 if b is 0.
+func ratio(a, b float64) float64 {
+	if b == 0 {
+		return 0
+	}
+	return a / b
+}
