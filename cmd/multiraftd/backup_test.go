@@ -22,40 +22,42 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// mrctl runs the command line against a cluster.
+// mrctl runs mrctl against the cluster and returns its stdout. It fails the test on error.
 func mrctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
-	out, says, err := tryCtl(ctx, c, args...)
+	out, errOut, err := tryCtl(ctx, c, args...)
 	if err != nil {
-		t.Fatalf("mrctl %v: %v\n%s", args, err, says)
+		t.Fatalf("mrctl %v: %v\n%s", args, err, errOut)
 	}
 	return out
 }
 
 func tryCtl(ctx context.Context, c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
-	var out, says strings.Builder
+	var out, errOut strings.Builder
 	cmd := c.Ctl(ctx, args...)
-	cmd.Stdout, cmd.Stderr = &out, &says
+	cmd.Stdout, cmd.Stderr = &out, &errOut
 	err = cmd.Run()
-	return out.String(), says.String(), err
+	return out.String(), errOut.String(), err
 }
 
-// printed is how much a command has printed, and a hash of it: whole topics are too much to hold and compare.
-type printed struct {
+// outputDigest is the size and hash of a command's output. Whole topics are too large to compare in
+// memory.
+type outputDigest struct {
 	lines, bytes int
 	sum          [sha256.Size]byte
 }
 
-// allRecords is what a partition holds up to an offset, as JSON lines with offsets, times, keys, values and headers.
-func allRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, partition int, to string) printed {
+// digestRecords digests a partition up to offset to, printed as JSON lines with offsets,
+// timestamps, keys, values and headers.
+func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, partition int, to string) outputDigest {
 	t.Helper()
 	cmd := c.Ctl(ctx, "read", topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", to, "--print", "json")
-	var says strings.Builder
-	cmd.Stderr = &says
+	var errOut strings.Builder
+	cmd.Stderr = &errOut
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	var p printed
+	var p outputDigest
 	hash, buf := sha256.New(), make([]byte, 1<<20)
 	for err == nil {
 		var n int
@@ -65,14 +67,15 @@ func allRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topi
 		hash.Write(buf[:n])
 	}
 	if end := cmd.Wait(); !errors.Is(err, io.EOF) || end != nil {
-		t.Fatalf("mrctl read %s: %v, %v\n%s", topic, err, end, says.String())
+		t.Fatalf("mrctl read %s: %v, %v\n%s", topic, err, end, errOut.String())
 	}
 	hash.Sum(p.sum[:0])
 	return p
 }
 
-// everyKind appends records with and without keys, values and headers, at all sorts of times, in small batches.
-func everyKind(ctx context.Context, t *testing.T, cl *client.Client, topic string, partitions, n int) {
+// appendVariedRecords appends n batches of three records, with and without keys, values and
+// headers, and with unusual timestamps.
+func appendVariedRecords(ctx context.Context, t *testing.T, cl *client.Client, topic string, partitions, n int) {
 	t.Helper()
 	p, err := cl.NewProducer(ctx, topic, client.ProducerConfig{BatchBytes: 2000})
 	must(t, err)
@@ -89,8 +92,8 @@ func everyKind(ctx context.Context, t *testing.T, cl *client.Client, topic strin
 	must(t, p.Close(ctx))
 }
 
-// bulk appends records of 1000 bytes to a topic of two partitions.
-func bulk(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, records int) {
+// appendBulk appends records of 1000 bytes to a topic with two partitions.
+func appendBulk(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, records int) {
 	t.Helper()
 	bench := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", topic, "--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
 	if out, err := bench.CombinedOutput(); err != nil {
@@ -98,8 +101,8 @@ func bulk(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic stri
 	}
 }
 
-// killLeaders kills whoever leads a partition, again and again, until stopped, and starts it again. It counts those that
-// were dead before the stop.
+// killLeaders repeatedly kills and restarts the leader of partition 0 until stop is closed. It
+// returns the number of kills completed before then.
 func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, stop <-chan struct{}) (kills int) {
 	t.Helper()
 	for {
@@ -121,25 +124,26 @@ func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, top
 	}
 }
 
-// during runs mrctl while leaders are killed, and returns how many were.
-func during(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, args ...string) int {
+// runWhileKillingLeaders runs mrctl while leaders of topic are being killed, and returns the number
+// of kills.
+func runWhileKillingLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, args ...string) int {
 	t.Helper()
 	done := make(chan struct{})
-	var says string
+	var errOut string
 	var err error
 	go func() {
 		defer close(done)
-		_, says, err = tryCtl(ctx, c, args...)
+		_, errOut, err = tryCtl(ctx, c, args...)
 	}()
 	kills := killLeaders(ctx, t, c, topic, done)
 	if err != nil {
-		t.Fatalf("mrctl %v: %v\n%s", args, err, says)
+		t.Fatalf("mrctl %v: %v\n%s", args, err, errOut)
 	}
-	t.Logf("mrctl %s: %d leaders were killed; %s", args[0], kills, says[strings.LastIndex(strings.TrimSpace(says), "\n")+1:])
+	t.Logf("mrctl %s: %d leaders were killed; %s", args[0], kills, errOut[strings.LastIndex(strings.TrimSpace(errOut), "\n")+1:])
 	return kills
 }
 
-func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t *testing.T) {
+func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	const partitions = 3
@@ -149,32 +153,32 @@ func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t
 	mustCreate(t, ctx, cl, "kinds", partitions)
 	mustCreate(t, ctx, cl, "load", 1)
 	mustCreate(t, ctx, cl, "bulk", 2)
-	everyKind(ctx, t, cl, "kinds", partitions, 600)
-	bulk(ctx, t, from, "bulk", 100_000)
+	appendVariedRecords(ctx, t, cl, "kinds", partitions, 600)
+	appendBulk(ctx, t, from, "bulk", 100_000)
 	l := startLoad(ctx, t, cl, "load")
 	l.waitFor(t, 500)
 
 	dir := filepath.Join(t.TempDir(), "backup")
-	if during(ctx, t, from, "load", "backup", dir) == 0 {
+	if runWhileKillingLeaders(ctx, t, from, "load", "backup", dir) == 0 {
 		t.Error("no leader was killed before the backup had come to its end")
 	}
 	l.waitFor(t, 500)
-	during(ctx, t, from, "load", "backup", dir, "--incremental")
+	runWhileKillingLeaders(ctx, t, from, "load", "backup", dir, "--incremental")
 	mrctl(ctx, t, from, "backup", "verify", dir)
 	l.end(t)
 
-	during(ctx, t, to, "kinds2", "restore", dir, "--topic", "kinds", "--as", "kinds2")
-	if during(ctx, t, to, "kinds2", "restore", dir) == 0 {
+	runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir, "--topic", "kinds", "--as", "kinds2")
+	if runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir) == 0 {
 		t.Error("no leader was killed before the restore had come to its end")
 	}
 	for topic, n := range map[string]int{"kinds": partitions, "bulk": 2, "load": 1} {
 		for p := range n {
-			got := allRecords(ctx, t, to, topic, p, "end")
-			end := fmt.Sprint(got.lines) // the load went on after the backup
-			if want := allRecords(ctx, t, from, topic, p, end); got != want || got.lines == 0 {
+			got := digestRecords(ctx, t, to, topic, p, "end")
+			end := fmt.Sprint(got.lines) // the load continued after the backup
+			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lines == 0 {
 				t.Errorf("%s/%d: %d bytes of records came back as %d", topic, p, want.bytes, got.bytes)
 			}
-			if topic == "kinds" && got != allRecords(ctx, t, from, topic, p, "end") {
+			if topic == "kinds" && got != digestRecords(ctx, t, from, topic, p, "end") {
 				t.Errorf("%s/%d: something was appended after it was complete, and is not in the backup", topic, p)
 			}
 		}
@@ -184,39 +188,39 @@ func TestABackupUnderLoadAndWithoutLeadersComesBackByteForByteInAnotherCluster(t
 	}
 }
 
-func TestARestoreThatIsKilledGoesOnWithTheSameCommand(t *testing.T) {
+func TestRestoreResumesAfterKill(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 2)
-	everyKind(ctx, t, cl, "t", 2, 1000)
-	bulk(ctx, t, c, "t", 80_000)
+	appendVariedRecords(ctx, t, cl, "t", 2, 1000)
+	appendBulk(ctx, t, c, "t", 80_000)
 	dir := filepath.Join(t.TempDir(), "backup")
 	mrctl(ctx, t, c, "backup", dir)
 	args := []string{"restore", dir, "--topic", "t", "--as", "again"}
 	for _, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGINT} {
 		cmd := c.Ctl(ctx, args...)
 		must(t, cmd.Start())
-		before := heldBy(ctx, cl, "again")
-		testkit.Eventually(t, "more of the restored topic is there", func() bool { return heldBy(ctx, cl, "again") > before })
+		before := countRecords(ctx, cl, "again")
+		testkit.Eventually(t, "more of the restored topic is there", func() bool { return countRecords(ctx, cl, "again") > before })
 		must(t, cmd.Process.Signal(signal))
 		err := cmd.Wait()
-		t.Logf("%v after %d of 83000 records: %v", signal, heldBy(ctx, cl, "again"), err)
+		t.Logf("%v after %d of 83000 records: %v", signal, countRecords(ctx, cl, "again"), err)
 		if err == nil {
 			t.Error("it was not interrupted: it had come to its end")
 		}
 	}
 	mrctl(ctx, t, c, args...)
 	for p := range 2 {
-		if want, got := allRecords(ctx, t, c, "t", p, "end"), allRecords(ctx, t, c, "again", p, "end"); got != want || got.lines == 0 {
+		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lines == 0 {
 			t.Errorf("partition %d: %d bytes of records came back as %d", p, want.bytes, got.bytes)
 		}
 	}
 }
 
-// heldBy is how many records a topic has; 0 when there is none.
-func heldBy(ctx context.Context, cl *client.Client, topic string) (n int64) {
+// countRecords returns the number of records in a topic, or 0 if the topic cannot be described.
+func countRecords(ctx context.Context, cl *client.Client, topic string) (n int64) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	desc, err := cl.Describe(ctx, topic, true)
@@ -229,22 +233,22 @@ func heldBy(ctx context.Context, cl *client.Client, topic string) (n int64) {
 	return n
 }
 
-func TestABackupToAFullDiskLeavesNothingThatLooksWhole(t *testing.T) {
+func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	disk := smallDisk(t, 20)
+	disk := mountSmallDisk(t, 20)
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "small", 1)
-	everyKind(ctx, t, cl, "small", 1, 100)
+	appendVariedRecords(ctx, t, cl, "small", 1, 100)
 	dir := filepath.Join(disk, "backup")
 	mrctl(ctx, t, c, "backup", dir)
 	mustCreate(t, ctx, cl, "large", 1)
-	fill(ctx, t, cl, "large", 30)
+	fillDisk(ctx, t, cl, "large", 30)
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
-		_, says, err := tryCtl(ctx, c, args...)
-		if err == nil || !strings.Contains(says, "no space left on device") || !strings.Contains(says, args[1]+" is unchanged") {
-			t.Errorf("mrctl %v: %v: %s", args, err, says)
+		_, errOut, err := tryCtl(ctx, c, args...)
+		if err == nil || !strings.Contains(errOut, "no space left on device") || !strings.Contains(errOut, args[1]+" is unchanged") {
+			t.Errorf("mrctl %v: %v: %s", args, err, errOut)
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {

@@ -17,22 +17,23 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// rpcs are the services of one node, called as a stranger's client would: with the generated stubs alone.
-type rpcs struct {
+// rpcClients holds the generated gRPC stubs for one node. They bypass the client library and its
+// validation.
+type rpcClients struct {
 	log   multiraftv1.LogServiceClient
 	admin multiraftv1.AdminServiceClient
 }
 
-func dial(t *testing.T, addr string) rpcs {
+func dial(t *testing.T, addr string) rpcClients {
 	t.Helper()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(64<<20)))
 	must(t, err)
 	t.Cleanup(func() { must(t, conn.Close()) })
-	return rpcs{multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
+	return rpcClients{multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
 }
 
-func batch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
+func encodeBatch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
 	t.Helper()
 	var rs []recordbatch.Record
 	for _, v := range values {
@@ -43,8 +44,8 @@ func batch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
 	return b
 }
 
-// hashes returns the hash chain of every group, by group, as the leaders' node knows them.
-func hashes(ctx context.Context, t *testing.T, r rpcs) map[uint64]uint64 {
+// groupHashes returns the applied-state hash of each replica on the node, by group ID.
+func groupHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
 	t.Helper()
 	st, err := r.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 	must(t, err)
@@ -64,14 +65,14 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// input makes calls with one thing wrong in each.
-type input struct {
+// badCalls builds RPC calls that each have one invalid argument.
+type badCalls struct {
 	ctx context.Context
 	t   *testing.T
-	r   rpcs
+	r   rpcClients
 }
 
-func (in input) append(topic uint64, partition uint32, b []byte) func() error {
+func (in badCalls) append(topic uint64, partition uint32, b []byte) func() error {
 	return func() error {
 		_, err := in.r.log.AppendOnce(in.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
 			TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}})
@@ -79,14 +80,14 @@ func (in input) append(topic uint64, partition uint32, b []byte) func() error {
 	}
 }
 
-func (in input) create(name string, partitions, replicas uint32, request []byte) func() error {
+func (in badCalls) create(name string, partitions, replicas uint32, request []byte) func() error {
 	return func() error {
 		_, err := in.r.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: request})
 		return err
 	}
 }
 
-func (in input) read(req *multiraftv1.ReadRequest) func() error {
+func (in badCalls) read(req *multiraftv1.ReadRequest) func() error {
 	return func() error {
 		stream, err := in.r.log.Read(in.ctx, req)
 		must(in.t, err)
@@ -97,7 +98,7 @@ func (in input) read(req *multiraftv1.ReadRequest) func() error {
 	}
 }
 
-func TestBadInputIsRefusedWithItsCodeAndChangesNothing(t *testing.T) {
+func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -108,13 +109,13 @@ func TestBadInputIsRefusedWithItsCodeAndChangesNothing(t *testing.T) {
 	id := desc.GetTopicId()
 	r := dial(t, c.ClientAddr(1))
 	stored, err := r.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
-		TopicId: id, Content: &multiraftv1.AppendItem_Batch{Batch: batch(t, recordbatch.Producer{ID: 77, Epoch: 3}, "first")}}})
+		TopicId: id, Content: &multiraftv1.AppendItem_Batch{Batch: encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3}, "first")}}})
 	must(t, err)
 	if rec := stored.GetReceipt(); rec.GetFirstOffset() != 0 || rec.GetFsyncedReplicas() < 2 {
 		t.Fatalf("receipt %v", rec)
 	}
-	in := input{ctx, t, r}
-	flipped := batch(t, recordbatch.None, "flipped")
+	in := badCalls{ctx, t, r}
+	flipped := encodeBatch(t, recordbatch.None, "flipped")
 	flipped[len(flipped)-1] ^= 1
 	request := bytes.Repeat([]byte{9}, 16)
 	before := settledHashes(ctx, t, r)
@@ -124,15 +125,15 @@ func TestBadInputIsRefusedWithItsCodeAndChangesNothing(t *testing.T) {
 		code   codes.Code
 		reason string
 	}{
-		{"an unknown topic", in.append(99, 0, batch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
-		{"a partition out of range", in.append(id, 1, batch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
+		{"an unknown topic", in.append(99, 0, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
+		{"a partition out of range", in.append(id, 1, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
 		{"no content", in.append(id, 0, nil), codes.InvalidArgument, ""},
 		{"a batch that is none", in.append(id, 0, []byte("hello")), codes.InvalidArgument, "INVALID_BATCH"},
 		{"a flipped bit", in.append(id, 0, flipped), codes.DataLoss, "CORRUPT_BATCH"},
-		{"a record over the limit", in.append(id, 0, batch(t, recordbatch.None, string(make([]byte, 4<<20+1)))), codes.InvalidArgument, "RECORD_TOO_LARGE"},
-		{"an unknown producer", in.append(id, 0, batch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")), codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
-		{"a sequence gap", in.append(id, 0, batch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")), codes.FailedPrecondition, "SEQUENCE_GAP"},
-		{"a fenced epoch", in.append(id, 0, batch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")), codes.FailedPrecondition, "PRODUCER_FENCED"},
+		{"a record over the limit", in.append(id, 0, encodeBatch(t, recordbatch.None, string(make([]byte, 4<<20+1)))), codes.InvalidArgument, "RECORD_TOO_LARGE"},
+		{"an unknown producer", in.append(id, 0, encodeBatch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")), codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
+		{"a sequence gap", in.append(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")), codes.FailedPrecondition, "SEQUENCE_GAP"},
+		{"a fenced epoch", in.append(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")), codes.FailedPrecondition, "PRODUCER_FENCED"},
 		{"no item", func() error {
 			_, err := r.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{})
 			return err
@@ -160,14 +161,15 @@ func TestBadInputIsRefusedWithItsCodeAndChangesNothing(t *testing.T) {
 			}
 		})
 	}
-	wantUnchangedButRefused(ctx, t, r, before, id)
+	wantNothingStored(ctx, t, r, before, id)
 }
 
-// settledHashes waits until node 1 has applied what has been acknowledged: its hashes stay as they are.
-func settledHashes(ctx context.Context, t *testing.T, r rpcs) map[uint64]uint64 {
+// settledHashes returns the group hashes once two consecutive reads agree, that is, once node 1 has
+// applied everything that was acknowledged.
+func settledHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
 	t.Helper()
-	for last := hashes(ctx, t, r); ; {
-		now := hashes(ctx, t, r)
+	for last := groupHashes(ctx, t, r); ; {
+		now := groupHashes(ctx, t, r)
 		if maps.Equal(now, last) {
 			return now
 		}
@@ -175,10 +177,11 @@ func settledHashes(ctx context.Context, t *testing.T, r rpcs) map[uint64]uint64 
 	}
 }
 
-// wantUnchangedButRefused: what the edge refuses never enters a log. What only a state machine can judge (the
-// producer's sequence) does, and is refused there; so the records, not the hashes, of the partition must be
-// as before, and every other group's hash.
-func wantUnchangedButRefused(ctx context.Context, t *testing.T, r rpcs, before map[uint64]uint64, topic uint64) {
+// wantNothingStored checks that the rejected requests had no effect. Requests rejected at the API
+// never enter a log, so the hashes of all other groups must be unchanged. Producer sequence errors
+// are detected only by the state machine and do change the partition's hash, so its record count is
+// checked instead.
+func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, before map[uint64]uint64, topic uint64) {
 	t.Helper()
 	desc, err := r.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true})
 	must(t, err)
@@ -186,7 +189,7 @@ func wantUnchangedButRefused(ctx context.Context, t *testing.T, r rpcs, before m
 	if p.GetHighWatermark() != 1 {
 		t.Fatalf("%d records, 1 was accepted", p.GetHighWatermark())
 	}
-	for g, h := range hashes(ctx, t, r) {
+	for g, h := range groupHashes(ctx, t, r) {
 		if g != p.GetGroupId() && before[g] != h {
 			t.Errorf("group %d has changed", g)
 		}

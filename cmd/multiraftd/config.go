@@ -21,71 +21,74 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
-// envOfClients are read by mrctl and mrbench, not by the server: they are no unknown keys.
-var envOfClients = []string{"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY", "MULTIRAFT_TLS_SERVER_NAME", passwordEnv}
+// clientEnvVars are the variables of mrctl and mrbench. They are not settings, but the server does
+// not report them as unknown.
+var clientEnvVars = []string{"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY", "MULTIRAFT_TLS_SERVER_NAME", passwordEnv}
 
-// loadConfig merges defaults, file, environment and flags, in rising order, and reports every fault at once.
+// loadConfig merges the defaults, the file, the environment and the flags, in increasing order of
+// precedence. It reports all problems in one error.
 func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logger, error) {
-	e, faults, unread := gather(flags)
-	if unread != "" { // it may have whatever else is missing
-		return node.Config{}, nil, &node.UsageError{Faults: []string{unread}}
+	e, faults, fileErr := collectSettings(flags)
+	// Report only this, because the file may contain the settings that seem to be missing.
+	if fileErr != "" {
+		return node.Config{}, nil, &node.UsageError{Faults: []string{fileErr}}
 	}
-	cfg, logger, more := build(e, stderr)
+	cfg, logger, more := buildConfig(e, stderr)
 	if faults = append(faults, more...); len(faults) > 0 {
 		return node.Config{}, nil, &node.UsageError{Faults: faults}
 	}
 	return cfg, logger, nil
 }
 
-// gather finds out what each setting is and who says so, without looking at what the values mean. unread says why there is
-// nothing from the file.
-func gather(flags *pflag.FlagSet) (e effective, faults []string, unread string) {
-	e = defaults()
+// collectSettings determines the text and source of every setting without parsing the values. If
+// the configuration file cannot be read, fileErr explains why.
+func collectSettings(flags *pflag.FlagSet) (e mergedSettings, faults []string, fileErr string) {
+	e = defaultSettings()
 	file := os.Getenv(envPrefix + "CONFIG")
 	if f := flags.Lookup("config"); f.Changed {
 		file = f.Value.String()
 	}
-	if path, err := cliutil.Path(file); err == nil { // else expandPaths says why not
+	if path, err := cliutil.Path(file); err == nil { // expandPaths reports the error below
 		file = path
 	}
 	if file != "" {
-		faults, unread = e.overlayFile(file)
+		faults, fileErr = e.overlayFile(file)
 	}
 	faults = append(faults, e.overlayEnv()...)
 	flags.Visit(func(f *pflag.Flag) {
 		if isSetting(f.Name) {
-			e[f.Name] = value{f.Value.String(), fromFlag(f.Name)}
+			e[f.Name] = settingValue{f.Value.String(), fromFlag(f.Name)}
 		}
 	})
-	return e, append(faults, e.expandPaths()...), unread
+	return e, append(faults, e.expandPaths()...), fileErr
 }
 
-func defaults() effective {
-	e := effective{}
+func defaultSettings() mergedSettings {
+	e := mergedSettings{}
 	for _, s := range allSettings {
-		e[s.name] = value{s.value, fromDefault}
+		e[s.name] = settingValue{s.value, fromDefault}
 	}
 	return e
 }
 
-func (e effective) overlayEnv() (faults []string) {
+func (e mergedSettings) overlayEnv() (faults []string) {
 	for _, kv := range os.Environ() {
 		name, text, _ := strings.Cut(kv, "=")
-		if !strings.HasPrefix(name, envPrefix) || slices.Contains(envOfClients, name) {
+		if !strings.HasPrefix(name, envPrefix) || slices.Contains(clientEnvVars, name) {
 			continue
 		}
 		key := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
 		if !isSetting(key) {
-			faults = append(faults, fmt.Sprintf("unknown environment variable %s%s", name, nearVariables(name)))
+			faults = append(faults, fmt.Sprintf("unknown environment variable %s%s", name, suggestEnvVars(name)))
 			continue
 		}
-		e[key] = value{text, "environment " + name}
+		e[key] = settingValue{text, "environment " + name}
 	}
 	return faults
 }
 
-// addrs are those that a setting lists.
-func (e effective) addrs(key string) (list []string) {
+// list splits the value of a comma-separated setting.
+func (e mergedSettings) list(key string) (list []string) {
 	if e.String(key) == "" {
 		return nil
 	}
@@ -95,13 +98,13 @@ func (e effective) addrs(key string) (list []string) {
 	return list
 }
 
-// tlsPaths are the files of one address.
-func (e effective) tlsPaths(name string) tlsfiles.Paths {
+// tlsPaths returns the TLS files of one listener. name is "client-tls" or "peer-tls".
+func (e mergedSettings) tlsPaths(name string) tlsfiles.Paths {
 	return tlsfiles.Paths{Cert: e.String(name + "-cert"), Key: e.String(name + "-key"), CA: e.String(name + "-ca")}
 }
 
-// build turns the merged settings into a node.Config and reports every value that does not parse.
-func build(k effective, stderr io.Writer) (cfg node.Config, logger *slog.Logger, faults []string) {
+// buildConfig converts the merged settings to a node.Config and reports every invalid value.
+func buildConfig(k mergedSettings, stderr io.Writer) (cfg node.Config, logger *slog.Logger, faults []string) {
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	cfg = node.Config{
 		DataDir: k.String("data-dir"), ClientAddr: k.String("client-addr"), PeerAddr: k.String("peer-addr"), HTTPAddr: k.String("http-addr"),
@@ -109,38 +112,38 @@ func build(k effective, stderr io.Writer) (cfg node.Config, logger *slog.Logger,
 		ClientTLS: k.tlsPaths("client-tls"), PeerTLS: k.tlsPaths("peer-tls"),
 	}
 	if id, err := strconv.ParseUint(k.String("node-id"), 10, 32); err != nil {
-		bad("%s %q: want a number", k.at("node-id"), k.String("node-id"))
+		bad("%s %q: want a number", k.label("node-id"), k.String("node-id"))
 	} else {
 		cfg.ID = raftcore.NodeID(id)
 	}
 	var err error
 	if s := k.String("bootstrap"); s != "" {
 		if cfg.Bootstrap, err = node.ParseBootstrap(s); err != nil {
-			bad("%s: %v", k.at("bootstrap"), err)
+			bad("%s: %v", k.label("bootstrap"), err)
 		}
 	}
-	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.addrs("join"), k.addrs("kafka-addr"), k.addrs("advertise-kafka")
+	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.list("join"), k.list("kafka-addr"), k.list("advertise-kafka")
 	if cfg.ReplaceAfter, err = cliutil.Duration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
-		bad("%s %q: want a duration such as 5m, or 0 for never", k.at("replace-after"), k.String("replace-after"))
+		bad("%s %q: want a duration such as 5m, or 0 for never", k.label("replace-after"), k.String("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
 	if cfg.ElectionTimeout, err = cliutil.Duration(k.String("election-timeout")); err != nil {
-		bad("%s %q: want a duration such as 1s", k.at("election-timeout"), k.String("election-timeout"))
+		bad("%s %q: want a duration such as 1s", k.label("election-timeout"), k.String("election-timeout"))
 	}
 	if cfg.RecordBytesMax, err = parseBytes(k.String("record-bytes-max")); err != nil {
-		bad("%s %q: %v", k.at("record-bytes-max"), k.String("record-bytes-max"), err)
+		bad("%s %q: %v", k.label("record-bytes-max"), k.String("record-bytes-max"), err)
 	}
 	if cfg.SnapshotBytesPerSecond, err = parseBytes(k.String("snapshot-rate")); err != nil {
-		bad("%s %q: %v", k.at("snapshot-rate"), k.String("snapshot-rate"), err)
+		bad("%s %q: %v", k.label("snapshot-rate"), k.String("snapshot-rate"), err)
 	}
 	if cfg.ClientConnectionsMax, err = strconv.Atoi(k.String("client-connections-max")); err != nil {
-		bad("%s %q: want a number", k.at("client-connections-max"), k.String("client-connections-max"))
+		bad("%s %q: want a number", k.label("client-connections-max"), k.String("client-connections-max"))
 	}
 	if cfg.MemoryBytes, err = k.memory(); err != nil {
 		bad("%v", err)
 	}
-	if _, err = k.staysDown(); err != nil {
+	if _, err = k.stayOnStorageFailure(); err != nil {
 		bad("%v", err)
 	}
 	create := false
@@ -149,33 +152,33 @@ func build(k effective, stderr io.Writer) (cfg node.Config, logger *slog.Logger,
 		to  *bool
 	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}} {
 		if *b.to, err = strconv.ParseBool(k.String(b.key)); err != nil {
-			bad("%s %q: want true or false", k.at(b.key), k.String(b.key))
+			bad("%s %q: want true or false", k.label(b.key), k.String(b.key))
 		}
 	}
 	cfg.KafkaNoAutoCreate = !create
-	faults = append(faults, k.access(&cfg)...)
+	faults = append(faults, k.applyAuthSettings(&cfg)...)
 	cfg.Tracing.Endpoint = k.String("otlp-endpoint")
 	if cfg.Tracing.Ratio, err = tracing.Ratio(k.String("trace-ratio"), cfg.Tracing.Endpoint); err != nil {
-		bad("%s", k.locate(err.Error()))
+		bad("%s", k.addSource(err.Error()))
 	}
 	logger, more := newLogger(stderr, k.String("log-level"), k.String("log-format"))
 	for _, f := range more {
-		faults = append(faults, k.locate(f))
+		faults = append(faults, k.addSource(f))
 	}
 	cfg.Logger = logger
 	var usage *node.UsageError
 	if err := cfg.Validate(); errors.As(err, &usage) {
 		for _, f := range usage.Faults {
-			faults = append(faults, k.locate(f))
+			faults = append(faults, k.addSource(f))
 		}
 	}
 	return cfg, logger, faults
 }
 
-// sizeMax bounds all sizes that can be set: several of them are added up, and multiplied.
+// sizeMax limits every size setting, so that sums and products of sizes cannot overflow.
 const sizeMax = 1 << 40
 
-// parseBytes reads a size.
+// parseBytes parses a size such as "4MiB", up to sizeMax.
 func parseBytes(s string) (int, error) {
 	n, err := cliutil.Size(s)
 	if err == nil && (n > sizeMax || int64(int(n)) != n) {

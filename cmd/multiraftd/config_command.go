@@ -60,7 +60,7 @@ func configShowCommand() *cobra.Command {
 			if output != "text" && output != "json" {
 				return &node.UsageError{Faults: []string{fmt.Sprintf("-o must be text or json, not %q", output)}}
 			}
-			e, _, _ := gather(cmd.Flags())
+			e, _, _ := collectSettings(cmd.Flags())
 			if err := e.print(cmd.OutOrStdout(), output == "json"); err != nil {
 				return err
 			}
@@ -73,14 +73,14 @@ func configShowCommand() *cobra.Command {
 	return cmd
 }
 
-// shownSetting is one line of `config show`.
+// shownSetting is one row in the output of "config show".
 type shownSetting struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	From  string `json:"from"`
 }
 
-func (e effective) print(w io.Writer, asJSON bool) error {
+func (e mergedSettings) print(w io.Writer, asJSON bool) error {
 	var all []shownSetting
 	for _, s := range allSettings {
 		all = append(all, shownSetting{s.name, e[s.name].text, e[s.name].from})

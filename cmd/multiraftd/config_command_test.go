@@ -12,30 +12,30 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
 
-// command runs multiraftd in this process.
-func command(t *testing.T, args ...string) (code int, stdout, stderr string) {
+// runCommand runs a multiraftd command line in this process.
+func runCommand(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	code = run(t.Context(), args, &out, &errs)
 	return code, out.String(), errs.String()
 }
 
-func written(t *testing.T, text string) string {
+func writeConfigFile(t *testing.T, text string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "node.yaml")
 	must(t, os.WriteFile(name, []byte(text), 0o600))
 	return name
 }
 
-func TestConfigCheckSaysOKOfWhatStartTakes(t *testing.T) {
-	code, stdout, stderr := command(t, "config", "check", "--config", written(t, complete))
+func TestConfigCheckAcceptsValidFile(t *testing.T) {
+	code, stdout, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, minimalConfig))
 	if code != exitOK || stdout != "ok\n" || stderr != "" {
 		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
 	}
 }
 
-func TestConfigCheckNamesEveryFaultAtOnceWithItsPlace(t *testing.T) {
-	file := written(t, `# a comment
+func TestConfigCheckReportsAllErrors(t *testing.T) {
+	file := writeConfigFile(t, `# a comment
 data-dir: /tmp/d
 node-id: one
 client-addr: 127.0.0.1
@@ -50,7 +50,7 @@ log-level: loud
 `)
 	t.Setenv("MULTIRAFT_SNAPSHOT_RATE", "none")
 	t.Setenv("MULTIRAFT_RAKC", "x")
-	code, stdout, stderr := command(t, "config", "check", "--config", file, "--log-format", "xml")
+	code, stdout, stderr := runCommand(t, "config", "check", "--config", file, "--log-format", "xml")
 	if code != exitUsage || stdout != "" {
 		t.Errorf("exit %d, stdout %q", code, stdout)
 	}
@@ -71,36 +71,36 @@ log-level: loud
 	}
 }
 
-func TestConfigCheckRefusesWhatIsNoListOfSettings(t *testing.T) {
+func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 	for text, want := range map[string]string{"- a\n": ":1: the configuration file must have one setting per line", "a: [\n": "line ", "just text": ":1: the configuration file must have one setting per line"} {
-		if code, _, stderr := command(t, "config", "check", "--config", written(t, text)); code != exitUsage || !strings.Contains(stderr, want) {
+		if code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text)); code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%q: exit %d, %s", text, code, stderr)
 		}
 	}
-	if code, _, stderr := command(t, "config", "check", "--config", "no such file"); code != exitUsage || !strings.Contains(stderr, "--config no such file") {
+	if code, _, stderr := runCommand(t, "config", "check", "--config", "no such file"); code != exitUsage || !strings.Contains(stderr, "--config no such file") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }
 
-func TestAConfigurationIsOneDocument(t *testing.T) {
-	for _, text := range []string{"---\n" + complete, complete + "...\n# the end\n"} {
-		if code, _, stderr := command(t, "config", "check", "--config", written(t, text)); code != exitOK {
+func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
+	for _, text := range []string{"---\n" + minimalConfig, minimalConfig + "...\n# the end\n"} {
+		if code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text)); code != exitOK {
 			t.Errorf("%q: exit %d, %s", text, code, stderr)
 		}
 	}
-	file := written(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
-	code, _, stderr := command(t, "config", "check", "--config", file)
+	file := writeConfigFile(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
+	code, _, stderr := runCommand(t, "config", "check", "--config", file)
 	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") || !strings.Contains(stderr, `"one": want a number`) {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }
 
-func TestConfigShowSaysWhereEachValueComesFrom(t *testing.T) {
-	file := written(t, complete+"rack: r1\nlog-level: warn\nlog-format: json\n")
+func TestConfigShowPrintsSources(t *testing.T) {
+	file := writeConfigFile(t, minimalConfig+"rack: r1\nlog-level: warn\nlog-format: json\n")
 	t.Setenv("MULTIRAFT_RACK", "r2")
 	t.Setenv("MULTIRAFT_LOG_LEVEL", "error")
 	args := []string{"config", "show", "--config", file, "--rack", "r3"}
-	code, stdout, stderr := command(t, args...)
+	code, stdout, stderr := runCommand(t, args...)
 	for _, want := range []string{
 		"KEY VALUE FROM", "rack r3 flag --rack", "log-level error environment MULTIRAFT_LOG_LEVEL", "log-format json " + file + ":8",
 		"election-timeout 1s default", `http-addr "" default`, "node-id 1 " + file + ":2", "config " + file + " flag --config",
@@ -109,41 +109,41 @@ func TestConfigShowSaysWhereEachValueComesFrom(t *testing.T) {
 			t.Errorf("exit %d, %q is not in\n%s%s", code, want, stdout, stderr)
 		}
 	}
-	_, stdout, _ = command(t, append(args, "-o", "json")...)
+	_, stdout, _ = runCommand(t, append(args, "-o", "json")...)
 	var all []shownSetting
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) != len(allSettings) {
 		t.Errorf("%d settings, %v: %s", len(all), err, stdout)
 	}
 }
 
-func TestConfigShowPrintsWhatIsThereThoughSomethingIsWrong(t *testing.T) {
-	code, stdout, stderr := command(t, "config", "show", "--config", written(t, complete+"election-timeout: soon\n"))
+func TestConfigShowPrintsInvalidSettings(t *testing.T) {
+	code, stdout, stderr := runCommand(t, "config", "show", "--config", writeConfigFile(t, minimalConfig+"election-timeout: soon\n"))
 	if code != exitUsage || !strings.Contains(stdout, "soon") || !strings.Contains(stderr, `"soon": want a duration`) {
 		t.Errorf("exit %d\n%s\n%s", code, stdout, stderr)
 	}
 }
 
-func TestCompletionNeedsAShellThatItKnows(t *testing.T) {
+func TestCompletionRequiresKnownShell(t *testing.T) {
 	for _, args := range [][]string{{"completion"}, {"completion", "tcsh"}} {
-		if code, stdout, stderr := command(t, args...); code != exitUsage || stdout != "" || stderr == "" {
+		if code, stdout, stderr := runCommand(t, args...); code != exitUsage || stdout != "" || stderr == "" {
 			t.Errorf("%v: exit %d, %q, %q", args, code, stdout, stderr)
 		}
 	}
-	if code, stdout, _ := command(t, "completion", "bash"); code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
+	if code, stdout, _ := runCommand(t, "completion", "bash"); code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
 		t.Errorf("bash: exit %d, %q", code, stdout)
 	}
 }
 
-func TestConfigNeedsACommand(t *testing.T) {
-	if code, stdout, stderr := command(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
+func TestConfigRequiresSubcommand(t *testing.T) {
+	if code, stdout, stderr := runCommand(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
 		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
 	}
-	if code, _, stderr := command(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
+	if code, _, stderr := runCommand(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 }
 
-func TestEverySettingSaysWhatItIs(t *testing.T) {
+func TestSettingsAreDocumented(t *testing.T) {
 	for _, s := range allSettings {
 		if s.usage == "" || s.about == "" || !strings.HasSuffix(s.about, ".") {
 			t.Errorf("%s: usage %q, about %q", s.name, s.usage, s.about)

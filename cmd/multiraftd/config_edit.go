@@ -12,19 +12,21 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-// fileText are the lines of a file of settings, to be changed where they stand: comments and order are somebody's.
-type fileText []string
+// configLines holds the lines of a configuration file. Settings are edited in place to preserve the
+// user's comments and ordering.
+type configLines []string
 
-func readText(name string) (fileText, error) {
+func readConfigLines(name string) (configLines, error) {
 	text, err := os.ReadFile(name)
 	return strings.Split(strings.TrimSuffix(string(text), "\n"), "\n"), err
 }
 
-const commentedOut = "# "
+const commentPrefix = "# "
 
-// line finds a setting: where it counts, else where it is commented out; -1 = nowhere.
-func (f fileText) line(key string) int {
-	for _, begin := range []string{key + ":", commentedOut + key + ":"} {
+// lineOf returns the index of the line that sets key, or else of a commented-out line for key. It
+// returns -1 if there is neither.
+func (f configLines) lineOf(key string) int {
+	for _, begin := range []string{key + ":", commentPrefix + key + ":"} {
 		if i := slices.IndexFunc(f, func(l string) bool { return strings.HasPrefix(l, begin) }); i >= 0 {
 			return i
 		}
@@ -32,27 +34,28 @@ func (f fileText) line(key string) int {
 	return -1
 }
 
-// unset comments a setting out, with all lines of its value.
-func (f fileText) unset(key string) {
-	i := f.line(key)
-	if i < 0 || strings.HasPrefix(f[i], commentedOut) {
+// unset comments out a setting, including the continuation lines of its value.
+func (f configLines) unset(key string) {
+	i := f.lineOf(key)
+	if i < 0 || strings.HasPrefix(f[i], commentPrefix) {
 		return
 	}
-	f[i] = commentedOut + f[i]
+	f[i] = commentPrefix + f[i]
 	for i++; i < len(f) && strings.IndexAny(f[i], " \t-") == 0; i++ {
-		f[i] = commentedOut + f[i]
+		f[i] = commentPrefix + f[i]
 	}
 }
 
-// set gives a setting a value, in its own line if it has one.
-func (f *fileText) set(key, value string) error {
+// set assigns a value to key. It replaces the key's line if there is one, and otherwise appends a
+// line.
+func (f *configLines) set(key, value string) error {
 	written, err := yaml.Marshal(map[string]string{key: value})
 	if err != nil {
 		return err
 	}
 	f.unset(key)
 	line := strings.TrimSuffix(string(written), "\n")
-	if i := f.line(key); i >= 0 {
+	if i := f.lineOf(key); i >= 0 {
 		(*f)[i] = line
 		return nil
 	}
@@ -60,8 +63,9 @@ func (f *fileText) set(key, value string) error {
 	return nil
 }
 
-// replace puts the text in the place of a file, for the same owner, if a node would start with it.
-func (f fileText) replace(name string) error {
+// save atomically replaces the named file, keeping its owner and mode. It leaves the file unchanged
+// if the new configuration is invalid.
+func (f configLines) save(name string) error {
 	before, err := os.Stat(name)
 	if err != nil {
 		return err
@@ -70,7 +74,7 @@ func (f fileText) replace(name string) error {
 	if err := os.WriteFile(draft, []byte(strings.Join(f, "\n")+"\n"), before.Mode()); err != nil {
 		return err
 	}
-	if err = errors.Join(checkFile(draft), ownAs(name, draft)); err == nil {
+	if err = errors.Join(checkConfigFile(draft), copyOwner(name, draft)); err == nil {
 		err = os.Rename(draft, name)
 	}
 	if err != nil {
@@ -79,24 +83,25 @@ func (f fileText) replace(name string) error {
 	return nil
 }
 
-// checkFile says everything that is wrong with a file of settings, without environment and flags.
-func checkFile(name string) error {
-	e, err := settingsIn(name)
+// checkConfigFile validates a configuration file on its own, ignoring the environment and flags.
+func checkConfigFile(name string) error {
+	e, err := loadFileSettings(name)
 	if err != nil {
 		return err
 	}
-	if _, _, faults := build(e, io.Discard); len(faults) > 0 {
+	if _, _, faults := buildConfig(e, io.Discard); len(faults) > 0 {
 		return &node.UsageError{Faults: faults}
 	}
 	return nil
 }
 
-// settingsIn returns what counts by a file alone.
-func settingsIn(name string) (effective, error) {
-	e := defaults()
-	faults, unread := e.overlayFile(name)
-	if unread != "" {
-		faults = append(faults, unread)
+// loadFileSettings returns the defaults overlaid with the named file, ignoring the environment and
+// flags.
+func loadFileSettings(name string) (mergedSettings, error) {
+	e := defaultSettings()
+	faults, fileErr := e.overlayFile(name)
+	if fileErr != "" {
+		faults = append(faults, fileErr)
 	}
 	if faults = append(faults, e.expandPaths()...); len(faults) > 0 {
 		return nil, &node.UsageError{Faults: faults}

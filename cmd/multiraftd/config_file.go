@@ -12,8 +12,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// overlayFile takes the settings of the file of --config. unread says why there are none.
-func (e effective) overlayFile(name string) (faults []string, unread string) {
+// overlayFile applies the settings in the named configuration file. If the file cannot be read or
+// parsed, fileErr explains why.
+func (e mergedSettings) overlayFile(name string) (faults []string, fileErr string) {
 	root, second, err := readYAML(name)
 	if err != nil {
 		return nil, fmt.Sprintf("--config %s: %v", name, err)
@@ -35,7 +36,7 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, n := root.Content[i], root.Content[i+1]
 		if key.Kind != yaml.ScalarNode || !isSetting(key.Value) || key.Value == "config" {
-			bad(key.Line, "unknown key %q%s", key.Value, nearKeys(key.Value))
+			bad(key.Line, "unknown key %q%s", key.Value, suggestKeys(key.Value))
 			continue
 		}
 		if before, twice := lines[key.Value]; twice {
@@ -43,17 +44,18 @@ func (e effective) overlayFile(name string) (faults []string, unread string) {
 			continue
 		}
 		lines[key.Value] = key.Line
-		text, fault := textOf(n, settingNamed(key.Value).list)
+		text, fault := yamlText(n, settingNamed(key.Value).isList)
 		if fault != "" {
 			bad(key.Line, "%s: %s", key.Value, fault)
 			continue
 		}
-		e[key.Value] = value{text, fmt.Sprintf("%s:%d", name, key.Line)}
+		e[key.Value] = settingValue{text, fmt.Sprintf("%s:%d", name, key.Line)}
 	}
 	return faults, ""
 }
 
-// readYAML returns what the first document of a file holds, nil when that is nothing, and the second document if there is one.
+// readYAML returns the root of the file's first YAML document, or nil if it is empty. second is the
+// second document, if any.
 func readYAML(name string) (root, second *yaml.Node, err error) {
 	data, err := os.ReadFile(name)
 	if err != nil {
@@ -68,7 +70,7 @@ func readYAML(name string) (root, second *yaml.Node, err error) {
 	case err == nil:
 		second = &documents[1]
 	case !errors.Is(err, io.EOF):
-		return nil, nil, fmt.Errorf("%w%s", err, notYAML(data))
+		return nil, nil, fmt.Errorf("%w%s", err, yamlErrorHint(data))
 	}
 	if len(documents[0].Content) > 0 {
 		root = documents[0].Content[0]
@@ -76,8 +78,9 @@ func readYAML(name string) (root, second *yaml.Node, err error) {
 	return root, second, nil
 }
 
-// invisible are characters that editors and web pages leave in a file, and that YAML does not take for a space.
-var invisible = []struct {
+// yamlPitfalls matches characters that editors or copy and paste leave in a file and that make it
+// invalid YAML.
+var yamlPitfalls = []struct {
 	at   *regexp.Regexp
 	what string
 }{
@@ -86,12 +89,13 @@ var invisible = []struct {
 	{regexp.MustCompile("(?m)^```"), "the line is a Markdown code fence, not YAML: remove it"},
 }
 
-// notYAML ends the complaint about a file with what is behind it, where that cannot be seen or guessed.
-func notYAML(data []byte) string {
+// yamlErrorHint returns a suffix for a YAML parse error that names a hard-to-see cause, or "" if it
+// finds none.
+func yamlErrorHint(data []byte) string {
 	if !utf8.Valid(data) {
 		return ": the file is not UTF-8; save it with UTF-8 encoding"
 	}
-	for _, c := range invisible {
+	for _, c := range yamlPitfalls {
 		if found := c.at.FindIndex(data); found != nil {
 			return fmt.Sprintf(": line %d: %s", 1+bytes.Count(data[:found[0]], []byte("\n")), c.what)
 		}

@@ -56,8 +56,8 @@ var configSections = []struct{ title, settings string }{
 	{"OAuth", "oauth-keys oauth-issuer oauth-audience oauth-user-claim"},
 }
 
-// sentence turns the help text of a flag into a sentence.
-func sentence(usage string) string {
+// usageSentence turns the help text of a flag into a sentence.
+func usageSentence(usage string) string {
 	usage = strings.ReplaceAll(usage, "`", "")
 	if !strings.HasSuffix(usage, "...") {
 		usage += "."
@@ -71,7 +71,7 @@ func configurationDoc() []byte {
 		fmt.Fprintf(b, "\n## %s\n", section.title)
 		for name := range strings.FieldsSeq(section.settings) {
 			s := settingNamed(name)
-			fmt.Fprintf(b, "\n### `%s`\n\n%s", name, sentence(s.usage))
+			fmt.Fprintf(b, "\n### `%s`\n\n%s", name, usageSentence(s.usage))
 			if s.value != "" {
 				fmt.Fprintf(b, " Default: `%s`.", s.value)
 			}
@@ -96,7 +96,7 @@ func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 	}
 }
 
-func TestThePageOnConfigurationIsWhatTheCodeSays(t *testing.T) {
+func TestThePageOnConfigurationIsCurrent(t *testing.T) {
 	const page = "../../docs/configuration.md"
 	want := configurationDoc()
 	if *update {

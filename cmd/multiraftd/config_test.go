@@ -5,32 +5,32 @@ import (
 	"testing"
 )
 
-func TestAValueInTheFileIsWhatIsWrittenThere(t *testing.T) {
+func TestConfigFileValuesAreLiteral(t *testing.T) {
 	for written, want := range map[string]string{
 		"1.10": "1.10", "010": "010", "1e3": "1e3", "2024-01-01": "2024-01-01", "'no'": "no", `"a: b"`: "a: b", `""`: "", "r1 # the first": "r1",
 	} {
-		cfg, err := settings{file: []byte(complete + "rack: " + written + "\n")}.load(t)
+		cfg, err := configSources{file: []byte(minimalConfig + "rack: " + written + "\n")}.load(t)
 		if err != nil || cfg.Rack != want {
 			t.Errorf("rack: %s is %q, %v, want %q", written, cfg.Rack, err, want)
 		}
 	}
 }
 
-func TestAValueInTheFileIsOneValue(t *testing.T) {
+func TestConfigFileRequiresScalarValue(t *testing.T) {
 	const none, many = "rack: the setting has no value", "rack: want one value"
-	for written, want := range map[string]string{ // in any order
+	for written, want := range map[string]string{ // iteration order does not matter
 		"": none, "null": none, "~": none, "[a, b]": many, "{a: b}": many, "\n  - a": many, "\n  a: b": many,
 	} {
-		_, err := settings{file: []byte(complete + "rack: " + written + "\n")}.load(t)
+		_, err := configSources{file: []byte(minimalConfig + "rack: " + written + "\n")}.load(t)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("rack: %s: got %v", written, err)
 		}
 	}
 }
 
-func TestANodeIDIsDecimalWhereverItStands(t *testing.T) {
+func TestConfigNodeIDMustBeDecimal(t *testing.T) {
 	for _, id := range []string{"0x1", "1_0", "0b1"} {
-		_, err := settings{file: []byte(complete), args: []string{"--node-id", id}}.load(t)
+		_, err := configSources{file: []byte(minimalConfig), args: []string{"--node-id", id}}.load(t)
 		if err == nil || !strings.Contains(err.Error(), "want a number") {
 			t.Errorf("--node-id %s: got %v", id, err)
 		}

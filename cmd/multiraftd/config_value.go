@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// nearKeys ends the complaint about a key with those that are like it.
-func nearKeys(key string) string {
+// suggestKeys returns a suffix for an "unknown key" error that lists similar keys.
+func suggestKeys(key string) string {
 	var names []string
 	for _, s := range allSettings {
 		names = append(names, s.name)
@@ -20,8 +20,9 @@ func nearKeys(key string) string {
 	return "; valid configuration keys are the flags of multiraftd start"
 }
 
-// nearVariables is nearKeys for the environment.
-func nearVariables(name string) string {
+// suggestEnvVars returns a suffix for an "unknown environment variable" error that lists similar
+// variables.
+func suggestEnvVars(name string) string {
 	var names []string
 	for _, s := range allSettings {
 		names = append(names, envPrefix+strings.ToUpper(strings.ReplaceAll(s.name, "-", "_")))
@@ -29,10 +30,11 @@ func nearVariables(name string) string {
 	return cliutil.Meant(name, names)
 }
 
-// textOf returns a value as it is written, as the environment and a flag give it: to YAML a rack called 1.10
-// is the number 1.1. For a setting that is a list, a YAML list is one value. fault says what is wrong with what is none.
-func textOf(n *yaml.Node, list bool) (text, fault string) {
-	n = target(n)
+// yamlText returns a YAML value as the literal text that a flag or environment variable would
+// carry. Decoding it as YAML would turn a rack named 1.10 into the number 1.1. If list is true, a
+// YAML list or mapping is joined with commas. fault is set if the value is invalid.
+func yamlText(n *yaml.Node, list bool) (text, fault string) {
+	n = resolveAlias(n)
 	switch {
 	case n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null":
 		return n.Value, ""
@@ -41,14 +43,14 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 	case !list:
 		return "", "want one value, not a YAML list or mapping"
 	case n.Kind == yaml.MappingNode:
-		return pairs(n)
+		return yamlPairsText(n)
 	}
 	var parts []string
 	for _, part := range n.Content {
-		if part = target(part); part.Kind == yaml.MappingNode {
-			text, fault = pairs(part)
+		if part = resolveAlias(part); part.Kind == yaml.MappingNode {
+			text, fault = yamlPairsText(part)
 		} else {
-			text, fault = textOf(part, false)
+			text, fault = yamlText(part, false)
 		}
 		if fault != "" {
 			return "", "invalid list element: " + fault
@@ -58,15 +60,15 @@ func textOf(n *yaml.Node, list bool) (text, fault string) {
 	return strings.Join(parts, ","), ""
 }
 
-// pairs writes 1: host:port as a flag has it, 1=host:port.
-func pairs(n *yaml.Node) (text, fault string) {
+// yamlPairsText converts a YAML mapping such as "1: host:port" to the flag syntax "1=host:port".
+func yamlPairsText(n *yaml.Node) (text, fault string) {
 	var parts []string
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, fault := textOf(n.Content[i], false)
+		key, fault := yamlText(n.Content[i], false)
 		if fault != "" {
 			return "", fault
 		}
-		value, fault := textOf(n.Content[i+1], false)
+		value, fault := yamlText(n.Content[i+1], false)
 		if fault != "" {
 			return "", fault
 		}
@@ -75,7 +77,7 @@ func pairs(n *yaml.Node) (text, fault string) {
 	return strings.Join(parts, ","), ""
 }
 
-func target(n *yaml.Node) *yaml.Node {
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
 	}

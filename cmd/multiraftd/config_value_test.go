@@ -11,15 +11,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestAListInTheFileMayBeAYAMLList(t *testing.T) {
+func TestConfigFileAcceptsYAMLLists(t *testing.T) {
 	want := map[raftcore.NodeID]string{1: "127.0.0.1:7081", 2: "b:2"}
 	for _, written := range []string{
 		"1=127.0.0.1:7081,2=b:2", "1=127.0.0.1:7081, 2=b:2", "\n  - 1=127.0.0.1:7081\n  - 2=b:2", "[1=127.0.0.1:7081, 2=b:2]",
 		"\n  1: 127.0.0.1:7081\n  2: b:2", "\n  - 1: 127.0.0.1:7081\n  - 2: b:2", ">-\n  1=127.0.0.1:7081,\n  2=b:2",
 	} {
-		before, _, _ := strings.Cut(complete, "bootstrap:")
+		before, _, _ := strings.Cut(minimalConfig, "bootstrap:")
 		file := before + "bootstrap: " + written + "\n"
-		cfg, err := settings{file: []byte(file)}.load(t)
+		cfg, err := configSources{file: []byte(file)}.load(t)
 		if err != nil || !maps.Equal(cfg.Bootstrap, want) {
 			t.Errorf("bootstrap: %s is %v, %v", written, cfg.Bootstrap, err)
 		}
@@ -28,55 +28,55 @@ func TestAListInTheFileMayBeAYAMLList(t *testing.T) {
 		"\n  - a:1\n  - b:2": "", "[a:1, [b:2]]": "join: invalid list element: want one value, not a YAML list", "\n  - a:1\n  -": "invalid list element: the setting has no value",
 		"&x [*x]": "join",
 	} {
-		cfg, err := settings{file: []byte("data-dir: d\nclient-addr: 127.0.0.1:0\npeer-addr: 127.0.0.1:0\njoin: " + written + "\n")}.load(t)
+		cfg, err := configSources{file: []byte("data-dir: d\nclient-addr: 127.0.0.1:0\npeer-addr: 127.0.0.1:0\njoin: " + written + "\n")}.load(t)
 		if want == "" && (err != nil || !slices.Equal(cfg.Join, []string{"a:1", "b:2"})) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("join: %s is %q, %v", written, cfg.Join, err)
 		}
 	}
 }
 
-func TestATildeIsTheHomeDirectoryWhereverAPathStands(t *testing.T) {
+func TestConfigExpandsTildeInPaths(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
-	file := strings.Replace(complete, "data-dir: ", "data-dir: ~/x # ", 1)
-	for name, s := range map[string]settings{
-		"file": {file: []byte(file)}, "flag": {file: []byte(complete), args: []string{"--data-dir=~/x"}}, "environment": {file: []byte(complete), env: map[string]string{"MULTIRAFT_DATA_DIR": "~/x"}},
+	file := strings.Replace(minimalConfig, "data-dir: ", "data-dir: ~/x # ", 1)
+	for name, s := range map[string]configSources{
+		"file": {file: []byte(file)}, "flag": {file: []byte(minimalConfig), args: []string{"--data-dir=~/x"}}, "environment": {file: []byte(minimalConfig), env: map[string]string{"MULTIRAFT_DATA_DIR": "~/x"}},
 	} {
 		if cfg, err := s.load(t); err != nil || cfg.DataDir != filepath.Join(home, "x") {
 			t.Errorf("%s: %q, %v", name, cfg.DataDir, err)
 		}
 	}
-	must(t, os.WriteFile(filepath.Join(home, "node.yaml"), []byte(complete), 0o600))
-	if code, _, stderr := command(t, "config", "check", "--config=~/node.yaml"); code != exitOK {
+	must(t, os.WriteFile(filepath.Join(home, "node.yaml"), []byte(minimalConfig), 0o600))
+	if code, _, stderr := runCommand(t, "config", "check", "--config=~/node.yaml"); code != exitOK {
 		t.Errorf("the file itself: exit %d, %s", code, stderr)
 	}
 }
 
-func TestAKeyThatIsNoneIsToldWithThoseThatAreLikeIt(t *testing.T) {
-	_, err := settings{file: []byte(complete + "data_dri: x\n"), env: map[string]string{"MULTIRAFT_RAK": "x"}}.load(t)
+func TestConfigSuggestsSimilarKeys(t *testing.T) {
+	_, err := configSources{file: []byte(minimalConfig + "data_dri: x\n"), env: map[string]string{"MULTIRAFT_RAK": "x"}}.load(t)
 	if err == nil || !strings.Contains(err.Error(), `unknown key "data_dri": did you mean data-dir?`) || !strings.Contains(err.Error(), "MULTIRAFT_RAK: did you mean MULTIRAFT_RACK?") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestTheVersionIsAFlagToo(t *testing.T) {
-	_, command1, _ := command(t, "version")
-	code, flag, stderr := command(t, "--version")
-	if code != exitOK || flag != command1 || !strings.HasPrefix(flag, "multiraftd ") {
-		t.Errorf("exit %d, %q, want %q; %s", code, flag, command1, stderr)
+func TestVersionFlagMatchesCommand(t *testing.T) {
+	_, want, _ := runCommand(t, "version")
+	code, flag, stderr := runCommand(t, "--version")
+	if code != exitOK || flag != want || !strings.HasPrefix(flag, "multiraftd ") {
+		t.Errorf("exit %d, %q, want %q; %s", code, flag, want, stderr)
 	}
 }
 
-func TestAFileThatIsNoYAMLIsTheOnlyFaultAndSaysWhatCannotBeSeen(t *testing.T) {
+func TestConfigInvalidYAMLGivesHint(t *testing.T) {
 	for name, tt := range map[string]struct{ file, want string }{
-		"Windows-1252":   {"rack: Gr\xfcnau\n" + complete, "the file is not UTF-8; save it with UTF-8 encoding"},
-		"a tab":          {complete + "join:\n\t- a:1\n", "begins with a tab: indent YAML with spaces"},
+		"Windows-1252":   {"rack: Gr\xfcnau\n" + minimalConfig, "the file is not UTF-8; save it with UTF-8 encoding"},
+		"a tab":          {minimalConfig + "join:\n\t- a:1\n", "begins with a tab: indent YAML with spaces"},
 		"a web page's":   {"rack: r1\nnode-id:\u00a01\n", "line 2: the line contains a no-break space"},
-		"out of a chat":  {"```\n" + complete + "```\n", "line 1: the line is a Markdown code fence, not YAML"},
+		"out of a chat":  {"```\n" + minimalConfig + "```\n", "line 1: the line is a Markdown code fence, not YAML"},
 		"simply no YAML": {"rack: [r1\n", "yaml: "},
 	} {
-		_, err := settings{file: []byte(tt.file)}.load(t)
+		_, err := configSources{file: []byte(tt.file)}.load(t)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "missing") {
 			t.Errorf("%s: %v, want %q alone", name, err, tt.want)
 		}

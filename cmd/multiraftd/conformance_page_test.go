@@ -11,21 +11,22 @@ import (
 	"testing"
 )
 
-// paperPage is what people read of the conformance tests.
-const paperPage = "testdata/conformance.md"
+// conformancePage is the document that lists the conformance tests.
+const conformancePage = "testdata/conformance.md"
 
-// claim is what a conformance test holds the server against: a sentence, and where it stands.
-type claim struct{ where, sentence string }
+// citation is the sentence from the Raft paper or dissertation that a conformance test checks, and
+// its location.
+type citation struct{ where, sentence string }
 
-// quotation is how each of those tests' comments begins.
-var quotation = regexp.MustCompile(`^([^":]+): "([^"]+)"(\s|$)`)
+// citationPattern matches the start of a conformance test's doc comment.
+var citationPattern = regexp.MustCompile(`^([^":]+): "([^"]+)"(\s|$)`)
 
-// claims reads the comments of the conformance tests, by the tests' names.
-func claims(t *testing.T) map[string]claim {
+// parseCitations returns the citation in the doc comment of each conformance test, by test name.
+func parseCitations(t *testing.T) map[string]citation {
 	t.Helper()
 	files, err := filepath.Glob("conformance_*_test.go")
 	must(t, err)
-	all := map[string]claim{}
+	all := map[string]citation{}
 	for _, name := range files {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		must(t, err)
@@ -35,21 +36,21 @@ func claims(t *testing.T) map[string]claim {
 				continue
 			}
 			comment := strings.Join(strings.Fields(f.Doc.Text()), " ")
-			q := quotation.FindStringSubmatch(comment)
+			q := citationPattern.FindStringSubmatch(comment)
 			if q == nil {
 				t.Errorf("%s: the comment of %s does not begin with the place and the sentence that it tests", name, f.Name.Name)
 				continue
 			}
-			all[f.Name.Name] = claim{q[1], strings.TrimRight(q[2], ".")}
+			all[f.Name.Name] = citation{q[1], strings.TrimRight(q[2], ".")}
 		}
 	}
 	return all
 }
 
-func TestThePageOfConformanceListsEachTestWithItsSentence(t *testing.T) {
-	page, err := os.ReadFile(paperPage)
+func TestConformancePageListsEveryTest(t *testing.T) {
+	page, err := os.ReadFile(conformancePage)
 	must(t, err)
-	want, cases := claims(t), map[string]bool{}
+	want, cases := parseCitations(t), map[string]bool{}
 	if len(want) < 20 {
 		t.Fatalf("only %d conformance tests found", len(want))
 	}
@@ -72,7 +73,7 @@ func TestThePageOfConformanceListsEachTestWithItsSentence(t *testing.T) {
 			t.Errorf("%s: the case %q is empty or another's", test, cells[0])
 		}
 		cases[cells[0]] = true
-		if got := (claim{cells[2], cells[1]}); got != c {
+		if got := (citation{cells[2], cells[1]}); got != c {
 			t.Errorf("%s: the page says\n%+v, the test\n%+v", test, got, c)
 		}
 	}

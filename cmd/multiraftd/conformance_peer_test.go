@@ -18,32 +18,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// at is a position in a log: an index, and the term of the entry there.
-type at struct{ index, term uint64 }
+// logPos is a position in a Raft log: an index and the term of the entry at that index.
+type logPos struct{ index, term uint64 }
 
-// born is the first entry of every log: index 1 of term 1, committed when the cluster is founded.
-var born = at{1, 1}
+// firstEntry is the position of the first entry of every log, which is committed at bootstrap.
+var firstEntry = logPos{1, 1}
 
-// appendEntries and requestVote are the requests of figure 2 without the names of leader and candidate: those
-// are the peer that sends them.
+// appendEntries and requestVote hold the RPC arguments of figure 2. The leader or candidate ID is
+// that of the sending peer.
 type appendEntries struct {
 	term    uint64
-	prev    at
-	entries []uint64 // their terms
+	prev    logPos
+	entries []uint64 // the term of each entry
 	commit  uint64
 }
 
 type requestVote struct {
 	term              uint64
-	last              at
+	last              logPos
 	preVote, transfer bool
 }
 
-// appendReply and voteReply are the results of figure 2, and the hint of section 5.3.
+// appendReply and voteReply hold the RPC results of figure 2, plus the conflict hint of section
+// 5.3.
 type appendReply struct {
 	term     uint64
 	success  bool
-	conflict at
+	conflict logPos
 }
 
 type voteReply struct {
@@ -51,37 +52,38 @@ type voteReply struct {
 	granted bool
 }
 
-// accepted is the answer to what matches.
+// accepted returns the expected reply to a successful AppendEntries.
 func accepted(term uint64) appendReply { return appendReply{term: term, success: true} }
 
-// fakePeer is node 2 or 3 of a cluster whose node 1 is real, made of the generated stubs alone. It calls the
-// unary RPCs of the real node, and serves an Exchange on which the real node says what it has to say by itself:
-// that is kept until a test asks for it. Answers to it go through an Exchange of the peer's own.
+// fakePeer plays node 2 or 3 for the real node, using only the generated gRPC stubs. It sends
+// requests as unary RPCs. It also serves the Exchange stream, and queues the messages that the real
+// node sends there until a test takes them. Responses to those messages go through an Exchange
+// stream that the peer opens.
 type fakePeer struct {
 	raftv1.UnimplementedRaftServiceServer
-	t    *testing.T
-	ctx  context.Context
-	id   uint64
-	boot []byte
-	set  string // the bootstrap set
+	t         *testing.T
+	ctx       context.Context
+	id        uint64
+	bootID    []byte
+	bootstrap string // the cluster's --bootstrap value
 
-	stream grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
-	upTo   uint64 // acknowledged by keepsUp
+	stream     grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
+	ackedIndex uint64 // highest index that ackAll has acknowledged
 
-	mu      sync.Mutex
-	rpc     raftv1.RaftServiceClient // of the real node, in its present life
-	cluster string
-	inbox   []*raftv1.Envelope
-	said    []*raftv1.Envelope // all that ever came, in order
-	arrived chan struct{}
-	// snapshots takes the next snapshot; nil = none is taken.
+	mu       sync.Mutex
+	rpc      raftv1.RaftServiceClient // client for the real node's current process
+	cluster  string
+	inbox    []*raftv1.Envelope
+	received []*raftv1.Envelope // every message received, in order
+	arrived  chan struct{}
+	// snapshots receives the chunks of the next snapshot. If it is nil, snapshots are rejected.
 	snapshots chan []*raftv1.InstallSnapshotRequest
 }
 
-// serveFake starts a peer at addr, where set says that it is.
-func serveFake(ctx context.Context, t *testing.T, id uint64, addr, set string) *fakePeer {
+// startFakePeer starts a peer on addr, which must be its address in the bootstrap list.
+func startFakePeer(ctx context.Context, t *testing.T, id uint64, addr, set string) *fakePeer {
 	t.Helper()
-	p := &fakePeer{t: t, ctx: ctx, id: id, boot: bytes.Repeat([]byte{byte(id)}, 16), set: set, arrived: make(chan struct{}, 1)}
+	p := &fakePeer{t: t, ctx: ctx, id: id, bootID: bytes.Repeat([]byte{byte(id)}, 16), bootstrap: set, arrived: make(chan struct{}, 1)}
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
@@ -95,24 +97,24 @@ func serveFake(ctx context.Context, t *testing.T, id uint64, addr, set string) *
 	return p
 }
 
-// Probe takes part in founding the cluster: like any node with a higher id, a peer takes the UUID that node 1
-// has drawn.
+// Probe takes part in bootstrapping. Like any node with a higher ID, the peer adopts the cluster ID
+// that node 1 generated.
 func (p *fakePeer) Probe(ctx context.Context, _ *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
-	founder, err := p.node().Probe(ctx, &raftv1.ProbeRequest{})
+	founder, err := p.raftClient().Probe(ctx, &raftv1.ProbeRequest{})
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cluster = founder.GetClusterId()
-	hash := sha256.Sum256([]byte(p.set))
+	hash := sha256.Sum256([]byte(p.bootstrap))
 	return &raftv1.ProbeResponse{
 		State: min(founder.GetState(), raftv1.StoreState_STORE_STATE_FOUNDING), ClusterId: p.cluster,
-		StoreId: p.store(), NodeId: p.id, BootstrapHash: hash[:],
+		StoreId: p.storeID(), NodeId: p.id, BootstrapHash: hash[:],
 	}, nil
 }
 
-// Exchange keeps what the real node sends.
+// Exchange queues the messages that the real node sends.
 func (p *fakePeer) Exchange(stream grpc.BidiStreamingServer[raftv1.ExchangeRequest, raftv1.ExchangeResponse]) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -132,37 +134,37 @@ func (p *fakePeer) Exchange(stream grpc.BidiStreamingServer[raftv1.ExchangeReque
 		if err != nil {
 			return err
 		}
-		p.keep(m.GetFrame().GetEnvelopes())
+		p.enqueue(m.GetFrame().GetEnvelopes())
 	}
 }
 
-func (p *fakePeer) keep(es []*raftv1.Envelope) {
+func (p *fakePeer) enqueue(es []*raftv1.Envelope) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inbox, p.said = append(p.inbox, es...), append(p.said, es...)
+	p.inbox, p.received = append(p.inbox, es...), append(p.received, es...)
 	select {
 	case p.arrived <- struct{}{}:
-	default: // the test has not looked since the last
+	default: // a wakeup is already pending
 	}
 }
 
-// meets gives the peer its connection to a new life of the real node.
-func (p *fakePeer) meets(conn *grpc.ClientConn) {
+// reconnect gives the peer a connection to the real node's new process.
+func (p *fakePeer) reconnect(conn *grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rpc, p.stream = raftv1.NewRaftServiceClient(conn), nil
 }
 
-func (p *fakePeer) node() raftv1.RaftServiceClient {
+func (p *fakePeer) raftClient() raftv1.RaftServiceClient {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rpc
 }
 
-func (p *fakePeer) store() string { return fmt.Sprintf("store of node %d", p.id) }
+func (p *fakePeer) storeID() string { return fmt.Sprintf("store of node %d", p.id) }
 
 func (p *fakePeer) header() *raftv1.Header {
-	return &raftv1.Header{ClusterId: p.clusterID(), FromNode: p.id, StartNumber: 1, BootId: p.boot}
+	return &raftv1.Header{ClusterId: p.clusterID(), FromNode: p.id, StartNumber: 1, BootId: p.bootID}
 }
 
 func (p *fakePeer) clusterID() string {
@@ -172,44 +174,47 @@ func (p *fakePeer) clusterID() string {
 }
 
 func (p *fakePeer) handshake() *raftv1.Handshake {
-	return &raftv1.Handshake{Header: p.header(), StoreId: p.store(), ToNode: 1, Version: uint32(raftcore.VersionKnown)}
+	return &raftv1.Handshake{Header: p.header(), StoreId: p.storeID(), ToNode: 1, Version: uint32(raftcore.VersionKnown)}
 }
 
-// groupHeader names the metadata group, where replica ids are node ids.
+// groupHeader returns a header for the metadata group, in which replica IDs equal node IDs.
 func (p *fakePeer) groupHeader() *raftv1.Header {
 	h := p.header()
 	h.GroupId, h.FromReplica, h.ToReplica = 1, p.id, 1
 	return h
 }
 
-// content is what the entry of a term at an index says. No state machine knows it, so that each refuses it alike.
-func content(index, term uint64) []byte { return fmt.Appendf(nil, "entry %d of term %d", index, term) }
+// entryData returns the payload of the entry at the given index and term. It is not a valid
+// command, so every state machine rejects it in the same way.
+func entryData(index, term uint64) []byte {
+	return fmt.Appendf(nil, "entry %d of term %d", index, term)
+}
 
-// appends calls AppendEntries as the leader.
-func (p *fakePeer) appends(a appendEntries) (appendReply, error) {
+// callAppendEntries sends an AppendEntries RPC with this peer as the leader.
+func (p *fakePeer) callAppendEntries(a appendEntries) (appendReply, error) {
 	req := &raftv1.AppendEntriesRequest{
 		Header: p.groupHeader(), Term: a.term, LeaderId: p.id, PrevLogIndex: a.prev.index, PrevLogTerm: a.prev.term, LeaderCommit: a.commit,
 	}
 	for i, term := range a.entries {
-		req.Entries = append(req.Entries, &raftv1.LogEntry{Term: term, Data: content(a.prev.index+1+uint64(i), term)})
+		req.Entries = append(req.Entries, &raftv1.LogEntry{Term: term, Data: entryData(a.prev.index+1+uint64(i), term)})
 	}
-	r, err := p.node().AppendEntries(p.ctx, req)
-	return appendReply{r.GetTerm(), r.GetSuccess(), at{r.GetConflictIndex(), r.GetConflictTerm()}}, err
+	r, err := p.raftClient().AppendEntries(p.ctx, req)
+	return appendReply{r.GetTerm(), r.GetSuccess(), logPos{r.GetConflictIndex(), r.GetConflictTerm()}}, err
 }
 
-// votes calls RequestVote as the candidate.
-func (p *fakePeer) votes(v requestVote) (voteReply, error) {
-	r, err := p.node().RequestVote(p.ctx, &raftv1.RequestVoteRequest{
+// callRequestVote sends a RequestVote RPC with this peer as the candidate.
+func (p *fakePeer) callRequestVote(v requestVote) (voteReply, error) {
+	r, err := p.raftClient().RequestVote(p.ctx, &raftv1.RequestVoteRequest{
 		Header: p.groupHeader(), Term: v.term, CandidateId: p.id, LastLogIndex: v.last.index, LastLogTerm: v.last.term,
 		PreVote: v.preVote, LeadershipTransfer: v.transfer,
 	})
 	return voteReply{r.GetTerm(), r.GetVoteGranted()}, err
 }
 
-// wantAppend and wantVote end the test when the answer is another.
+// wantAppend sends an AppendEntries RPC and fails the test unless the reply equals want.
 func (p *fakePeer) wantAppend(a appendEntries, want appendReply) {
 	p.t.Helper()
-	got, err := p.appends(a)
+	got, err := p.callAppendEntries(a)
 	if err != nil || got != want {
 		p.t.Fatalf("node %d sent AppendEntries %+v:\n got %+v, %v\nwant %+v", p.id, a, got, err, want)
 	}
@@ -217,17 +222,17 @@ func (p *fakePeer) wantAppend(a appendEntries, want appendReply) {
 
 func (p *fakePeer) wantVote(v requestVote, want voteReply) {
 	p.t.Helper()
-	got, err := p.votes(v)
+	got, err := p.callRequestVote(v)
 	if err != nil || got != want {
 		p.t.Fatalf("node %d sent RequestVote %+v:\n got %+v, %v\nwant %+v", p.id, v, got, err, want)
 	}
 }
 
-// says sends a message that the real node has not asked for by RPC: an answer, or "campaign now".
-func (p *fakePeer) says(e *raftv1.Envelope) {
+// send sends a message, such as a response or TimeoutNow, on the peer's Exchange stream.
+func (p *fakePeer) send(e *raftv1.Envelope) {
 	p.t.Helper()
 	if p.stream == nil {
-		stream, err := p.node().Exchange(p.ctx)
+		stream, err := p.raftClient().Exchange(p.ctx)
 		must(p.t, err)
 		must(p.t, stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.handshake()}}))
 		answer, err := stream.Recv()
@@ -242,32 +247,34 @@ func (p *fakePeer) says(e *raftv1.Envelope) {
 		Frame: &raftv1.Frame{Header: p.header(), Envelopes: []*raftv1.Envelope{e}}}}))
 }
 
-// grants answers a vote or pre-vote with yes.
-func (p *fakePeer) grants(v *raftv1.Envelope) {
+// grantVote grants a vote or pre-vote request.
+func (p *fakePeer) grantVote(v *raftv1.Envelope) {
 	p.t.Helper()
-	p.says(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm()})
+	p.send(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm()})
 }
 
-// refuses answers a vote with no. (To refuse a pre-vote, a node names its own term.)
-func (p *fakePeer) refuses(v *raftv1.Envelope) {
+// rejectVote rejects a vote request. It is not valid for a pre-vote, whose rejection carries the
+// voter's own term.
+func (p *fakePeer) rejectVote(v *raftv1.Envelope) {
 	p.t.Helper()
-	p.says(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm(), Reject: true})
+	p.send(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm(), Reject: true})
 }
 
-// acknowledges says that this peer has everything up to index.
-func (p *fakePeer) acknowledges(term, index uint64) {
+// ack acknowledges all entries up to index.
+func (p *fakePeer) ack(term, index uint64) {
 	p.t.Helper()
-	p.says(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term, Index: index})
+	p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term, Index: index})
 }
 
-// lacks says that this peer's log does not match a; hint is where it may.
-func (p *fakePeer) lacks(a *raftv1.Envelope, hint uint64) {
+// rejectAppend rejects the AppendEntries message a. hint is the highest index at which the logs may
+// match.
+func (p *fakePeer) rejectAppend(a *raftv1.Envelope, hint uint64) {
 	p.t.Helper()
-	p.says(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: a.GetTerm(), Index: a.GetIndex(), Reject: true, RejectHint: hint})
+	p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: a.GetTerm(), Index: a.GetIndex(), Reject: true, RejectHint: hint})
 }
 
-// awaits takes the first message kept that matches, and waits for it.
-func (p *fakePeer) awaits(what string, match func(*raftv1.Envelope) bool) *raftv1.Envelope {
+// await waits for a queued message that matches, and removes and returns the first one.
+func (p *fakePeer) await(what string, match func(*raftv1.Envelope) bool) *raftv1.Envelope {
 	p.t.Helper()
 	for {
 		if e := p.take(match); e != nil {
@@ -293,52 +300,54 @@ func (p *fakePeer) take(match func(*raftv1.Envelope) bool) *raftv1.Envelope {
 	return nil
 }
 
-func (p *fakePeer) all() []*raftv1.Envelope {
+func (p *fakePeer) allReceived() []*raftv1.Envelope {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.said[:len(p.said):len(p.said)]
+	return p.received[:len(p.received):len(p.received)]
 }
 
-func (p *fakePeer) awaitsVote(term uint64) *raftv1.Envelope {
+func (p *fakePeer) awaitVote(term uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.awaits(fmt.Sprintf("RequestVote of term %d", term), func(e *raftv1.Envelope) bool {
+	return p.await(fmt.Sprintf("RequestVote of term %d", term), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_VOTE && e.GetTerm() == term
 	})
 }
 
-// awaitsAppend waits for AppendEntries of a term whose entries follow index prev.
-func (p *fakePeer) awaitsAppend(term, prev uint64) *raftv1.Envelope {
+// awaitAppend waits for a non-empty AppendEntries of the given term whose entries follow index
+// prev.
+func (p *fakePeer) awaitAppend(term, prev uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.awaits(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prev), func(e *raftv1.Envelope) bool {
+	return p.await(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prev), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() == prev && len(e.GetEntries()) > 0
 	})
 }
 
-// awaitsFirstAppend waits for the AppendEntries with which a leader opens a term, wherever its log ends.
-func (p *fakePeer) awaitsFirstAppend(term uint64) *raftv1.Envelope {
+// awaitFirstAppend waits for the first non-empty AppendEntries of the given term, at any index.
+func (p *fakePeer) awaitFirstAppend(term uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.awaits(fmt.Sprintf("AppendEntries of term %d", term), func(e *raftv1.Envelope) bool {
+	return p.await(fmt.Sprintf("AppendEntries of term %d", term), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && len(e.GetEntries()) > 0
 	})
 }
 
-// awaitsCommit waits for AppendEntries of a term with this commit index.
-func (p *fakePeer) awaitsCommit(term, commit uint64) {
+// awaitCommit waits for an AppendEntries with the given term and commit index.
+func (p *fakePeer) awaitCommit(term, commit uint64) {
 	p.t.Helper()
-	p.awaits(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit), func(e *raftv1.Envelope) bool {
+	p.await(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetCommit() == commit
 	})
 }
 
-// keepsUp acknowledges all AppendEntries that have come. It returns up to where it ever has.
-func (p *fakePeer) keepsUp() uint64 {
+// ackAll acknowledges every queued AppendEntries and returns the highest index that it has ever
+// acknowledged.
+func (p *fakePeer) ackAll() uint64 {
 	p.t.Helper()
 	for {
 		e := p.take(func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND })
 		if e == nil {
-			return p.upTo
+			return p.ackedIndex
 		}
-		p.upTo = max(p.upTo, e.GetIndex()+uint64(len(e.GetEntries())))
-		p.acknowledges(e.GetTerm(), p.upTo)
+		p.ackedIndex = max(p.ackedIndex, e.GetIndex()+uint64(len(e.GetEntries())))
+		p.ack(e.GetTerm(), p.ackedIndex)
 	}
 }

@@ -22,7 +22,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Addresses of `multiraftd dev`: node i listens on base+i, base+10+i and base+20+i.
+// Limits and ports of "multiraftd dev". Node i listens on base+i for clients, base+10+i for peers
+// and base+20+i for HTTP.
 const (
 	devNodesMax   = 5
 	devPeerOffset = 10
@@ -30,22 +31,23 @@ const (
 	devBasePort   = 7070
 )
 
-// Ports for Kafka's clients: those that its own documentation uses, but for a cluster on other ports, where they follow HTTP.
+// Kafka listeners start at Kafka's usual port. With a custom base port, they start at base+30
+// instead.
 const (
 	devKafkaPort   = 9092
 	devKafkaOffset = 30
 )
 
 type devOptions struct {
-	nodes    int
-	dataDir  string
-	passing  bool // the data go with the cluster
-	basePort int
-	kafka    int // port of the first node; 0 = none
-	logLevel string
-	tracing  tracing.Config // as the OTEL_* variables say
-	lost     func() uint64  // lines of the log
-	memory   int64          // for each node
+	nodes        int
+	dataDir      string
+	tempData     bool // the data directory is deleted on exit
+	basePort     int
+	kafkaPort    int // Kafka port of node 1; 0 disables Kafka
+	logLevel     string
+	tracing      tracing.Config // from the OTEL_* environment variables
+	lostLogLines func() uint64  // returns the number of dropped log lines
+	memory       int64          // memory limit per node, in bytes
 }
 
 func devCommand() *cobra.Command {
@@ -67,21 +69,21 @@ func devCommand() *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("kafka-port") {
-			o.kafka = o.defaultKafkaPort(cmd.ErrOrStderr())
+			o.kafkaPort = o.defaultKafkaPort(cmd.ErrOrStderr())
 		}
 		return o.run(cmd.Context(), cmd.ErrOrStderr())
 	}
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory that keeps the data between runs (default: a temporary directory)")
 	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base port number: node N listens on base+N (gRPC clients), base+10+N (other nodes) and base+20+N (HTTP)")
-	cmd.Flags().IntVar(&o.kafka, "kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka (default: base+30 if --base-port is set, otherwise 9092)")
+	cmd.Flags().IntVar(&o.kafkaPort, "kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka (default: base+30 if --base-port is set, otherwise 9092)")
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	return cmd
 }
 
 func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
-	asDaemon()
-	o.lost = linesLost(stderr)
+	setUpDaemon()
+	o.lostLogLines = lostLinesCounter(stderr)
 	logger, err := o.validate(stderr)
 	if err == nil {
 		err = cliutil.Paths(&o.dataDir)
@@ -89,8 +91,8 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	o.passing = o.dataDir == ""
-	if o.passing {
+	o.tempData = o.dataDir == ""
+	if o.tempData {
 		dir, err := os.MkdirTemp("", "multiraftd-dev-")
 		if err != nil {
 			return err
@@ -98,27 +100,28 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		o.dataDir = dir
 	}
-	logger = slog.New(&whileRunning{logger.Handler(), ctx})
+	logger = slog.New(&quietShutdownHandler{logger.Handler(), ctx})
 	o.memory = limitMemory(0, memlimit.FromCgroup, logger) / int64(o.nodes)
 	tracing.LogErrors(logger)
-	o.tracing.Headers = true // who tries a header out wants to see what it does
+	o.tracing.Headers = true // in development, honor the trace context in record headers
 	begin := time.Now()
 	nodes, err := o.start(ctx, logger)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		err = fmt.Errorf("%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)", err, o.basePort+100)
 	}
 	if err != nil {
-		return stopped(ctx, errors.Join(err, closeAll(nodes)))
+		return ignoreCanceled(ctx, errors.Join(err, closeAll(nodes)))
 	}
 	if err := o.waitReady(ctx, nodes); err != nil {
-		return stopped(ctx, errors.Join(err, closeAll(nodes)))
+		return ignoreCanceled(ctx, errors.Join(err, closeAll(nodes)))
 	}
-	o.greet(stderr, nodes, time.Since(begin))
-	failed := firstFailure(ctx, nodes)
+	o.printWelcome(stderr, nodes, time.Since(begin))
+	failed := waitForFailure(ctx, nodes)
 	return errors.Join(failed, o.stop(nodes, logger))
 }
 
-// stop stops the nodes, one after the other as long as those left can take over, then the rest at once.
+// stop shuts the nodes down one at a time, with leadership handover, as long as a majority remains.
+// It then closes the rest concurrently.
 func (o *devOptions) stop(nodes []*node.Node, logger *slog.Logger) error {
 	var errs []error
 	for majority := len(nodes)/2 + 1; len(nodes) > majority; nodes = nodes[1:] {
@@ -130,18 +133,19 @@ func (o *devOptions) stop(nodes []*node.Node, logger *slog.Logger) error {
 	return errors.Join(append(errs, closeAll(nodes))...)
 }
 
-// whileRunning leaves out the warnings of a cluster that is being stopped: its nodes miss each other.
-type whileRunning struct {
+// quietShutdownHandler suppresses log records below error level once ctx is done. During shutdown,
+// the nodes would otherwise warn about losing each other.
+type quietShutdownHandler struct {
 	slog.Handler
 	ctx context.Context
 }
 
-func (h *whileRunning) Enabled(ctx context.Context, l slog.Level) bool {
+func (h *quietShutdownHandler) Enabled(ctx context.Context, l slog.Level) bool {
 	return h.Handler.Enabled(ctx, l) && (h.ctx.Err() == nil || l > slog.LevelWarn)
 }
 
-func (h *whileRunning) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &whileRunning{h.Handler.WithAttrs(attrs), h.ctx}
+func (h *quietShutdownHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &quietShutdownHandler{h.Handler.WithAttrs(attrs), h.ctx}
 }
 
 func (o *devOptions) validate(stderr io.Writer) (*slog.Logger, error) {
@@ -152,8 +156,8 @@ func (o *devOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 	if o.basePort < 1 || o.basePort > 65535-devHTTPOffset-devNodesMax {
 		faults = append(faults, fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPOffset-devNodesMax))
 	}
-	if o.kafka < 0 || o.kafka > 65535-devNodesMax {
-		faults = append(faults, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka", o.kafka, 65535-devNodesMax))
+	if o.kafkaPort < 0 || o.kafkaPort > 65535-devNodesMax {
+		faults = append(faults, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka", o.kafkaPort, 65535-devNodesMax))
 	}
 	logger, more := newLogger(stderr, o.logLevel, "text")
 	faults = append(faults, more...)
@@ -171,7 +175,7 @@ func (o *devOptions) addr(offset, i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", o.basePort+offset+i)
 }
 
-// start starts all nodes at once: those of an empty cluster wait for each other.
+// start starts all nodes concurrently, because the nodes of a new cluster wait for each other.
 func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.Node, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -186,10 +190,10 @@ func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.No
 			nodes[i-1], errs[i-1] = node.Start(ctx, node.Config{
 				ID: raftcore.NodeID(i), DataDir: filepath.Join(o.dataDir, fmt.Sprintf("node%d", i)), Bootstrap: set,
 				ClientAddr: o.addr(0, i), PeerAddr: o.addr(devPeerOffset, i), HTTPAddr: o.addr(devHTTPOffset, i), KafkaAddrs: o.kafkaAddrs(i),
-				Version: release, Logger: logger.With("node", i), LogLinesLost: o.lost, MemoryBytes: o.memory, Tracing: o.tracing,
+				Version: release, Logger: logger.With("node", i), LogLinesLost: o.lostLogLines, MemoryBytes: o.memory, Tracing: o.tracing,
 			})
 			if errs[i-1] != nil {
-				cancel() // the others may wait for this one
+				cancel() // the other nodes may be waiting for this one
 			}
 		})
 	}
@@ -197,7 +201,8 @@ func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.No
 	return nodes, firstCause(errs)
 }
 
-// firstCause prefers what went wrong over the cancellations that followed from it.
+// firstCause returns the first error that is not a cancellation, or else a cancellation error, if
+// any.
 func firstCause(errs []error) error {
 	var canceled error
 	for _, err := range errs {
@@ -221,7 +226,7 @@ func (o *devOptions) waitReady(ctx context.Context, nodes []*node.Node) error {
 	return nil
 }
 
-func (o *devOptions) greet(w io.Writer, nodes []*node.Node, took time.Duration) {
+func (o *devOptions) printWelcome(w io.Writer, nodes []*node.Node, took time.Duration) {
 	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n", release, len(nodes), nodes[0].Cluster(), o.dataDir)
 	var addrs []string
 	for _, n := range nodes {
@@ -234,19 +239,20 @@ func (o *devOptions) greet(w io.Writer, nodes []*node.Node, took time.Duration) 
 	}
 	fmt.Fprint(w, "  bin/mrctl topic create hello\n")
 	fmt.Fprint(w, "  seq 1 10 | bin/mrctl produce hello\n  bin/mrctl consume hello --from earliest\n  bin/mrctl cluster status\n")
-	if o.kafka > 0 {
+	if o.kafkaPort > 0 {
 		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # consume with a Kafka client\n", nodes[0].KafkaAddrs()[0])
 	}
 	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # produce over HTTP\n\n", nodes[0].HTTPAddr())
-	if o.passing {
+	if o.tempData {
 		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. To keep the data, use --data-dir DIR (or make run ARGS='--data-dir DIR').")
 		return
 	}
 	fmt.Fprintln(w, "Ctrl-C stops the cluster. The data is kept for the next run.")
 }
 
-// firstFailure waits until ctx ends or a node fails.
-func firstFailure(ctx context.Context, nodes []*node.Node) error {
+// waitForFailure blocks until a node fails and returns its error. It returns nil if ctx is done
+// first.
+func waitForFailure(ctx context.Context, nodes []*node.Node) error {
 	failed := make(chan error, len(nodes))
 	for _, n := range nodes {
 		go func() {

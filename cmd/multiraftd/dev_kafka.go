@@ -6,16 +6,17 @@ import (
 	"net"
 )
 
-// kafkaAddrs is where node i serves Kafka's clients.
+// kafkaAddrs returns the Kafka listen addresses of node i, or nil if Kafka is disabled.
 func (o *devOptions) kafkaAddrs(i int) []string {
-	if o.kafka == 0 {
+	if o.kafkaPort == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("127.0.0.1:%d", o.kafka-1+i)}
+	return []string{fmt.Sprintf("127.0.0.1:%d", o.kafkaPort-1+i)}
 }
 
-// defaultKafkaPort is that of the first node where nobody has named one; 0 when another program, such as Kafka itself, has one of
-// the ports: that costs a line, and not the cluster.
+// defaultKafkaPort returns the Kafka port of node 1 when --kafka-port is not set. If another
+// program, such as Kafka itself, uses one of the ports, it prints a warning and returns 0, so that
+// the cluster starts without Kafka listeners.
 func (o *devOptions) defaultKafkaPort(stderr io.Writer) int {
 	port := devKafkaPort
 	if o.basePort != devBasePort {

@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// smallDisk mounts a disk of some MiB. It needs root.
-func smallDisk(t *testing.T, mib int) (dir string) {
+// mountSmallDisk mounts a tmpfs of the given size in MiB. It skips the test unless run as root.
+func mountSmallDisk(t *testing.T, mib int) (dir string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a small tmpfs")
@@ -36,20 +36,20 @@ func smallDisk(t *testing.T, mib int) (dir string) {
 	return dir
 }
 
-// freeOn is what is free on a disk.
-func freeOn(t *testing.T, dir string) int64 {
+// freeBytes returns the available space on the file system of dir.
+func freeBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
 	must(t, syscall.Statfs(dir, &st))
 	return int64(st.Bavail) * st.Bsize
 }
 
-// fill appends records of a MiB to a topic until the disk is full, or n of them, and returns how many were
-// acknowledged.
-func fill(ctx context.Context, t *testing.T, cl *client.Client, topic string, n int) (acked int, full bool) {
+// fillDisk appends up to n records of 1 MiB, stopping when the disk is full, and returns how many
+// were acknowledged.
+func fillDisk(ctx context.Context, t *testing.T, cl *client.Client, topic string, n int) (acked int, full bool) {
 	t.Helper()
 	value := make([]byte, 1<<20)
-	rand.Read(value) // never fails; the store makes nothing smaller of it
+	rand.Read(value) // random data is incompressible; Read never fails
 	for range n {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := cl.AppendOnce(attempt, topic, 0, client.Record{Value: value})
@@ -66,16 +66,17 @@ func fill(ctx context.Context, t *testing.T, cl *client.Client, topic string, n 
 	return acked, false
 }
 
-// awaitSpace waits until a node whose disk was full accepts an append to a topic again.
+// awaitSpace waits until a node whose disk was full accepts appends to topic again.
 func awaitSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, topic string) {
 	t.Helper()
 	began := time.Now()
-	testkit.Eventually(t, "disk space is reclaimed", func() bool { n, _ := fill(ctx, t, cl, topic, 1); return n == 1 }, testkit.Within(e2eTimeout))
-	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeOn(t, dir)>>20)
+	testkit.Eventually(t, "disk space is reclaimed", func() bool { n, _ := fillDisk(ctx, t, cl, topic, 1); return n == 1 }, testkit.Within(e2eTimeout))
+	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeBytes(t, dir)>>20)
 }
 
-// stock appends n records of a MiB, faster than fill, where none may be refused.
-func stock(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
+// appendMiB appends n records of 1 MiB with mrbench. It is faster than fillDisk, but fails if any
+// record is rejected.
+func appendMiB(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
 	t.Helper()
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
 	if err != nil {
@@ -83,7 +84,7 @@ func stock(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic str
 	}
 }
 
-func readable(ctx context.Context, t *testing.T, cl *client.Client, topic string, atLeast int) {
+func wantReadable(ctx context.Context, t *testing.T, cl *client.Client, topic string, atLeast int) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, topic, client.ReadConfig{})
 	must(t, err)
@@ -101,14 +102,15 @@ func readable(ctx context.Context, t *testing.T, cl *client.Client, topic string
 	}
 }
 
-func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
-	testkit.Long(t, "fills a file system") // not parallel: fill allows each append 2 s
-	const disk = 1024                      // MiB: of it, 256 are the low mark
+func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
+	testkit.Long(t, "fills a file system") // not parallel: fillDisk allows each append 2 s
+	const disk = 1024                      // in MiB; the low-space threshold is 256 MiB free
 	must(t, buildBinaries())
-	dir := smallDisk(t, disk)
+	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: dir, Nodes: 1, Flags: []string{"--election-timeout", "200ms"}}) // retention looks every ten of them
+	// Retention runs every ten election timeouts, so keep the timeout short.
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: dir, Nodes: 1, Flags: []string{"--election-timeout", "200ms"}})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
@@ -119,17 +121,17 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	inA, full := fill(ctx, t, cl, "a", disk)
+	inA, full := fillDisk(ctx, t, cl, "a", disk)
 	if !full || inA < disk/4 {
 		t.Fatalf("%d records of a MiB stored on a disk of %d MiB; full: %v", inA, disk, full)
 	}
-	t.Logf("full after %d MiB, %d MiB are free", inA, freeOn(t, dir)>>20)
+	t.Logf("full after %d MiB, %d MiB are free", inA, freeBytes(t, dir)>>20)
 	for range 3 {
-		if n, full := fill(ctx, t, cl, "b", 1); n != 0 || !full {
+		if n, full := fillDisk(ctx, t, cl, "b", 1); n != 0 || !full {
 			t.Fatal("an append got through")
 		}
 	}
-	readable(ctx, t, cl, "a", inA)
+	wantReadable(ctx, t, cl, "a", inA)
 	out, err := c.Ctl(ctx, "cluster", "health").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "the disk of node 1 is nearly full") || !strings.Contains(string(out), "mrctl topic alter") {
 		t.Fatalf("health: %v, %s", err, out)
@@ -139,10 +141,10 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	awaitSpace(ctx, t, cl, dir, "b")
-	readable(ctx, t, cl, "a", 64)
+	wantReadable(ctx, t, cl, "a", 64)
 
-	stock(ctx, t, c, "b", disk/8)
-	inB, full := fill(ctx, t, cl, "b", disk)
+	appendMiB(ctx, t, c, "b", disk/8)
+	inB, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
 		t.Fatalf("%d more MiB stored, and the disk is not full", inB)
 	}
@@ -156,8 +158,8 @@ func TestAFullDiskRefusesAppendsServesReadsAndRecovers(t *testing.T) {
 		_, err := cl.Describe(ctx, "a", true)
 		return err == nil
 	})
-	readable(ctx, t, cl, "b", inB)
-	more, full := fill(ctx, t, cl, "b", disk) // a start gives back what the store kept for its log
+	wantReadable(ctx, t, cl, "b", inB)
+	more, full := fillDisk(ctx, t, cl, "b", disk) // a restart frees the store's log space
 	if !full {
 		t.Fatalf("%d more MiB stored after the restart, and the disk is not full", more)
 	}

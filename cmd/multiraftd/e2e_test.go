@@ -18,16 +18,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// bin is where the binaries are that the end-to-end tests run. Built once, by the first of them: a fuzz target
-// starts this process over and over.
-var bin string
+// binDir holds the binaries for the end-to-end tests. The first test that needs them builds them,
+// rather than TestMain, because fuzzing starts this process many times.
+var binDir string
 
 var buildBinaries = sync.OnceValue(func() (err error) {
-	if bin, err = os.MkdirTemp("", "multiraftd-e2e-"); err != nil {
+	if binDir, err = os.MkdirTemp("", "multiraftd-e2e-"); err != nil {
 		return err
 	}
-	build := exec.Command("go", "build", "-o", bin+"/", "../multiraftd", "../mrctl", "../mrbench")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as they are shipped
+	build := exec.Command("go", "build", "-o", binDir+"/", "../multiraftd", "../mrctl", "../mrbench")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in release builds
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("building the binaries: %w\n%s", err, out)
 	}
@@ -36,8 +36,8 @@ var buildBinaries = sync.OnceValue(func() (err error) {
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if bin != "" {
-		if err := os.RemoveAll(bin); err != nil {
+	if binDir != "" {
+		if err := os.RemoveAll(binDir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1
 		}
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// e2eTimeout bounds each test's waiting: it ends what hangs, it is no measure of speed.
+// e2eTimeout limits each test so that a hang fails. It is not a performance requirement.
 const e2eTimeout = 3 * time.Minute
 
 func startCluster(t *testing.T, flags ...string) (*localcluster.Cluster, context.Context) {
@@ -53,7 +53,7 @@ func startCluster(t *testing.T, flags ...string) (*localcluster.Cluster, context
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: flags})
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Flags: flags})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,9 +90,9 @@ func mustCreate(t *testing.T, ctx context.Context, cl *client.Client, name strin
 	}
 }
 
-// load appends numbered records to partition 0 until stopped, and notes how many were acknowledged. It appends no more
-// than 5,000 in a second: all of them are read in the end.
-type load struct {
+// backgroundLoad appends numbered records to partition 0 until stopped, and counts the
+// acknowledgments. It is limited to 5,000 records per second, because tests read all records back.
+type backgroundLoad struct {
 	mu    sync.Mutex
 	acked int
 	wg    sync.WaitGroup
@@ -100,9 +100,9 @@ type load struct {
 	err   error
 }
 
-func startLoad(ctx context.Context, t *testing.T, cl *client.Client, topic string) *load {
+func startLoad(ctx context.Context, t *testing.T, cl *client.Client, topic string) *backgroundLoad {
 	t.Helper()
-	l := &load{stop: make(chan struct{})}
+	l := &backgroundLoad{stop: make(chan struct{})}
 	p, err := cl.NewProducer(ctx, topic, client.ProducerConfig{BatchBytes: 4096, BufferBytes: 256 << 10, OnAck: func(a client.Ack) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -133,20 +133,20 @@ func startLoad(ctx context.Context, t *testing.T, cl *client.Client, topic strin
 	return l
 }
 
-func (l *load) count() int {
+func (l *backgroundLoad) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acked
 }
 
-// waitFor waits until n more records than now are acknowledged.
-func (l *load) waitFor(t *testing.T, n int) {
+// waitFor waits until n more records are acknowledged.
+func (l *backgroundLoad) waitFor(t *testing.T, n int) {
 	t.Helper()
 	want := l.count() + n
 	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool { return l.count() >= want })
 }
 
-func (l *load) end(t *testing.T) int {
+func (l *backgroundLoad) end(t *testing.T) int {
 	t.Helper()
 	close(l.stop)
 	l.wg.Wait()
@@ -154,7 +154,7 @@ func (l *load) end(t *testing.T) int {
 	return l.count()
 }
 
-// wantRecords reads partition 0 and wants exactly the first n records, in order.
+// wantRecords checks that partition 0 contains exactly the first n numbered records, in order.
 func wantRecords(ctx context.Context, t *testing.T, cl *client.Client, topic string, n int) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, topic, client.ReadConfig{})
@@ -175,7 +175,7 @@ func wantRecords(ctx context.Context, t *testing.T, cl *client.Client, topic str
 	}
 }
 
-func TestEverythingAcknowledgedIsThereAfterAllNodesAreKilledAtOnce(t *testing.T) {
+func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
@@ -194,7 +194,7 @@ func TestEverythingAcknowledgedIsThereAfterAllNodesAreKilledAtOnce(t *testing.T)
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-func TestKillingTheLeaderLosesAndDoublesNothing(t *testing.T) {
+func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
@@ -211,7 +211,7 @@ func TestKillingTheLeaderLosesAndDoublesNothing(t *testing.T) {
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-// leaderOf waits until the partition has a leader.
+// leaderOf waits until partition 0 has a leader and returns its node ID.
 func leaderOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (leader int) {
 	t.Helper()
 	testkit.Eventually(t, "topic "+topic+" has a leader", func() (err error) {
@@ -223,7 +223,7 @@ func leaderOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic 
 	return leader
 }
 
-func TestTopicsCreatedWhileTheMetadataLeaderIsKilledExistOnceOrNotAtAll(t *testing.T) {
+func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -265,7 +265,7 @@ func TestTopicsCreatedWhileTheMetadataLeaderIsKilledExistOnceOrNotAtAll(t *testi
 	}
 }
 
-func TestWipedNodesFindNoSecondClusterAndNothingIsLost(t *testing.T) {
+func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -278,19 +278,20 @@ func TestWipedNodesFindNoSecondClusterAndNothingIsLost(t *testing.T) {
 	must(t, err)
 
 	wipe(t, c, 3)
-	if out := endOf(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
+	if out := wantDataExit(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("node 3 says:\n%s", out)
 	}
 	wantRecords(ctx, t, cl, "t", n)
 
-	// The second one wiped as well: no majority has the data, so nothing may be served, and nothing founded.
+	// Wipe a second node. No majority has the data now, so the wiped nodes must neither serve
+	// requests nor bootstrap a new cluster.
 	wipe(t, c, 2)
-	if out := endOf(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
+	if out := wantDataExit(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
 		t.Fatalf("node 2 says:\n%s", out)
 	}
 }
 
-// wipe kills a node, empties its data directory and starts it with the same line.
+// wipe kills a node, deletes its data directory and restarts it with the same flags.
 func wipe(t *testing.T, c *localcluster.Cluster, id int) {
 	t.Helper()
 	_, err := c.Kill(id)
@@ -299,8 +300,8 @@ func wipe(t *testing.T, c *localcluster.Cluster, id int) {
 	must(t, c.Start(id))
 }
 
-// endOf waits until a node has ended with exit code 3, and returns the end of its log.
-func endOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) string {
+// wantDataExit waits for a node to exit with exitData, and returns the end of its log.
+func wantDataExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) string {
 	t.Helper()
 	code, err := c.Wait(ctx, id)
 	must(t, err)
@@ -310,7 +311,7 @@ func endOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) s
 	return c.Tail(id)
 }
 
-func TestARefusedStartSaysWhyAndChangesNothing(t *testing.T) {
+func TestStartFailuresReportCause(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -321,12 +322,12 @@ func TestARefusedStartSaysWhyAndChangesNothing(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	must(t, os.WriteFile(config, []byte("data-dri: /tmp/x\n"), 0o644))
 	addrs := []string{"--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}
-	must(t, killed(c, 2))
+	must(t, killNode(c, 2))
 	for _, tc := range []struct {
 		name string
 		args []string
 		code int
-		says string
+		want string
 	}{
 		{"an unknown flag", []string{"start", "--data-dri", "x"}, exitUsage, "unknown flag: --data-dri"},
 		{"an unknown command", []string{"strat"}, exitUsage, `unknown command "strat"`},
@@ -342,18 +343,18 @@ func TestARefusedStartSaysWhyAndChangesNothing(t *testing.T) {
 		{"a port in use", []string{"start", "--data-dir", c.DataDir(2), "--client-addr", c.ClientAddr(1), "--peer-addr", "127.0.0.1:0"}, exitFailed, "address already in use"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			out, err := exec.CommandContext(ctx, filepath.Join(bin, "multiraftd"), tc.args...).CombinedOutput()
+			out, err := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), tc.args...).CombinedOutput()
 			var exit *exec.ExitError
-			if !errors.As(err, &exit) || exit.ExitCode() != tc.code || !strings.Contains(string(out), tc.says) {
-				t.Fatalf("exit %v, want %d and %q in:\n%s", err, tc.code, tc.says, out)
+			if !errors.As(err, &exit) || exit.ExitCode() != tc.code || !strings.Contains(string(out), tc.want) {
+				t.Fatalf("exit %v, want %d and %q in:\n%s", err, tc.code, tc.want, out)
 			}
 		})
 	}
-	must(t, c.Start(2)) // nothing in its directory was changed
+	must(t, c.Start(2)) // the failed starts left its data directory intact
 	must(t, c.Healthy(ctx))
 }
 
-func killed(c *localcluster.Cluster, id int) error {
+func killNode(c *localcluster.Cluster, id int) error {
 	_, err := c.Kill(id)
 	return err
 }

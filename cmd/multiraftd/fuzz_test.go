@@ -18,23 +18,24 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-// complete is a file that is enough to start with.
-const complete = `data-dir: /tmp/d
+// minimalConfig is a valid configuration file with only the required settings.
+const minimalConfig = `data-dir: /tmp/d
 node-id: 1
 client-addr: 127.0.0.1:7071
 peer-addr: 127.0.0.1:7081
 bootstrap: 1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083
 `
 
-// settings are what a start of the daemon is given: a file, the environment and flags.
-type settings struct {
+// configSources holds the configuration inputs of one start: a file, environment variables and
+// flags.
+type configSources struct {
 	file []byte
 	env  map[string]string
 	args []string
 }
 
-// load is what `multiraftd start` does with them, up to the node itself.
-func (s settings) load(t *testing.T) (node.Config, error) {
+// load loads the configuration as "multiraftd start" does, without starting the node.
+func (s configSources) load(t *testing.T) (node.Config, error) {
 	name := filepath.Join(t.TempDir(), "config.yaml")
 	must(t, os.WriteFile(name, s.file, 0o600))
 	for key, value := range s.env {
@@ -50,7 +51,8 @@ func (s settings) load(t *testing.T) (node.Config, error) {
 	flags.Usage = func() {}
 	defineStartFlags(flags)
 	if err := flags.Parse(append([]string{"--config", name}, s.args...)); err != nil {
-		return node.Config{}, &node.UsageError{Faults: []string{err.Error()}} // as main does
+		// As the root command does.
+		return node.Config{}, &node.UsageError{Faults: []string{err.Error()}}
 	}
 	cfg, logger, err := loadConfig(flags, io.Discard)
 	var usage *node.UsageError
@@ -68,27 +70,27 @@ func (s settings) load(t *testing.T) (node.Config, error) {
 	return cfg, err
 }
 
-// fits says whether text can be a variable's name or value.
-func fits(text string) bool { return !strings.ContainsRune(text, 0) }
+// validInEnv reports whether text can be the name or value of an environment variable.
+func validInEnv(text string) bool { return !strings.ContainsRune(text, 0) }
 
-// FuzzConfig: no file, variable or flags make loading panic; it returns a valid configuration or says what is
-// wrong with it.
+// FuzzConfig checks that no file, variable or flag makes loading panic. Loading must return a valid
+// configuration or a usage error.
 func FuzzConfig(f *testing.F) {
-	f.Add([]byte(complete), "RACK", "b", "--rack=c\n--log-level\ndebug")
-	f.Add([]byte(complete+"insecure: true\nelection-timeout: 2s\nrecord-bytes-max: 1MiB\n"), "INSECURE", "maybe", "")
+	f.Add([]byte(minimalConfig), "RACK", "b", "--rack=c\n--log-level\ndebug")
+	f.Add([]byte(minimalConfig+"insecure: true\nelection-timeout: 2s\nrecord-bytes-max: 1MiB\n"), "INSECURE", "maybe", "")
 	f.Add([]byte("rack: [a, b]\nnode-id: {}\ndata-dir: null\nlog-level: 2024-01-01\n"), "NOT_A_SETTING", "", "--no-such-flag")
 	f.Add([]byte("a: &a [x, x]\nb: &b [*a, *a]\nc: [*b, *b]\n1: 2\n? [k]\n: v\n"), "", "", "-h")
 	f.Add([]byte("\xff\x00"), "CONFIG", "x", "--\nleft\nover")
 	f.Fuzz(func(t *testing.T, file []byte, name, value, args string) {
-		s := settings{file: file, env: map[string]string{}}
-		if key := envPrefix + name; fits(key) && fits(value) && !strings.Contains(key, "=") {
+		s := configSources{file: file, env: map[string]string{}}
+		if key := envPrefix + name; validInEnv(key) && validInEnv(value) && !strings.Contains(key, "=") {
 			s.env[key] = value
 		}
 		if args != "" {
 			s.args = strings.Split(args, "\n")
 		}
 		for _, a := range s.args {
-			if strings.HasPrefix(a, "--config") { // another file would be none of the test's
+			if strings.HasPrefix(a, "--config") { // do not read files that the test did not create
 				return
 			}
 		}
@@ -98,14 +100,15 @@ func FuzzConfig(f *testing.F) {
 	})
 }
 
-// plain is a value that YAML needs no quotes for, or thinks so. What YAML calls null has no value.
+// yamlPlain matches values that need no quotes in YAML. yamlNull matches those that YAML reads as
+// null.
 var (
-	plain = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9./_:-]*[A-Za-z0-9./_-])?$`)
-	null  = regexp.MustCompile(`^(null|Null|NULL)$`)
+	yamlPlain = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9./_:-]*[A-Za-z0-9./_-])?$`)
+	yamlNull  = regexp.MustCompile(`^(null|Null|NULL)$`)
 )
 
-// FuzzSettingSources: a setting means the same in the file, with and without quotes, in the environment and as
-// a flag, and a later one of these wins.
+// FuzzSettingSources checks that a value means the same in the file (quoted or not), in the
+// environment and as a flag, and that the sources override each other in that order.
 func FuzzSettingSources(f *testing.F) {
 	all := pflag.NewFlagSet("start", pflag.ContinueOnError)
 	defineStartFlags(all)
@@ -124,26 +127,26 @@ func FuzzSettingSources(f *testing.F) {
 		f.Add(uint8(slices.Index(keys, "node-id")), value)
 	}
 	f.Fuzz(func(t *testing.T, pick uint8, value string) {
-		if key := keys[int(pick)%len(keys)]; fits(value) && utf8.ValidString(value) {
+		if key := keys[int(pick)%len(keys)]; validInEnv(value) && utf8.ValidString(value) {
 			checkSources(t, key, value)
 		}
 	})
 }
 
 func checkSources(t *testing.T, key, value string) {
-	rest := complete
-	if at := strings.Index(complete, key+":"); at >= 0 {
-		rest = complete[:at] + complete[at+strings.Index(complete[at:], "\n")+1:]
+	rest := minimalConfig
+	if at := strings.Index(minimalConfig, key+":"); at >= 0 {
+		rest = minimalConfig[:at] + minimalConfig[at+strings.Index(minimalConfig[at:], "\n")+1:]
 	}
 	variable := envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
-	want, wantErr := settings{file: []byte(complete), env: map[string]string{variable: value}}.load(t)
-	for source, s := range map[string]settings{
-		// Go and YAML quote alike.
+	want, wantErr := configSources{file: []byte(minimalConfig), env: map[string]string{variable: value}}.load(t)
+	for source, s := range map[string]configSources{
+		// Go's quoting is also valid YAML.
 		"quoted in the file": {file: []byte(rest + key + ": " + strconv.QuoteToASCII(value) + "\n")},
 		"plain in the file":  {file: []byte(rest + key + ": " + value + "\n")},
-		"as a flag":          {file: []byte(complete), env: map[string]string{variable: "overruled"}, args: []string{"--" + key + "=" + value}},
+		"as a flag":          {file: []byte(minimalConfig), env: map[string]string{variable: "overruled"}, args: []string{"--" + key + "=" + value}},
 	} {
-		if source == "plain in the file" && (!plain.MatchString(value) || null.MatchString(value)) {
+		if source == "plain in the file" && (!yamlPlain.MatchString(value) || yamlNull.MatchString(value)) {
 			continue
 		}
 		got, err := s.load(t)
@@ -153,7 +156,8 @@ func checkSources(t *testing.T, key, value string) {
 	}
 }
 
-// FuzzParseBytes: a size is within bounds, and the same in every unit; or refused.
+// FuzzParseBytes checks that an accepted size is within bounds and parses to the same value in
+// every unit.
 func FuzzParseBytes(f *testing.F) {
 	for _, s := range []string{"", "0", "1", "-1", "4MiB", "4 MiB", "1024GiB", "1025GiB", "9223372036854775807KiB", "512KiB", "12B", "MiB", "1e3", "+1"} {
 		f.Add(s)

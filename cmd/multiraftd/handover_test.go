@@ -14,15 +14,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// stops notes the longest time in which no append to a partition was acknowledged.
-type stops struct {
+// stallTracker records, for each partition, the longest gap between acknowledgments.
+type stallTracker struct {
 	mu      sync.Mutex
 	last    map[uint32]time.Time
 	longest map[uint32]time.Duration
 	acked   map[uint32]int
 }
 
-func (s *stops) acknowledged(a client.Ack) {
+func (s *stallTracker) acknowledged(a client.Ack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -33,14 +33,14 @@ func (s *stops) acknowledged(a client.Ack) {
 	s.acked[a.Partition] += a.Records
 }
 
-// total is how many records of a partition were acknowledged so far.
-func (s *stops) total(partition uint32) int {
+// total returns the number of records acknowledged so far for a partition.
+func (s *stallTracker) total(partition uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.acked[partition]
 }
 
-func (s *stops) worst() (worst time.Duration) {
+func (s *stallTracker) worst() (worst time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.longest {
@@ -49,13 +49,14 @@ func (s *stops) worst() (worst time.Duration) {
 	return worst
 }
 
-// rollingRestart restarts every node once under load, and returns the longest stop and what the nodes said.
+// rollingRestart restarts each node once under load. It returns the longest stall and the nodes'
+// logs.
 func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int)) (time.Duration, string) {
 	const partitions = 6
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", partitions)
-	s := &stops{last: map[uint32]time.Time{}, longest: map[uint32]time.Duration{}, acked: map[uint32]int{}}
+	s := &stallTracker{last: map[uint32]time.Time{}, longest: map[uint32]time.Duration{}, acked: map[uint32]int{}}
 	ends := make([]func() int, partitions)
 	for p := range uint32(partitions) {
 		ends[p] = steadyLoad(ctx, t, cl, p, s)
@@ -72,15 +73,16 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 		}
 		wantNumbered(ctx, t, cl, p, n)
 	}
-	var said strings.Builder
+	var output strings.Builder
 	for id := 1; id <= 3; id++ {
-		said.WriteString(c.Tail(id))
+		output.WriteString(c.Tail(id))
 	}
-	return s.worst(), said.String()
+	return s.worst(), output.String()
 }
 
-// steadyLoad appends a numbered record every few milliseconds, and returns what ends that and says how many.
-func steadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *stops) (end func() int) {
+// steadyLoad appends a numbered record every few milliseconds. The returned function stops it and
+// returns the number of records.
+func steadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *stallTracker) (end func() int) {
 	t.Helper()
 	const pause = 5 * time.Millisecond
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.acknowledged})
@@ -127,10 +129,10 @@ func wantNumbered(ctx context.Context, t *testing.T, cl *client.Client, partitio
 	}
 }
 
-func TestARollingRestartWithSIGTERMHandsLeadershipOverAndLosesNothing(t *testing.T) {
+func TestRollingRestartSIGTERMHandsOver(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	stop, said := rollingRestart(t, func(c *localcluster.Cluster, id int) {
+	stop, output := rollingRestart(t, func(c *localcluster.Cluster, id int) {
 		code, err := c.Stop(id)
 		must(t, err)
 		if code != exitOK {
@@ -138,18 +140,18 @@ func TestARollingRestartWithSIGTERMHandsLeadershipOverAndLosesNothing(t *testing
 		}
 		must(t, c.Start(id))
 	})
-	if n := strings.Count(said, "leadership handed over"); n != 3 || strings.Contains(said, "not handed over") {
-		t.Errorf("%d of 3 nodes have handed over:\n%s", n, said)
+	if n := strings.Count(output, "leadership handed over"); n != 3 || strings.Contains(output, "not handed over") {
+		t.Errorf("%d of 3 nodes have handed over:\n%s", n, output)
 	}
 	t.Logf("longest stop of appends in a rolling restart with SIGTERM: %v", stop.Round(time.Millisecond))
 }
 
-// TestNodesThatStopTogetherDoNotHandLeadershipToEachOther: three that did handed 13 groups over 1778 times, until they
-// had no more time for it.
-func TestNodesThatStopTogetherDoNotHandLeadershipToEachOther(t *testing.T) {
+// Nodes that stop at the same time must not pass leaderships back and forth until the handover
+// times out. Unchecked, three nodes transfer 13 groups well over a thousand times.
+func TestHandoverSkipsStoppingNodes(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	const groups = 12 + 1 // and the metadata group
+	const groups = 12 + 1 // 12 partitions and the metadata group
 	c, ctx := startCluster(t)
 	mustCreate(t, ctx, connect(t, c), "t", groups-1)
 	together := func(ids ...int) (moved int) {
@@ -160,16 +162,17 @@ func TestNodesThatStopTogetherDoNotHandLeadershipToEachOther(t *testing.T) {
 			if code, err := c.Wait(ctx, id); err != nil || code != exitOK {
 				t.Errorf("node %d ended with %d, %v:\n%s", id, code, err, c.Tail(id))
 			}
-			said, n := c.Tail(id), 0
-			last := said[max(0, strings.LastIndex(said, "leadership handed over")):]
+			output, n := c.Tail(id), 0
+			last := output[max(0, strings.LastIndex(output, "leadership handed over")):]
 			if _, err := fmt.Sscanf(last, fmt.Sprintf("leadership handed over\" node=%d groups=%%d took=", id), &n); err != nil {
-				t.Errorf("node %d does not say what it has handed over: %v\n%s", id, err, said)
+				t.Errorf("node %d does not say what it has handed over: %v\n%s", id, err, output)
 			}
 			moved += n
 		}
 		return moved
 	}
-	// What one hands over before it has heard of the other moves twice.
+	// A group moves twice if it is transferred before the sender learns that the target is stopping
+	// too.
 	if moved := together(1, 2); moved > 2*groups {
 		t.Errorf("nodes 1 and 2 stop: %d groups were handed over %d times", groups, moved)
 	}
@@ -180,7 +183,7 @@ func TestNodesThatStopTogetherDoNotHandLeadershipToEachOther(t *testing.T) {
 	}
 }
 
-func TestARollingRestartWithSIGKILLLosesNothing(t *testing.T) {
+func TestRollingRestartSIGKILLLosesNothing(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	stop, _ := rollingRestart(t, func(c *localcluster.Cluster, id int) {

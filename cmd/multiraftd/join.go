@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	invitationBytesMax = 1 << 20
-	reachTimeout       = 5 * time.Second
+	joinFileBytesMax = 1 << 20
+	dialTimeout      = 5 * time.Second
 )
 
 func joinCommand() *cobra.Command {
@@ -34,13 +34,13 @@ func joinCommand() *cobra.Command {
 		Example: `  # On machine-2.example, with the join file copied from machine-1.example:
   multiraftd join < machine-2.example`,
 	}
-	file := bindMachine(cmd)
+	file := bindConfigFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		m, err := newMachine(*file, cmd.OutOrStdout())
+		m, err := loadInstallation(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
 		}
-		to, err := readInvitation(cmd.InOrStdin())
+		to, err := readJoinFile(cmd.InOrStdin())
 		if err != nil {
 			return err
 		}
@@ -49,32 +49,32 @@ func joinCommand() *cobra.Command {
 	return cmd
 }
 
-func readInvitation(r io.Reader) (to invitation, err error) {
-	decoder := json.NewDecoder(io.LimitReader(r, invitationBytesMax))
+func readJoinFile(r io.Reader) (to joinFile, err error) {
+	decoder := json.NewDecoder(io.LimitReader(r, joinFileBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.Join == "" {
-		return to, usageFault("standard input is not a join file created by multiraftd open. To get a join file, run multiraftd open on the machine where the cluster was created")
+		return to, usageErrorf("standard input is not a join file created by multiraftd open. To get a join file, run multiraftd open on the machine where the cluster was created")
 	}
 	return to, nil
 }
 
-func (m *machine) join(ctx context.Context, to invitation) error {
+func (m *installation) join(ctx context.Context, to joinFile) error {
 	if m.isOpen() {
-		return usageFault("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.String("advertise-peer"))
+		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.String("advertise-peer"))
 	}
-	if err := reach(ctx, to.Join); err != nil {
+	if err := checkReachable(ctx, to.Join); err != nil {
 		return err
 	}
-	if err := m.accept(to); err != nil {
+	if err := m.installCert(to); err != nil {
 		return err
 	}
 	if err := m.stop(ctx); err != nil {
 		return err
 	}
-	if err := m.setAside(); err != nil {
+	if err := m.moveDataAside(); err != nil {
 		return err
 	}
-	err := m.publish(to.Host, func(text *fileText) error {
+	err := m.enableRemoteAccess(to.Host, func(text *configLines) error {
 		text.unset("node-id")
 		return text.set("join", to.Join)
 	})
@@ -84,9 +84,9 @@ func (m *machine) join(ctx context.Context, to invitation) error {
 	return m.restart(ctx)
 }
 
-// reach fails while nothing has changed yet, if the cluster can't be reached from here.
-func reach(ctx context.Context, address string) error {
-	dialer := net.Dialer{Timeout: reachTimeout}
+// checkReachable dials the cluster, so that join can fail before it changes anything.
+func checkReachable(ctx context.Context, address string) error {
+	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return fmt.Errorf("cannot reach the cluster from this machine: %w", err)
@@ -94,20 +94,22 @@ func reach(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// accept puts the certificate in its place, unless there is one.
-func (m *machine) accept(to invitation) error {
-	cert, key := m.at("tls", "node.crt"), m.at("tls", "node.key")
+// installCert installs the CA, certificate and key from the join file. If the file has no
+// certificate or the node already has one, it checks the existing certificate instead.
+func (m *installation) installCert(to joinFile) error {
+	cert, key := m.path("tls", "node.crt"), m.path("tls", "node.key")
 	if to.Cert == nil || exists(cert) {
-		return m.covers(to.Host)
+		return m.checkCertHost(to.Host)
 	}
-	if err := os.MkdirAll(m.at("tls"), folderMode); err != nil {
+	if err := os.MkdirAll(m.path("tls"), dirMode); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(m.at("tls", "ca.crt"), to.CA, 0o644), issue.Pair{Cert: to.Cert, Key: to.Key}.Write(cert, key), ownAs(m.state(), key))
+	return errors.Join(os.WriteFile(m.path("tls", "ca.crt"), to.CA, 0o644), issue.Pair{Cert: to.Cert, Key: to.Key}.Write(cert, key), copyOwner(m.stateDir(), key))
 }
 
-// setAside makes room for the cluster's data.
-func (m *machine) setAside() error {
+// moveDataAside renames the node's data directory, if any, because a node can join only with an
+// empty one.
+func (m *installation) moveDataAside() error {
 	data := m.settings.String("data-dir")
 	if !exists(data) {
 		return nil

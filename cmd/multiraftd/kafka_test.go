@@ -22,7 +22,7 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	for i, addr := range brokers {
 		flags[i+1] = []string{"--kafka-addr", addr}
 	}
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), NodeFlags: flags})
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), NodeFlags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())

@@ -19,7 +19,8 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-// version is set by the linker; release is what this build is called.
+// version is set at link time with -X main.version. release is the version that the program
+// reports.
 var (
 	version string
 	release = buildinfo.Version(version, "devel")
@@ -35,7 +36,7 @@ const (
 )
 
 func main() {
-	stderr := newStderrQueue(ownStderr())
+	stderr := newStderrQueue(nonblockingStderr())
 	logLibrariesTo(stderr)
 	ctx, stop := signalContext(stderr)
 	code := run(ctx, os.Args[1:], os.Stdout, stderr)
@@ -44,18 +45,21 @@ func main() {
 	os.Exit(code)
 }
 
-// asDaemon is for the commands that run nodes. One whose stderr has lost its reader runs on. One that panics ends by SIGABRT,
-// as one that the watchdog ends does, and not with Go's 2, which says that the configuration is wrong.
-func asDaemon() {
+// setUpDaemon prepares the process for running nodes. It ignores SIGPIPE, so that the process
+// survives the loss of its stderr reader. It also makes a panic end in SIGABRT, like a watchdog
+// kill, because Go's default exit code 2 means a configuration error here.
+func setUpDaemon() {
 	signal.Ignore(syscall.SIGPIPE)
 	debug.SetTraceback("crash")
 }
 
-// doubledSignal is how soon after the first a second signal counts as the same one: make passes a group's
-// SIGTERM on to a daemon that has had it already.
-const doubledSignal = 500 * time.Millisecond
+// duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
+// first. When a process group gets SIGTERM, make forwards it to a daemon that has already received
+// it.
+const duplicateSignalWindow = 500 * time.Millisecond
 
-// signalContext ends with the first SIGTERM or SIGINT; the second one ends the process at once.
+// signalContext returns a context that the first SIGTERM or SIGINT cancels. A second signal exits
+// the process immediately.
 func signalContext(stderr io.Writer) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
@@ -66,7 +70,7 @@ func signalContext(stderr io.Writer) (context.Context, context.CancelFunc) {
 		fmt.Fprintln(stderr, "stopping; press Ctrl-C or send the signal again to exit immediately")
 		cancel()
 		for range signals {
-			if time.Since(first) > doubledSignal {
+			if time.Since(first) > duplicateSignalWindow {
 				os.Exit(exitFailed)
 			}
 		}
@@ -79,7 +83,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.InitDefaultCompletionCmd() // it remembers stdout
+	root.InitDefaultCompletionCmd() // after SetOut, because the command captures stdout
 	started := false
 	root.Args = cliutil.Args(root.Args)
 	for _, c := range root.Commands() {
@@ -89,10 +93,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return exitOK
 	}
-	complain(stderr, err)
+	printError(stderr, err)
 	code := exitCode(err)
 	if !started {
-		code = exitUsage // what cobra refuses before a command runs: an unknown command or argument
+		code = exitUsage // cobra rejected an unknown command or argument
 	}
 	if code == exitUsage {
 		fmt.Fprintf(stderr, "multiraftd: see %s --help\n", cmd.CommandPath())
@@ -123,7 +127,7 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// needCommand is what a command does that only groups others.
+// needCommand returns the RunE of a command group. It prints the help and returns a usage error.
 func needCommand(fault string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		cmd.SetOut(cmd.ErrOrStderr())
@@ -131,7 +135,9 @@ func needCommand(fault string) func(*cobra.Command, []string) error {
 	}
 }
 
-// markStarted makes a command and those below it say when they run. cobra's completion does nothing by itself.
+// markStarted wraps c and its subcommands so that they set *started when they run. It also improves
+// their argument errors, and makes a bare command group, such as cobra's "completion", a usage
+// error.
 func markStarted(c *cobra.Command, started *bool) {
 	if !c.Runnable() {
 		c.RunE = needCommand(c.Name() + " needs a command")
@@ -150,8 +156,8 @@ func markStarted(c *cobra.Command, started *bool) {
 	}
 }
 
-// complain says why the command failed: each fault of a configuration on a line of its own.
-func complain(w io.Writer, err error) {
+// printError prints why the command failed, with one line for each problem in a usage error.
+func printError(w io.Writer, err error) {
 	var usage *node.UsageError
 	if !errors.As(err, &usage) {
 		fmt.Fprintln(w, "multiraftd:", err)

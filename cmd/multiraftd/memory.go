@@ -13,56 +13,58 @@ import (
 )
 
 const (
-	memoryMin = 256 << 20 // that can be set; a container may have less
-	// goPercent is how much of the memory Go may use before it collects garbage all the time. The rest is for what it does not
-	// count: buffers of sockets, pages of files that are being written, the program itself.
-	goPercent = 70
-	// gcPercent is how much garbage may come to what is in use before it is collected, in percent of that. With Go's 100 a tenth of the
-	// processor's time went there, more with thousands of partitions, and a busy node took a third less memory. A limit holds all the same.
+	memoryMin = 256 << 20 // lowest value of --memory; a container's limit may be lower
+	// heapLimitPercent is the share of the memory limit that becomes Go's soft memory limit. The
+	// rest is for memory that Go does not count: socket buffers, dirty file pages and the binary.
+	heapLimitPercent = 70
+	// gcPercent is the default GOGC. With Go's default of 100, garbage collection takes a tenth of
+	// the CPU time (more with thousands of partitions), and a busy node uses a third less memory.
+	// The memory limit applies in either case.
 	gcPercent = 200
 )
 
-// collectLater sets gcPercent, unless somebody has given a GOGC.
-func collectLater() {
+// setGCPercent applies gcPercent unless GOGC is set.
+func setGCPercent() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
 }
 
-// memory is what the setting says; 0 = what the process runs under does.
-func (e effective) memory() (int64, error) {
+// memory returns the --memory setting in bytes, or 0 for "auto".
+func (e mergedSettings) memory() (int64, error) {
 	text := e.String("memory")
 	if text == "auto" {
 		return 0, nil
 	}
 	n, err := parseBytes(text)
 	if err != nil || n < memoryMin {
-		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.at("memory"), text)
+		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.label("memory"), text)
 	}
 	return int64(n), nil
 }
 
-// limitMemory keeps Go's heap below what the process may use, and returns that; 0 = all that the machine has. A GOMEMLIMIT that
-// somebody has given stays, and the node is not larger than fits into it.
+// limitMemory sets Go's soft memory limit and returns the node's memory budget in bytes, or 0 if
+// there is no limit. The budget is set, if nonzero, or else the cgroup's limit. An explicit
+// GOMEMLIMIT is left in place, and the budget is reduced to fit it.
 func limitMemory(set int64, cgroup func() (uint64, error), logger *slog.Logger) int64 {
-	collectLater()
+	setGCPercent()
 	limit, heap := cmp.Or(set, containerMemory(cgroup, logger)), debug.SetMemoryLimit(-1)
 	switch given := heap != math.MaxInt64; {
 	case given && limit == 0:
-		limit = heap / goPercent * 100
+		limit = heap / heapLimitPercent * 100
 	case given:
-		limit = min(limit, heap/goPercent*100)
+		limit = min(limit, heap/heapLimitPercent*100)
 	case limit == 0:
 		return 0
 	default:
-		heap = limit / 100 * goPercent
+		heap = limit / 100 * heapLimitPercent
 		debug.SetMemoryLimit(heap)
 	}
 	logger.Info("memory limit applied", "bytes", limit, "go_heap_bytes_max", heap)
 	return limit
 }
 
-// containerMemory is the limit of the container or unit that the process is in; 0 = there is none.
+// containerMemory returns the memory limit of the container or systemd unit, or 0 if there is none.
 func containerMemory(cgroup func() (uint64, error), logger *slog.Logger) int64 {
 	found, err := cgroup()
 	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {

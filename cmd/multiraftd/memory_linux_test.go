@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// cgroups are what a process finds in its container or unit: files, by name.
-var cgroups = map[string]map[string]string{
+// cgroupFixtures holds the /proc and /sys files that a process sees in each kind of container or
+// systemd unit.
+var cgroupFixtures = map[string]map[string]string{
 	"Docker, cgroup v2": {
 		"proc/self/cgroup":         "0::/\n",
 		"proc/self/mountinfo":      "611 601 0:27 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate\n",
@@ -37,16 +38,16 @@ var cgroups = map[string]map[string]string{
 	},
 }
 
-// TestANodeSeesTheLimitOfItsContainer runs the daemon in a root directory with such files. It ends at once: that directory is
-// no data directory.
-func TestANodeSeesTheLimitOfItsContainer(t *testing.T) {
+// TestMemoryLimitIsReadFromCgroup runs the daemon in a chroot with each fixture. The daemon logs
+// its limit and then exits, because the chroot is not a valid data directory.
+func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may change the root directory")
 	}
 	must(t, buildBinaries())
-	daemon, err := os.ReadFile(filepath.Join(bin, "multiraftd"))
+	daemon, err := os.ReadFile(filepath.Join(binDir, "multiraftd"))
 	must(t, err)
-	for name, files := range cgroups {
+	for name, files := range cgroupFixtures {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
 			must(t, os.WriteFile(filepath.Join(root, "multiraftd"), daemon, 0o755))

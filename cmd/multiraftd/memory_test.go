@@ -10,20 +10,20 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-func TestGarbageIsCollectedLaterUnlessGOGCSaysWhen(t *testing.T) {
+func TestSetGCPercentRespectsGOGC(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
 	t.Setenv("GOGC", "100")
-	if collectLater(); debug.SetGCPercent(100) != 100 {
+	if setGCPercent(); debug.SetGCPercent(100) != 100 {
 		t.Error("a given GOGC does not count")
 	}
 	t.Setenv("GOGC", "")
-	if collectLater(); debug.SetGCPercent(100) != gcPercent {
+	if setGCPercent(); debug.SetGCPercent(100) != gcPercent {
 		t.Error("nothing was set")
 	}
 }
 
-func TestANodeTakesTheLimitOfItsContainerAndAGivenGOMEMLIMITWins(t *testing.T) {
+func TestMemoryLimitPrecedence(t *testing.T) {
 	const mib = 1 << 20
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
@@ -31,7 +31,7 @@ func TestANodeTakesTheLimitOfItsContainerAndAGivenGOMEMLIMITWins(t *testing.T) {
 		set    int64
 		found  uint64
 		err    error
-		given  int64 // as GOMEMLIMIT
+		given  int64 // the value of GOMEMLIMIT
 		memory int64
 		heap   int64
 	}{

@@ -14,8 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// notices is the socket on which systemd would listen. Each element is what one datagram said.
-func notices(t *testing.T) (socket string, said <-chan string) {
+// listenForNotifications creates a socket like systemd's NOTIFY_SOCKET. The channel receives each
+// datagram.
+func listenForNotifications(t *testing.T) (socket string, notifications <-chan string) {
 	t.Helper()
 	socket = filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -39,12 +40,12 @@ func notices(t *testing.T) (socket string, said <-chan string) {
 	return socket, all
 }
 
-// heard returns what was said up to the first notice with a prefix, that one included.
-func heard(ctx context.Context, t *testing.T, said <-chan string, prefix string) (all []string) {
+// awaitNotification returns all notifications up to and including the first that has the prefix.
+func awaitNotification(ctx context.Context, t *testing.T, notifications <-chan string, prefix string) (all []string) {
 	t.Helper()
 	for {
 		select {
-		case s := <-said:
+		case s := <-notifications:
 			if all = append(all, s); strings.HasPrefix(s, prefix) {
 				return all
 			}
@@ -54,60 +55,60 @@ func heard(ctx context.Context, t *testing.T, said <-chan string, prefix string)
 	}
 }
 
-func TestSystemdHearsReadyOnlyWhenThereIsALeaderThenLifeThenTheStop(t *testing.T) {
+func TestSystemdNotificationSequence(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	c, ctx := startCluster(t)
 	for id := 1; id <= 3; id++ {
 		_, err := c.Stop(id)
 		must(t, err)
 	}
-	socket, said := notices(t)
+	socket, notifications := listenForNotifications(t)
 	t.Setenv("NOTIFY_SOCKET", socket)
 	t.Setenv("WATCHDOG_USEC", "600000")
 	must(t, c.Start(1))
-	heard(ctx, t, said, "STATUS=starting")
-	for _, s := range heard(ctx, t, said, "STATUS=not ready yet: ") {
+	awaitNotification(ctx, t, notifications, "STATUS=starting")
+	for _, s := range awaitNotification(ctx, t, notifications, "STATUS=not ready yet: ") {
 		if strings.HasPrefix(s, "READY=1") {
 			t.Fatal("ready without a leader")
 		}
 	}
-	must(t, os.Unsetenv("NOTIFY_SOCKET")) // of the other node nothing is heard
+	must(t, os.Unsetenv("NOTIFY_SOCKET")) // node 2 must not send notifications
 	must(t, c.Start(2))
-	heard(ctx, t, said, "READY=1")
-	heard(ctx, t, said, "WATCHDOG=1")
-	heard(ctx, t, said, "WATCHDOG=1")
+	awaitNotification(ctx, t, notifications, "READY=1")
+	awaitNotification(ctx, t, notifications, "WATCHDOG=1")
+	awaitNotification(ctx, t, notifications, "WATCHDOG=1")
 	code, err := c.Stop(1)
 	must(t, err)
 	if code != exitOK {
 		t.Errorf("ended with %d:\n%s", code, c.Tail(1))
 	}
-	heard(ctx, t, said, "STOPPING=1")
+	awaitNotification(ctx, t, notifications, "STOPPING=1")
 }
 
-func TestTheWatchdogIsFedOnlyWhileTheRouterTakesTicks(t *testing.T) {
-	var fed int
-	s := &supervisor{slog.New(slog.DiscardHandler), func(string) (bool, error) { fed++; return true, nil }}
-	look, failed := make(chan time.Time), make(chan struct{})
+func TestWatchdogRequiresRouterTicks(t *testing.T) {
+	var pings int
+	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(string) (bool, error) { pings++; return true, nil }}
+	tick, failed := make(chan time.Time), make(chan struct{})
 	ticks := make(chan uint64, 1)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.feed(t.Context(), look, failed, func() uint64 { return <-ticks })
+		s.pingWatchdog(t.Context(), tick, failed, func() uint64 { return <-ticks })
 	}()
 	for _, n := range []uint64{0, 1, 2, 2, 2, 3} {
-		look <- time.Time{}
+		tick <- time.Time{}
 		ticks <- n
 	}
 	close(failed)
 	<-ended
-	if fed != 3 {
-		t.Errorf("fed %d times, want 3", fed)
+	if pings != 3 {
+		t.Errorf("fed %d times, want 3", pings)
 	}
 }
 
-func TestWhatIsSaidOfSeveralFaultsIsOneLine(t *testing.T) {
+func TestSystemdStatusIsOneLine(t *testing.T) {
 	var got string
-	s := &supervisor{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
+	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
 	s.waiting(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
 	if want := "STATUS=not ready yet: context deadline exceeded READY=1"; got != want {
 		t.Errorf("said %q, want %q", got, want)

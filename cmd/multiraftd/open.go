@@ -14,8 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// hostName is what may stand in the lines that open prints, and in the name of a file.
-var hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]*$`)
+// hostNamePattern matches host names that are safe to use in printed shell commands and as file
+// names.
+var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]*$`)
 
 func openCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -37,14 +38,14 @@ func openCommand() *cobra.Command {
   # Later, add a fourth machine.
   multiraftd open machine-1.example machine-4.example`,
 	}
-	file := bindMachine(cmd)
+	file := bindConfigFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, host := range args {
-			if !hostName.MatchString(host) {
-				return usageFault("%q is not a valid host: want a host name or IP address, without a port", host)
+			if !hostNamePattern.MatchString(host) {
+				return usageErrorf("%q is not a valid host: want a host name or IP address, without a port", host)
 			}
 		}
-		m, err := newMachine(*file, cmd.OutOrStdout())
+		m, err := loadInstallation(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
 		}
@@ -53,23 +54,23 @@ func openCommand() *cobra.Command {
 	return cmd
 }
 
-func (m *machine) open(ctx context.Context, host string, others []string) error {
-	address, err := m.under(host, "peer-addr")
+func (m *installation) open(ctx context.Context, host string, others []string) error {
+	address, err := m.addrWithHost(host, "peer-addr")
 	if err != nil {
 		return err
 	}
 	if m.isOpen() && m.settings.String("advertise-peer") != address {
-		return usageFault("this node already advertises the peer address %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
+		return usageErrorf("this node already advertises the peer address %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
 	}
-	ca, err := m.authority()
+	ca, err := m.loadOrCreateCA()
 	if err != nil {
 		return err
 	}
 	if !m.isOpen() {
-		if err := m.certify(ca, host); err != nil {
+		if err := m.ensureNodeCert(ca, host); err != nil {
 			return err
 		}
-		if err := m.publish(host, func(*fileText) error { return nil }); err != nil {
+		if err := m.enableRemoteAccess(host, func(*configLines) error { return nil }); err != nil {
 			return err
 		}
 		if err := m.restart(ctx); err != nil {
@@ -77,54 +78,58 @@ func (m *machine) open(ctx context.Context, host string, others []string) error 
 		}
 	}
 	for _, other := range others {
-		if err := m.invite(ca, other, address); err != nil {
+		if err := m.writeJoinFile(ca, other, address); err != nil {
 			return err
 		}
 	}
-	return m.explain(host, others)
+	return m.printNextSteps(host, others)
 }
 
-// authority returns this machine's CA, which it makes if there is none; nil where somebody else's signs certificates.
-func (m *machine) authority() (*issue.Authority, error) {
-	cert, key := m.at("ca", "ca.crt"), m.at("ca", "ca.key")
+// loadOrCreateCA returns this machine's CA, creating it if needed. It returns nil if the node uses
+// certificates from an external CA.
+func (m *installation) loadOrCreateCA() (*issue.Authority, error) {
+	cert, key := m.path("ca", "ca.crt"), m.path("ca", "ca.key")
 	if exists(key) {
 		return issue.OpenAuthority(cert, key)
 	}
-	if exists(m.at("tls", "ca.crt")) {
+	if exists(m.path("tls", "ca.crt")) {
 		return nil, nil
 	}
-	ca, pair, err := issue.NewAuthority(days(authorityDays))
+	ca, pair, err := issue.NewAuthority(daysFromNow(caDays))
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(m.at("ca"), 0o700), os.MkdirAll(m.at("tls"), folderMode)); err != nil {
+	if err := errors.Join(os.MkdirAll(m.path("ca"), 0o700), os.MkdirAll(m.path("tls"), dirMode)); err != nil {
 		return nil, err
 	}
-	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.at("tls", "ca.crt"), pair.Cert, 0o644))
+	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.path("tls", "ca.crt"), pair.Cert, 0o644))
 }
 
-// certify gives the node a certificate for its name, unless it has one.
-func (m *machine) certify(ca *issue.Authority, host string) error {
-	cert, key := m.at("tls", "node.crt"), m.at("tls", "node.key")
+// ensureNodeCert issues a node certificate for host. If the node already has one, or the CA is
+// external, it checks the existing certificate instead.
+func (m *installation) ensureNodeCert(ca *issue.Authority, host string) error {
+	cert, key := m.path("tls", "node.crt"), m.path("tls", "node.key")
 	if ca == nil || exists(cert) {
-		return m.covers(host)
+		return m.checkCertHost(host)
 	}
 	id, err := strconv.ParseUint(m.settings.String("node-id"), 10, 32)
 	if err != nil {
-		return usageFault("cannot create the node certificate: node-id in %s must be a number", m.file)
+		return usageErrorf("cannot create the node certificate: node-id in %s must be a number", m.file)
 	}
-	pair, err := ca.Node(id, names(host), days(certificateDays))
+	pair, err := ca.Node(id, certHostNames(host), daysFromNow(certificateDays))
 	if err != nil {
 		return err
 	}
-	return errors.Join(pair.Write(cert, key), ownAs(m.state(), key))
+	return errors.Join(pair.Write(cert, key), copyOwner(m.stateDir(), key))
 }
 
-// names are those under which a node is reached: by others, and from its own machine.
-func names(host string) []string { return []string{host, "localhost", "127.0.0.1", "::1"} }
+// certHostNames returns the names in a node certificate: the public host name and the loopback
+// names.
+func certHostNames(host string) []string { return []string{host, "localhost", "127.0.0.1", "::1"} }
 
-// invitation is what a machine needs to join. Without a certificate, it has one of its own.
-type invitation struct {
+// joinFile holds everything that a machine needs to join the cluster. If CA, Cert and Key are
+// empty, the machine must provide its own certificate.
+type joinFile struct {
 	Host string `json:"host"`
 	Join string `json:"join"`
 	CA   []byte `json:"ca,omitempty"`
@@ -132,16 +137,17 @@ type invitation struct {
 	Key  []byte `json:"key,omitempty"`
 }
 
-// invite writes the invitation of a machine, for root alone.
-func (m *machine) invite(ca *issue.Authority, other, address string) error {
-	to := invitation{Host: other, Join: address}
+// writeJoinFile writes the join file for the machine named other. Only root can read it.
+func (m *installation) writeJoinFile(ca *issue.Authority, other, address string) error {
+	to := joinFile{Host: other, Join: address}
 	if ca != nil {
-		pair, err := ca.Node(0, names(other), days(certificateDays)) // the cluster gives the id
+		// The cluster assigns the node ID.
+		pair, err := ca.Node(0, certHostNames(other), daysFromNow(certificateDays))
 		if err != nil {
 			return err
 		}
 		to.Cert, to.Key = pair.Cert, pair.Key
-		if to.CA, err = os.ReadFile(m.at("ca", "ca.crt")); err != nil {
+		if to.CA, err = os.ReadFile(m.path("ca", "ca.crt")); err != nil {
 			return err
 		}
 	}
@@ -149,29 +155,30 @@ func (m *machine) invite(ca *issue.Authority, other, address string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(m.at("join"), 0o700); err != nil {
+	if err := os.MkdirAll(m.path("join"), 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(m.at("join", other), append(text, '\n'), secretMode)
+	return os.WriteFile(m.path("join", other), append(text, '\n'), secretMode)
 }
 
-// explain says what to type next.
-func (m *machine) explain(host string, others []string) error {
+// printNextSteps prints the commands that the operator should run next.
+func (m *installation) printNextSteps(host string, others []string) error {
 	if len(others) == 0 {
 		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: multiraftd open %s NAME\n", host, host)
 		return err
 	}
 	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
 	for _, other := range others {
-		fmt.Fprintf(m.out, "    %s\n", m.joinLine(other))
+		fmt.Fprintf(m.out, "    %s\n", m.joinCommandLine(other))
 	}
 	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err
 }
 
-// joinLine has a machine join by ssh. What is secret passes through the connection, and stands on no command line.
-func (m *machine) joinLine(other string) string {
-	file := m.at("join", other)
+// joinCommandLine returns a shell command that joins the machine named other over ssh. The private
+// key travels on stdin, so it never appears on a command line.
+func (m *installation) joinCommandLine(other string) string {
+	file := m.path("join", other)
 	if os.Getenv("SUDO_USER") != "" {
 		return fmt.Sprintf("sudo cat %s | ssh %s sudo multiraftd join", file, other)
 	}

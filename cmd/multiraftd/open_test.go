@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-func TestASettingIsChangedWhereItStandsAndCommentsStay(t *testing.T) {
-	text := fileText(strings.Split("# mine\nbootstrap:\n  - 1=a:1\n- 2=b:1\n# where\n# rack: r1\nhttp-addr: 127.0.0.1:7091", "\n"))
+func TestConfigEditPreservesComments(t *testing.T) {
+	text := configLines(strings.Split("# mine\nbootstrap:\n  - 1=a:1\n- 2=b:1\n# where\n# rack: r1\nhttp-addr: 127.0.0.1:7091", "\n"))
 	text.unset("bootstrap")
 	must(t, text.set("rack", "r2"))
 	must(t, text.set("http-addr", ""))
@@ -23,11 +23,12 @@ func TestASettingIsChangedWhereItStandsAndCommentsStay(t *testing.T) {
 	}
 }
 
-// installed is a machine as the package leaves it, in a folder of its own and without systemd.
-func installed(t *testing.T) (file string) {
+// fakeInstallation creates the files of a newly installed package in a temporary directory, without
+// systemd, and returns the path of the configuration file.
+func fakeInstallation(t *testing.T) (file string) {
 	t.Helper()
 	dir := t.TempDir()
-	text, err := os.ReadFile(packagedPage)
+	text, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	must(t, os.MkdirAll(filepath.Join(dir, "lib", "data"), 0o700))
 	free := strings.NewReplacer("/var/lib/multiraftd", filepath.Join(dir, "lib"), "client-addr: 127.0.0.1:7071", "client-addr: 127.0.0.1:0")
@@ -36,8 +37,8 @@ func installed(t *testing.T) (file string) {
 	return file
 }
 
-// entered runs a command with a file on stdin.
-func entered(t *testing.T, stdin string, args ...string) (said string, err error) {
+// runWithStdin runs a multiraftd command line in this process with the given standard input.
+func runWithStdin(t *testing.T, stdin string, args ...string) (output string, err error) {
 	t.Helper()
 	root := newRoot()
 	var out strings.Builder
@@ -49,27 +50,27 @@ func entered(t *testing.T, stdin string, args ...string) (said string, err error
 	return out.String(), err
 }
 
-func refused(t *testing.T, err error, want string) {
+func wantErrorContaining(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want a refusal with %q", err, want)
 	}
 }
 
-func TestOpenRefusesWhatItCouldNotPrintOrHasNotMade(t *testing.T) {
-	file := installed(t)
+func TestOpenRejectsInvalidOrChangedHost(t *testing.T) {
+	file := fakeInstallation(t)
 	for _, host := range []string{"a b", "-oProxyCommand=x", "a;b", "../a", "a$(b)", ""} {
-		_, err := entered(t, "", "open", "--config", file, "--", host)
-		refused(t, err, "is not a valid host")
+		_, err := runWithStdin(t, "", "open", "--config", file, "--", host)
+		wantErrorContaining(t, err, "is not a valid host")
 	}
-	_, err := entered(t, "", "open", "--config", file, "machine-1.example")
+	_, err := runWithStdin(t, "", "open", "--config", file, "machine-1.example")
 	must(t, err)
-	_, err = entered(t, "", "open", "--config", file, "machine-2.example")
-	refused(t, err, "already advertises the peer address machine-1.example:7081")
+	_, err = runWithStdin(t, "", "open", "--config", file, "machine-2.example")
+	wantErrorContaining(t, err, "already advertises the peer address machine-1.example:7081")
 }
 
-func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
-	first, second := installed(t), installed(t)
+func TestJoinUsesFileFromOpen(t *testing.T) {
+	first, second := fakeInstallation(t), fakeInstallation(t)
 	cluster, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer cluster.Close()
@@ -78,20 +79,20 @@ func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
 	must(t, err)
 	must(t, os.WriteFile(first, []byte(strings.ReplaceAll(string(text), "127.0.0.1:7081", "127.0.0.1:"+port)), 0o644))
 
-	said, err := entered(t, "", "open", "--config", first, "127.0.0.1", "machine-2.example")
+	output, err := runWithStdin(t, "", "open", "--config", first, "127.0.0.1", "machine-2.example")
 	must(t, err)
 	secret := filepath.Join(filepath.Dir(first), "join", "machine-2.example")
-	if !strings.Contains(said, "ssh machine-2.example multiraftd join < "+secret+"\n") && os.Getenv("SUDO_USER") == "" {
-		t.Errorf("it prints no line to type:\n%s", said)
+	if !strings.Contains(output, "ssh machine-2.example multiraftd join < "+secret+"\n") && os.Getenv("SUDO_USER") == "" {
+		t.Errorf("it prints no line to type:\n%s", output)
 	}
 	invitation, err := os.ReadFile(secret)
 	must(t, err)
 
-	_, err = entered(t, "hello", "join", "--config", second)
-	refused(t, err, "not a join file created by multiraftd open")
-	_, err = entered(t, string(invitation), "join", "--config", second)
+	_, err = runWithStdin(t, "hello", "join", "--config", second)
+	wantErrorContaining(t, err, "not a join file created by multiraftd open")
+	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
 	must(t, err)
-	e, err := settingsIn(second)
+	e, err := loadFileSettings(second)
 	must(t, err)
 	for key, want := range map[string]string{"join": "127.0.0.1:" + port, "bootstrap": "", "node-id": "0", "advertise-peer": "machine-2.example:7081", "peer-addr": ":7081"} {
 		if got := e.String(key); got != want {
@@ -101,24 +102,24 @@ func TestAMachineJoinsOnceByTheFileThatOpenMakes(t *testing.T) {
 	if data := e.String("data-dir"); exists(data) || !exists(data+"-before-join") {
 		t.Error("what the node had stored by itself is not aside")
 	}
-	_, err = entered(t, string(invitation), "join", "--config", second)
-	refused(t, err, "already advertises the peer address")
+	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
+	wantErrorContaining(t, err, "already advertises the peer address")
 }
 
-func TestOpenTakesTheCertificatesOfSomebodyElsesCAAndInvitesWithout(t *testing.T) {
-	file := installed(t)
+func TestOpenWithExternalCA(t *testing.T) {
+	file := fakeInstallation(t)
 	tls := filepath.Join(filepath.Dir(file), "tls")
 	must(t, os.Mkdir(tls, 0o755))
-	ca, pair, err := issue.NewAuthority(days(2))
+	ca, pair, err := issue.NewAuthority(daysFromNow(2))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(tls, "ca.crt"), pair.Cert, 0o644))
-	own, err := ca.Node(1, []string{"machine-1.example"}, days(1))
+	own, err := ca.Node(1, []string{"machine-1.example"}, daysFromNow(1))
 	must(t, err)
 	must(t, own.Write(filepath.Join(tls, "node.crt"), filepath.Join(tls, "node.key")))
 
-	_, err = entered(t, "", "open", "--config", file, "machine-9.example")
-	refused(t, err, "not machine-9.example")
-	_, err = entered(t, "", "open", "--config", file, "machine-1.example", "machine-2.example")
+	_, err = runWithStdin(t, "", "open", "--config", file, "machine-9.example")
+	wantErrorContaining(t, err, "not machine-9.example")
+	_, err = runWithStdin(t, "", "open", "--config", file, "machine-1.example", "machine-2.example")
 	must(t, err)
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(file), "join", "machine-2.example"))
 	must(t, err)

@@ -2,5 +2,5 @@
 
 package main
 
-// ownAs gives a file the owner of another one, where files have owners as on Unix.
-func ownAs(_, _ string) error { return nil }
+// copyOwner does nothing on systems without Unix file ownership.
+func copyOwner(_, _ string) error { return nil }

@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// packagedPage is the file of settings that packages install. A package that changes it makes dpkg ask everybody who has edited his:
-// so it has those settings alone that the package gives a value, or that people set first.
-const packagedPage = "../../deploy/package/multiraftd.yaml"
+// packagedConfigPath is the configuration file that the packages install. Any change to it makes
+// dpkg prompt every user who has edited the file, so it lists only the settings that the package
+// sets or that users typically set first.
+const packagedConfigPath = "../../deploy/package/multiraftd.yaml"
 
 const packagedIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
 # "multiraftd open HOST" edits this file to make the node reachable from other machines.
@@ -20,8 +21,8 @@ const packagedIntro = `# Configuration of this machine's node. As installed, the
 # Apply changes:      systemctl restart multiraftd
 `
 
-// packaged are the settings in that file. One that begins with a # is an example.
-var packaged = []string{
+// packagedSettings lists the settings in the packaged file. Lines that start with # are examples.
+var packagedSettings = []string{
 	"data-dir: /var/lib/multiraftd/data", "node-id: 1", "bootstrap: 1=127.0.0.1:7081", "# join: machine-1.example:7081",
 	"client-addr: 127.0.0.1:7071", "# advertise-client: machine-1.example:7071", "peer-addr: 127.0.0.1:7081", "# advertise-peer: machine-1.example:7081",
 	"http-addr: 127.0.0.1:7091", "# kafka-addr: 127.0.0.1:9092", "# rack: r1", "# memory: 2GiB", "# log-level: debug",
@@ -31,26 +32,26 @@ var packaged = []string{
 
 func packagedDoc(t *testing.T) []byte {
 	b := bytes.NewBufferString(packagedIntro)
-	for _, line := range packaged {
-		key, _, _ := strings.Cut(strings.TrimPrefix(line, commentedOut), ":")
+	for _, line := range packagedSettings {
+		key, _, _ := strings.Cut(strings.TrimPrefix(line, commentPrefix), ":")
 		usage := strings.ReplaceAll(settingNamed(key).usage, "`", "")
 		if usage == "" {
 			t.Fatalf("%s is no setting", key)
 		}
-		fmt.Fprintf(b, "\n# %s\n%s\n", sentence(usage), line)
+		fmt.Fprintf(b, "\n# %s\n%s\n", usageSentence(usage), line)
 	}
 	return b.Bytes()
 }
 
-func TestThePageOnThePackagesSettingsIsWhatTheCodeSays(t *testing.T) {
+func TestThePageOnPackagedConfigIsCurrent(t *testing.T) {
 	want := packagedDoc(t)
 	if *update {
-		must(t, os.WriteFile(packagedPage, want, 0o644))
+		must(t, os.WriteFile(packagedConfigPath, want, 0o644))
 	}
-	have, err := os.ReadFile(packagedPage)
+	have, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	if !bytes.Equal(have, want) {
-		t.Errorf("%s is not what the code says: make gen, and commit it", packagedPage)
+		t.Errorf("%s is not what the code says: make gen, and commit it", packagedConfigPath)
 	}
-	must(t, checkFile(packagedPage))
+	must(t, checkConfigFile(packagedConfigPath))
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// recoverOptions are the flags of multiraftd recover.
+// recoverOptions holds the flags of "multiraftd recover".
 type recoverOptions struct {
 	dataDir string
 	report  string
@@ -67,42 +67,44 @@ func recoverCommand() *cobra.Command {
 }
 
 func (o *recoverOptions) run(ctx context.Context, out io.Writer) error {
-	lost, err := nodesNamed(o.lost)
+	lost, err := parseNodeIDs(o.lost)
 	if err != nil {
 		return err
 	}
-	r := &recoverer{recoverOptions: o, out: out, files: map[raftcore.NodeID]string{}}
-	if err := r.look(ctx, lost); err != nil || !o.apply {
+	r := &recoverer{recoverOptions: o, out: out, reportFiles: map[raftcore.NodeID]string{}}
+	if err := r.prepare(ctx, lost); err != nil || !o.apply {
 		return err
 	}
-	if err := errors.Join(r.write(), ownAll(r.dataDir)); err != nil {
+	if err := errors.Join(r.applyPlan(), chownTree(r.dataDir)); err != nil {
 		return err
 	}
-	r.tellApplied()
+	r.printApplied()
 	return nil
 }
 
-// ownAll gives all that is in a directory to its owner: root may have typed the line, and the node is somebody else.
-func ownAll(dir string) error {
+// chownTree gives everything under dir the same owner as dir. The command may run as root while the
+// node runs as another user.
+func chownTree(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		return ownAs(dir, path)
+		return copyOwner(dir, path)
 	})
 }
 
-// look finds out what there is, without a change to the disk, and tells it, or makes the copy that comes before any change.
-func (r *recoverer) look(ctx context.Context, lost []raftcore.NodeID) (err error) {
+// prepare inspects the store read-only and computes the recovery plan. In a dry run it prints the
+// plan. With --apply it checks the preconditions and backs up the data directory.
+func (r *recoverer) prepare(ctx context.Context, lost []raftcore.NodeID) (err error) {
 	kv, err := node.OpenOffline(r.dataDir, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
-	if r.own, err = recovery.Survey(kv, partition.Limits{}); err != nil {
+	if r.ownReport, err = recovery.Survey(kv, partition.Limits{}); err != nil {
 		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
 	}
-	all, err := r.gather()
+	all, err := r.exchangeReports()
 	if err != nil {
 		return err
 	}
@@ -110,21 +112,21 @@ func (r *recoverer) look(ctx context.Context, lost []raftcore.NodeID) (err error
 		return &node.DataError{Reason: err.Error()}
 	}
 	if !r.apply {
-		r.tell()
+		r.printPlan()
 		return nil
 	}
-	if err := r.mayApply(ctx); err != nil {
+	if err := r.checkCanApply(ctx); err != nil {
 		return err
 	}
-	r.copied, err = node.CopyOffline(r.dataDir, r.plan.Number.String())
+	r.backupPath, err = node.CopyOffline(r.dataDir, r.plan.Number.String())
 	return err
 }
 
-func nodesNamed(words []string) (nodes []raftcore.NodeID, err error) {
+func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 	for _, w := range words {
 		id, err := strconv.ParseUint(strings.TrimSpace(w), 10, 64)
 		if err != nil || id == 0 {
-			return nil, usageFault("--lost must list node IDs such as 2,3, not %q", w)
+			return nil, usageErrorf("--lost must list node IDs such as 2,3, not %q", w)
 		}
 		if !slices.Contains(nodes, raftcore.NodeID(id)) {
 			nodes = append(nodes, raftcore.NodeID(id))
@@ -133,33 +135,34 @@ func nodesNamed(words []string) (nodes []raftcore.NodeID, err error) {
 	return nodes, nil
 }
 
-// gather reads the others' reports, and writes this node's.
-func (r *recoverer) gather() (all []*recovery.Report, err error) {
-	said, err := json.Marshal(r.own)
+// exchangeReports writes this node's report if --report is set, and returns it together with the
+// reports of the other nodes.
+func (r *recoverer) exchangeReports() (all []*recovery.Report, err error) {
+	ownJSON, err := json.Marshal(r.ownReport)
 	if err != nil {
 		return nil, err
 	}
 	if r.report != "" {
-		if err := os.WriteFile(r.report, append(said, '\n'), 0o600); err != nil {
+		if err := os.WriteFile(r.report, append(ownJSON, '\n'), 0o600); err != nil {
 			return nil, err
 		}
 	}
-	all = append(all, r.own)
+	all = append(all, r.ownReport)
 	for _, file := range r.reports {
 		other, err := readReport(file)
 		if err != nil {
 			return nil, err
 		}
-		if other.Node != r.own.Node {
-			all, r.files[other.Node] = append(all, other), file
+		if other.Node != r.ownReport.Node {
+			all, r.reportFiles[other.Node] = append(all, other), file
 			continue
 		}
-		again, err := json.Marshal(other)
+		otherJSON, err := json.Marshal(other)
 		if err != nil {
 			return nil, err
 		}
-		if string(again) != string(said) {
-			return nil, &node.DataError{Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.own.Node)}
+		if string(otherJSON) != string(ownJSON) {
+			return nil, &node.DataError{Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.ownReport.Node)}
 		}
 	}
 	return all, nil
@@ -175,13 +178,13 @@ func readReport(file string) (*recovery.Report, error) {
 	}
 	r := new(recovery.Report)
 	if err := json.Unmarshal(text, r); err != nil || r.Cluster == "" || r.Node == 0 {
-		return nil, usageFault("%s is not a report written by multiraftd recover --report", file)
+		return nil, usageErrorf("%s is not a report written by multiraftd recover --report", file)
 	}
 	return r, nil
 }
 
-// write changes the disk here, all at once.
-func (r *recoverer) write() (err error) {
+// applyPlan writes the recovery to this node's store in one atomic batch.
+func (r *recoverer) applyPlan() (err error) {
 	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureRecovery.Version()); err != nil {
 		return err
 	}
@@ -198,11 +201,11 @@ func (r *recoverer) write() (err error) {
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
-	if self.Start != r.own.Start {
+	if self.Start != r.ownReport.Start {
 		return &node.DataError{Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again", self.NodeID)}
 	}
 	b := new(store.Batch)
-	if err := r.plan.Put(kv, self, r.contacts(), now(), b); err != nil {
+	if err := r.plan.Put(kv, self, r.survivingPeers(), nowMillis(), b); err != nil {
 		return err
 	}
 	if err := kv.Commit(b, true); err != nil {

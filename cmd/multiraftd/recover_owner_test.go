@@ -9,21 +9,21 @@ import (
 	"testing"
 )
 
-func TestWhatRootRecoversStaysTheNodes(t *testing.T) {
+func TestRecoverAsRootKeepsFileOwner(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can give files away")
 	}
-	const somebody = 4711
+	const nodeUID = 4711
 	dir := t.TempDir()
 	file := filepath.Join(dir, "store", "000001.sst")
 	must(t, os.Mkdir(filepath.Dir(file), 0o700))
 	must(t, os.WriteFile(file, nil, 0o600))
-	must(t, os.Chown(dir, somebody, somebody))
-	must(t, ownAll(dir))
+	must(t, os.Chown(dir, nodeUID, nodeUID))
+	must(t, chownTree(dir))
 	for _, name := range []string{file, filepath.Dir(file)} {
 		info, err := os.Stat(name)
 		must(t, err)
-		if owner := info.Sys().(*syscall.Stat_t); owner.Uid != somebody || owner.Gid != somebody {
+		if owner := info.Sys().(*syscall.Stat_t); owner.Uid != nodeUID || owner.Gid != nodeUID {
 			t.Errorf("%s belongs to %d:%d", name, owner.Uid, owner.Gid)
 		}
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// recovered runs multiraftd recover, which must end with a code, and returns what it says.
-func recovered(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
+// runRecover runs "multiraftd recover", which must exit with the given code, and returns its
+// output.
+func runRecover(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
 	t.Helper()
 	cmd := c.Command(ctx, "multiraftd", append([]string{"recover"}, args...)...)
 	cmd.Dir = filepath.Dir(c.DataDir(1))
@@ -32,13 +33,14 @@ func recovered(ctx context.Context, t *testing.T, c *localcluster.Cluster, code 
 	return string(out)
 }
 
-var printedLine = regexp.MustCompile(`(?m)^    multiraftd (.*)$`)
+var suggestedCommandPattern = regexp.MustCompile(`(?m)^    multiraftd (.*)$`)
 
-// lastLine is the last line of a kind that a command has printed to be typed.
-func lastLine(t *testing.T, printed, kind string) []string {
+// lastSuggestedArgs returns the arguments of the last "multiraftd KIND" command line in the printed
+// output.
+func lastSuggestedArgs(t *testing.T, printed, kind string) []string {
 	t.Helper()
 	var last []string
-	for _, l := range printedLine.FindAllStringSubmatch(printed, -1) {
+	for _, l := range suggestedCommandPattern.FindAllStringSubmatch(printed, -1) {
 		if words := strings.Fields(l[1]); words[0] == kind {
 			last = words[1:]
 		}
@@ -49,8 +51,8 @@ func lastLine(t *testing.T, printed, kind string) []string {
 	return last
 }
 
-// filesIn are the files below a folder, with what is in them.
-func filesIn(t *testing.T, dir string) map[string][sha256.Size]byte {
+// hashFiles returns the SHA-256 hash of every file under dir, by path.
+func hashFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	all := map[string][sha256.Size]byte{}
 	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -81,41 +83,42 @@ func awaitCoordinators(ctx context.Context, t *testing.T, c *localcluster.Cluste
 	}
 }
 
-// lose takes away the disks of nodes that do not run, so that they can come back.
-func lose(t *testing.T, c *localcluster.Cluster, ids ...int) {
+// loseDisks simulates disk loss on stopped nodes by renaming their data directories, so that a test
+// can restore them later.
+func loseDisks(t *testing.T, c *localcluster.Cluster, ids ...int) {
 	t.Helper()
 	for _, id := range ids {
 		must(t, os.Rename(c.DataDir(id), c.DataDir(id)+".lost"))
 	}
 }
 
-func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
+func TestRecoverFromSingleDisk(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Joiners: 2})
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Joiners: 2})
 	must(t, err)
 	defer func() { must(t, c.Close()) }()
 	must(t, c.StartAll())
 	must(t, c.Healthy(ctx))
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "orders", 2)
-	appendAll(ctx, t, cl, "orders", "before", 20)
+	appendRoundRobin(ctx, t, cl, "orders", "before", 20)
 	must(t, c.KillAll())
-	lose(t, c, 2, 3)
+	loseDisks(t, c, 2, 3)
 
-	before := filesIn(t, c.DataDir(1))
-	report := recovered(ctx, t, c, 0, "--data-dir", c.DataDir(1))
-	if after := filesIn(t, c.DataDir(1)); !maps.Equal(before, after) {
+	before := hashFiles(t, c.DataDir(1))
+	report := runRecover(ctx, t, c, 0, "--data-dir", c.DataDir(1))
+	if after := hashFiles(t, c.DataDir(1)); !maps.Equal(before, after) {
 		t.Error("the report has changed the disk")
 	}
-	applied := recovered(ctx, t, c, 0, lastLine(t, report, "recover")...)
+	applied := runRecover(ctx, t, c, 0, lastSuggestedArgs(t, report, "recover")...)
 	t.Logf("%s%s", report, applied)
 	must(t, c.Start(1))
 	number := regexp.MustCompile(`Recovery (\S+)`).FindStringSubmatch(applied)[1]
-	appendAll(ctx, t, cl, "orders", "after", 20)
+	appendRoundRobin(ctx, t, cl, "orders", "after", 20)
 	for p := range 2 {
 		got := ctl(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
 		if strings.Count(got, "before") != 10 || strings.Count(got, "after") != 10 {
@@ -124,8 +127,8 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 	}
 
 	for _, args := range [][]string{{"cluster", "status"}, {"group", "describe", "2"}} {
-		if said := ctl(ctx, t, c, args...); !strings.Contains(said, number) {
-			t.Errorf("mrctl %v does not say that there was recovery %s:\n%s", args, number, said)
+		if output := ctl(ctx, t, c, args...); !strings.Contains(output, number) {
+			t.Errorf("mrctl %v does not say that there was recovery %s:\n%s", args, number, output)
 		}
 	}
 
@@ -144,7 +147,7 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 		must(t, c.Start(id))
 	}
 	testkit.Eventually(t, "both partitions have three copies again", func() bool {
-		for _, nodes := range replicas(ctx, t, c, "orders") {
+		for _, nodes := range replicaNodes(ctx, t, c, "orders") {
 			if len(nodes) != 3 {
 				return false
 			}
@@ -152,7 +155,7 @@ func TestAClusterGoesOnFromTheOnlyDiskThatIsLeft(t *testing.T) {
 		return true
 	})
 	must(t, c.Healthy(ctx))
-	appendAll(ctx, t, cl, "orders", "still", 2)
+	appendRoundRobin(ctx, t, cl, "orders", "still", 2)
 }
 
 // wantStillExcluded checks that node 2 refuses to start even while the recovered node is down.
@@ -166,8 +169,8 @@ func wantStillExcluded(ctx context.Context, t *testing.T, c *localcluster.Cluste
 	must(t, c.Start(1))
 }
 
-// appendAll appends so many records in turn to all partitions.
-func appendAll(ctx context.Context, t *testing.T, cl *client.Client, topic, value string, records int) {
+// appendRoundRobin appends records alternately to partitions 0 and 1.
+func appendRoundRobin(ctx context.Context, t *testing.T, cl *client.Client, topic, value string, records int) {
 	t.Helper()
 	p, err := cl.NewProducer(ctx, topic, client.ProducerConfig{})
 	must(t, err)
@@ -178,22 +181,22 @@ func appendAll(ctx context.Context, t *testing.T, cl *client.Client, topic, valu
 	must(t, p.Close(ctx))
 }
 
-func TestARecoveryIsRefusedWhileThereIsAnotherWay(t *testing.T) {
+func TestRecoverRejectsUnsafeOrNeedlessRuns(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	awaitCoordinators(ctx, t, c)
 	refused := func(code int, words string, args ...string) {
 		t.Helper()
-		if said := recovered(ctx, t, c, code, args...); !strings.Contains(said, words) {
-			t.Errorf("multiraftd recover %v does not say %q:\n%s", args, words, said)
+		if output := runRecover(ctx, t, c, code, args...); !strings.Contains(output, words) {
+			t.Errorf("multiraftd recover %v does not say %q:\n%s", args, words, output)
 		}
 	}
 	one, all := c.DataDir(1), []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}
 	refused(exitData, "in use by another process", "--data-dir", one)
 	_, err := c.Kill(1)
 	must(t, err)
-	before := filesIn(t, one)
+	before := hashFiles(t, one)
 	refused(exitData, "node 2 is still running at "+c.PeerAddr(2), all...)
 	refused(exitUsage, "without a report from nodes 2 and 3", "--data-dir", one, "--apply")
 	refused(exitUsage, `not "two"`, "--data-dir", one, "--lost", "two")
@@ -207,7 +210,7 @@ func TestARecoveryIsRefusedWhileThereIsAnotherWay(t *testing.T) {
 	refused(exitData, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
 	refused(exitData, "is listed as lost but also has a report", "--data-dir", one, "--reports", "two.json", "--lost", "2,3")
 	refused(exitUsage, "not a report written by multiraftd recover", "--data-dir", one, "--reports", c.DataDir(1)+".log")
-	if after := filesIn(t, one); !maps.Equal(before, after) {
+	if after := hashFiles(t, one); !maps.Equal(before, after) {
 		t.Error("what was refused has changed the disk")
 	}
 	must(t, c.Start(1))

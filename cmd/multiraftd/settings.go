@@ -10,21 +10,22 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// setting is one thing that can be configured: by a flag, in the environment, and in the file of --config.
+// setting describes one configuration option. It can be set by a flag, by an environment variable
+// or in the --config file.
 type setting struct {
 	name, value string // value is the default
-	usage       string // one line, as the flags' help shows it
-	// about is the rest of what there is to know: units, bounds, and what a change costs.
-	about string
-	isSet bool // a flag without a value means true
-	path  bool // of a file or directory: ~ is the home directory
-	list  bool // in the file it may be a YAML list
+	usage       string // one line for the flag's help
+	// about is the longer description for docs/configuration.md: units, limits and trade-offs.
+	about  string
+	isBool bool // the flag without a value means true
+	isPath bool // a file or directory; a leading ~ is expanded
+	isList bool // may be a YAML list in the file
 }
 
-// allSettings is the one table of them. Flags, the check of keys, `config show` and docs/configuration.md are made from
-// it.
+// allSettings lists every setting. The flags, the check for unknown keys, "config show" and
+// docs/configuration.md are all generated from it.
 var allSettings = []setting{
-	{name: "data-dir", path: true,
+	{name: "data-dir", isPath: true,
 		usage: "directory for all of the node's data",
 		about: "This setting is required. A data directory belongs permanently to one node. A node " +
 			"refuses to start on the data directory of another node or another cluster. The disk must " +
@@ -58,29 +59,29 @@ var allSettings = []setting{
 		usage: "address that other nodes use to reach this node, if it differs from --peer-addr",
 		about: "The setting is required when `peer-addr` is a wildcard address. The advertised peer " +
 			"address must match this node's entry in `bootstrap`."},
-	{name: "kafka-addr", list: true,
+	{name: "kafka-addr", isList: true,
 		usage: "listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol",
 		about: "A node can have up to 16 Kafka listeners. Kafka listeners use the same TLS settings as " +
 			"`client-addr`. Set `client-tls-cert` to enable TLS, and `client-tls-ca` to require " +
 			"client certificates. See [Kafka compatibility](kafka.md)."},
-	{name: "advertise-kafka", list: true,
+	{name: "advertise-kafka", isList: true,
 		usage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
 		about: "This setting corresponds to Kafka's `advertised.listeners` and defaults to " +
 			"`kafka-addr`. Clients must be able to reach the advertised addresses. The advertised " +
 			"addresses must be in the same order as the listeners in `kafka-addr`. For example, a " +
 			"client that connects to the second Kafka listener receives the second advertised address " +
 			"of every node."},
-	{name: "kafka-auto-create", value: "true", isSet: true,
+	{name: "kafka-auto-create", value: "true", isBool: true,
 		usage: "create a topic automatically when a Kafka client requests a topic that does not exist",
 		about: "An automatically created topic has 4 partitions, a replication factor of 3 (or the " +
 			"number of nodes, if that is lower), and 7 days of retention. A client can opt out of " +
 			"automatic creation in its metadata request."},
-	{name: "bootstrap", list: true,
+	{name: "bootstrap", isList: true,
 		usage: "initial nodes of a new cluster, with their peer addresses: 1=host:port,2=host:port,...",
 		about: "List at most 5 nodes, and use the same list on every listed node. A node with an empty " +
 			"data directory needs either `bootstrap` or `join`. After the first start of the node, " +
 			"you can keep or remove `bootstrap`."},
-	{name: "join", list: true,
+	{name: "join", isList: true,
 		usage: "join an existing cluster through these nodes: peer or client addresses (host:port,...)",
 		about: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. Do not set " +
 			"`node-id` when a node joins with an empty data directory, because the cluster assigns the " +
@@ -95,7 +96,7 @@ var allSettings = []setting{
 		usage: "rack or availability zone of this node; replicas are spread across racks",
 		about: "The value is any UTF-8 text of up to 512 bytes. For replica placement, all nodes that " +
 			"have no `rack` are treated as being in the same rack."},
-	{name: "config", path: true,
+	{name: "config", isPath: true,
 		usage: "YAML configuration file, whose keys are the names of these flags",
 		about: "An unknown key in the configuration file is an error. The file cannot contain the key " +
 			"`config`."},
@@ -157,7 +158,7 @@ var allSettings = []setting{
 			"sampling. If both are unset, a node that exports traces samples 1% of appends. A node " +
 			"that does not export traces samples none. An append that carries a trace context follows " +
 			"the client's sampling decision."},
-	{name: "client-tls-cert", path: true,
+	{name: "client-tls-cert", isPath: true,
 		usage: "PEM certificate file for --client-addr; empty means plaintext",
 		about: "This setting requires `client-tls-key`. The file contains the node's certificate " +
 			"followed by any intermediate certificates. The node presents this certificate to clients. " +
@@ -165,25 +166,25 @@ var allSettings = []setting{
 			"`client-addr`. Connections use TLS 1.3. Enable client TLS on all nodes or on none.\n\nYou " +
 			"can replace a certificate without a restart, because the node checks its certificate, key " +
 			"and CA files for changes at each TLS handshake. See [TLS](tls.md)."},
-	{name: "client-tls-key", path: true,
+	{name: "client-tls-key", isPath: true,
 		usage: "PEM private key file for --client-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
-	{name: "client-tls-ca", path: true,
+	{name: "client-tls-ca", isPath: true,
 		usage: "PEM file with the CAs that sign client certificates; enables mutual TLS for clients",
 		about: "A node also uses these CAs to verify another node's certificate when it connects to " +
 			"that node's `client-addr`. If `client-tls-ca` is empty, clients need no certificate, and " +
 			"nodes use the system's CAs for that verification."},
-	{name: "peer-tls-cert", path: true,
+	{name: "peer-tls-cert", isPath: true,
 		usage: "PEM certificate file for --peer-addr; empty means plaintext",
 		about: "This setting requires `peer-tls-key` and `peer-tls-ca`. Nodes connect to each other " +
 			"with mutual TLS 1.3 and verify host names. The certificate must be valid for both server " +
 			"and client authentication. A URI subject alternative name such as `multiraftd://node/3` " +
 			"binds the certificate to node 3. Any node can use a certificate that has no " +
 			"`multiraftd://node/` URI."},
-	{name: "peer-tls-key", path: true,
+	{name: "peer-tls-key", isPath: true,
 		usage: "PEM private key file for --peer-tls-cert",
 		about: "Only the user that runs the node should be able to read this file."},
-	{name: "peer-tls-ca", path: true,
+	{name: "peer-tls-ca", isPath: true,
 		usage: "PEM file with the CAs that sign node certificates",
 		about: "Restrict who can obtain certificates from the CAs in `peer-tls-ca`. Any certificate " +
 			"from these CAs that allows both server and client authentication lets its holder act as a " +
@@ -196,7 +197,7 @@ var allSettings = []setting{
 			"`client-tls-key` and `client-tls-ca`.\n\nIf an existing cluster has authorization " +
 			"disabled, `--authorization on` makes only this node enforce ACLs. To enable " +
 			"authorization on all nodes, run `mrctl cluster authorization on`. See [ACLs](acls.md)."},
-	{name: "admins", list: true,
+	{name: "admins", isList: true,
 		usage: "super users, which bypass ACLs: User:NAME,...",
 		about: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
 			"name of a client certificate. Use the same list on all nodes."},
@@ -207,25 +208,25 @@ var allSettings = []setting{
 			"certificate that contains its node ID, the node stops using the password. Both " +
 			"`multiraftd` and `mrctl` read the user name from the `MULTIRAFT_USER` environment " +
 			"variable."},
-	{name: "password-file", path: true,
+	{name: "password-file", isPath: true,
 		usage: "`file` that contains the password for --user",
 		about: "The file contains the password on a single line. Without a password file, the node reads " +
 			"the password from the `MULTIRAFT_PASSWORD` environment variable."},
-	{name: "audit-log", path: true,
+	{name: "audit-log", isPath: true,
 		usage: "`file` that records denied requests and cluster changes; empty disables the audit log",
 		about: "While authorization is enabled, the node writes each audit event as one line of JSON. " +
 			"The audit log contains no passwords or record data. To rotate the audit log, rename the " +
 			"file at any time. The node then creates a new file. See [Audit log](audit-log.md)."},
-	{name: "http-open", value: "false", isSet: true,
+	{name: "http-open", value: "false", isBool: true,
 		usage: "let remote hosts read records and make changes over HTTP while authorization is disabled",
 		about: "By default, while authorization is disabled, only clients on the node's own host can " +
 			"read records or make changes over HTTP. The setting has no effect when authorization is " +
 			"enabled, because ACLs then control HTTP access. See [Web console](console.md)."},
-	{name: "metrics-open", value: "false", isSet: true,
+	{name: "metrics-open", value: "false", isBool: true,
 		usage: "serve /metrics without authentication",
 		about: "`metrics-open` matters only when authorization is enabled. With `metrics-open`, " +
 			"unauthenticated clients can see the names of topics and consumer groups in metric labels."},
-	{name: "oauth-keys", path: true,
+	{name: "oauth-keys", isPath: true,
 		usage: "file or https URL of the JSON Web Key Set (JWKS) used to verify OAuth tokens; empty disables OAuth",
 		about: "When `oauth-keys` is set, Kafka clients can authenticate with SASL/OAUTHBEARER. The " +
 			"setting requires `oauth-issuer` and `oauth-audience`. The node reloads the keys every 10 " +
@@ -241,13 +242,13 @@ var allSettings = []setting{
 	{name: "oauth-user-claim", value: "sub",
 		usage: "OAuth token claim that contains the user name",
 		about: "If the claim has the value `alice`, ACLs refer to the client as `User:alice`."},
-	{name: "tls-optional", value: "false", isSet: true,
+	{name: "tls-optional", value: "false", isBool: true,
 		usage: "accept plaintext as well as TLS, while migrating a cluster to TLS",
 		about: "With `tls-optional`, every TLS listener of the node also accepts plaintext " +
 			"connections. The node also uses plaintext to connect to nodes that have no TLS yet. " +
 			"Without `tls-optional`, you must enable client TLS on all nodes or on none. The same rule " +
 			"applies to peer TLS. See [TLS](tls.md) for the migration steps."},
-	{name: "insecure", value: "false", isSet: true,
+	{name: "insecure", value: "false", isBool: true,
 		usage: "allow a non-loopback --peer-addr without authentication or encryption",
 		about: "Use `insecure` only on a trusted network, because any host that can reach the peer " +
 			"address can impersonate a node. You also need `insecure` when you combine peer TLS with " +
@@ -256,7 +257,7 @@ var allSettings = []setting{
 
 func defineStartFlags(f *pflag.FlagSet) {
 	for _, s := range allSettings {
-		if s.isSet {
+		if s.isBool {
 			f.Bool(s.name, s.value == "true", s.usage)
 			continue
 		}
@@ -264,34 +265,34 @@ func defineStartFlags(f *pflag.FlagSet) {
 	}
 }
 
-// value is a setting as it counts, and who said so.
-type value struct{ text, from string }
+// settingValue is the effective text of a setting and the source that it came from.
+type settingValue struct{ text, from string }
 
 const fromDefault = "default"
 
-// effective are all settings as they count.
-type effective map[string]value
+// mergedSettings maps each setting's name to its effective value.
+type mergedSettings map[string]settingValue
 
-// String returns a setting's text.
-func (e effective) String(key string) string { return e[key].text }
+// String returns the effective text of a setting.
+func (e mergedSettings) String(key string) string { return e[key].text }
 
-// at names a setting and where its value comes from, as faults begin.
-func (e effective) at(key string) string { return "--" + key + e.source(key) }
+// label returns the flag name and source of a setting, as the prefix of an error message.
+func (e mergedSettings) label(key string) string { return "--" + key + e.source(key) }
 
-// source is where a setting's value comes from, in parentheses; nothing for one on the command line, or by default.
-func (e effective) source(key string) string {
+// source returns the source of a setting in parentheses, or "" for a flag or a default.
+func (e mergedSettings) source(key string) string {
 	if from := e[key].from; from != fromDefault && from != fromFlag(key) {
 		return fmt.Sprintf(" (%s)", from)
 	}
 	return ""
 }
 
-// locate adds to a fault that begins with a setting where its value comes from.
-func (e effective) locate(fault string) string {
+// addSource inserts the setting's source into an error message that starts with a flag name.
+func (e mergedSettings) addSource(fault string) string {
 	for _, s := range allSettings {
 		rest, ok := strings.CutPrefix(fault, "--"+s.name)
 		if ok && (strings.HasPrefix(rest, " ") || strings.HasPrefix(rest, ":")) {
-			return e.at(s.name) + rest
+			return e.label(s.name) + rest
 		}
 	}
 	return fault
@@ -301,7 +302,7 @@ func fromFlag(key string) string { return "flag --" + key }
 
 func isSetting(key string) bool { return settingNamed(key).name != "" }
 
-// settingNamed is the zero setting where there is none of that name.
+// settingNamed returns the setting with the given name, or the zero value if there is none.
 func settingNamed(key string) setting {
 	i := slices.IndexFunc(allSettings, func(s setting) bool { return s.name == key })
 	if i < 0 {
@@ -310,18 +311,19 @@ func settingNamed(key string) setting {
 	return allSettings[i]
 }
 
-// expandPaths puts home directories in the place of ~, which no shell has seen in a file, or behind --data-dir=.
-func (e effective) expandPaths() (faults []string) {
+// expandPaths expands a leading ~ in every path setting. The shell does not do that in a file or
+// after "--data-dir=".
+func (e mergedSettings) expandPaths() (faults []string) {
 	for _, s := range allSettings {
-		if !s.path {
+		if !s.isPath {
 			continue
 		}
 		v := e[s.name]
 		path, err := cliutil.Path(v.text)
 		if err != nil {
-			faults = append(faults, fmt.Sprintf("%s %s: %v", e.at(s.name), v.text, err))
+			faults = append(faults, fmt.Sprintf("%s %s: %v", e.label(s.name), v.text, err))
 		}
-		e[s.name] = value{path, v.from}
+		e[s.name] = settingValue{path, v.from}
 	}
 	return faults
 }

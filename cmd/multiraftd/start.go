@@ -42,18 +42,19 @@ func startCommand() *cobra.Command {
 	}
 	defineStartFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		asDaemon()
+		setUpDaemon()
 		cfg, logger, err := loadConfig(cmd.Flags(), cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
-		cfg.LogLinesLost, cfg.MemoryBytes = linesLost(cmd.ErrOrStderr()), limitMemory(cfg.MemoryBytes, memlimit.FromCgroup, logger)
+		cfg.LogLinesLost, cfg.MemoryBytes = lostLinesCounter(cmd.ErrOrStderr()), limitMemory(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		tracing.LogErrors(logger)
 		err = serve(cmd.Context(), cfg, logger)
 		var failure *node.StorageError
-		if settings, _, _ := gather(cmd.Flags()); errors.As(err, &failure) { // loadConfig has found no fault in them
-			if stays, _ := settings.staysDown(); stays {
-				stay(cmd.Context(), cfg.HTTPAddr, failure, logger)
+		// loadConfig has validated the settings.
+		if settings, _, _ := collectSettings(cmd.Flags()); errors.As(err, &failure) {
+			if stays, _ := settings.stayOnStorageFailure(); stays {
+				stayAfterFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
 			}
 		}
 		return err
@@ -61,21 +62,21 @@ func startCommand() *cobra.Command {
 	return cmd
 }
 
-// serve runs one node until ctx ends or the node fails.
+// serve runs one node until ctx is done or the node fails.
 func serve(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
-	begin, sup := time.Now(), newSupervisor(logger)
-	sup.starting()
+	begin, notifier := time.Now(), newSystemdNotifier(logger)
+	notifier.starting()
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
-		return stopped(ctx, err)
+		return ignoreCanceled(ctx, err)
 	}
-	go announce(ctx, n, begin, logger, sup)
-	go sup.watch(ctx, n)
+	go reportReadiness(ctx, n, begin, logger, notifier)
+	go notifier.runWatchdog(ctx, n)
 	select {
 	case <-ctx.Done():
 	case <-n.Done():
 	}
-	sup.stopping()
+	notifier.stopping()
 	if n.Err() == nil {
 		handOver(n, logger)
 	}
@@ -83,10 +84,11 @@ func serve(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
 	return errors.Join(n.Err(), n.Close())
 }
 
-// handoverTimeout bounds how long a node that stops waits for others to take over what it leads.
+// handoverTimeout limits how long a stopping node waits for its leaderships to be transferred.
 const handoverTimeout = 10 * time.Second
 
-// handOver lets others lead what the node leads. That it may be left undone is no failure: they elect then.
+// handOver transfers the node's leaderships to other nodes. A failure is only logged, because the
+// affected groups will elect new leaders.
 func handOver(n *node.Node, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
@@ -95,8 +97,9 @@ func handOver(n *node.Node, logger *slog.Logger) {
 	}
 }
 
-// announce says when the node is ready, and what it waits for until then.
-func announce(ctx context.Context, n *node.Node, begin time.Time, logger *slog.Logger, sup *supervisor) {
+// reportReadiness reports to the log and to systemd when the node is ready, and until then what it
+// is waiting for.
+func reportReadiness(ctx context.Context, n *node.Node, begin time.Time, logger *slog.Logger, notifier *systemdNotifier) {
 	for {
 		wait, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := n.Ready(wait)
@@ -104,25 +107,27 @@ func announce(ctx context.Context, n *node.Node, begin time.Time, logger *slog.L
 		switch {
 		case err == nil:
 			logger.Info("ready", "node", n.ID(), "took", time.Since(begin).Round(time.Millisecond))
-			sup.ready()
+			notifier.ready()
 			return
 		case ctx.Err() != nil || n.Err() != nil:
 			return
 		}
 		logger.Info("not ready yet", "node", n.ID(), "waiting", err)
-		sup.waiting(err)
+		notifier.waiting(err)
 	}
 }
 
-// stopped turns the end of a start that was asked to end into a clean stop.
-func stopped(ctx context.Context, err error) error {
+// ignoreCanceled returns nil if err was caused by the cancellation of ctx, so that a signal during
+// startup is a clean stop.
+func ignoreCanceled(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil
 	}
 	return err
 }
 
-// newLogger returns the logger, or everything that is wrong with what it should be.
+// newLogger returns a logger for the given level and format, and an error message for each of them
+// that is invalid.
 func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	var faults []string
 	var l slog.Level
@@ -134,12 +139,12 @@ func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 		return nil, append(faults, fmt.Sprintf("--log-format %q: want text or json", format))
 	}
 	if q, ok := w.(*stderrQueue); ok {
-		q.noticeAs(format)
+		q.setNoticeFormat(format)
 	}
 	return slog.New(handler), faults
 }
 
-// newHandler returns nil for a format that there is not.
+// newHandler returns a log handler for format, or nil if the format is unknown.
 func newHandler(w io.Writer, format string, opts *slog.HandlerOptions) slog.Handler {
 	switch format {
 	case "text":

@@ -11,14 +11,15 @@ import (
 	"google.golang.org/grpc/grpclog"
 )
 
-// logLibrariesTo is for what libraries say by themselves: the standard logger, which net/http and others use, and gRPC.
+// logLibrariesTo redirects library logging to w: gRPC's logger, and the standard logger that
+// net/http and others use.
 func logLibrariesTo(w io.Writer) {
 	log.SetOutput(w)
 	grpclog.SetLoggerV2(grpcLogger(w))
 }
 
-// grpcLogger heeds the variables by which gRPC is told how much to say, and how, as gRPC's own logger does, which knows no
-// writer but os.Stderr.
+// grpcLogger returns a logger that honors the GRPC_GO_LOG_* variables like gRPC's default logger,
+// which can only write to os.Stderr.
 func grpcLogger(w io.Writer) grpclog.LoggerV2 {
 	if strings.EqualFold(os.Getenv("GRPC_GO_LOG_FORMATTER"), "json") {
 		w = jsonLines{w}
@@ -32,14 +33,16 @@ func grpcLogger(w io.Writer) grpclog.LoggerV2 {
 	case "info":
 		infos = w
 	}
-	verbosity, _ := strconv.Atoi(os.Getenv("GRPC_GO_LOG_VERBOSITY_LEVEL")) // 0 for what is no number, as gRPC has it
+	// Like gRPC, use 0 if the value is not a number.
+	verbosity, _ := strconv.Atoi(os.Getenv("GRPC_GO_LOG_VERBOSITY_LEVEL"))
 	return grpclog.NewLoggerV2WithVerbosity(infos, warnings, errs, verbosity)
 }
 
-// jsonLines makes a line of gRPC's log, "2006/01/02 15:04:05 ERROR: text", what gRPC writes as JSON.
+// jsonLines converts gRPC log lines such as "2006/01/02 15:04:05 ERROR: text" to gRPC's JSON log
+// format.
 type jsonLines struct{ to io.Writer }
 
-// Write is part of io.Writer.
+// Write implements io.Writer.
 func (j jsonLines) Write(p []byte) (int, error) {
 	severity, message, _ := strings.Cut(strings.TrimSuffix(string(p), "\n"), ": ")
 	line, err := json.Marshal(map[string]string{"severity": severity[strings.LastIndexByte(severity, ' ')+1:], "message": message})

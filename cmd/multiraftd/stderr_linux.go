@@ -7,17 +7,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stderrPipeBytes is how much of a dying process's stacks waits for a reader that is slower than they are printed.
+// stderrPipeBytes is the requested pipe capacity. It buffers the stack traces of a crashing process
+// for a slow reader.
 const stderrPipeBytes = 1 << 20
 
-// ownStderr opens the pipe that stderr is anew, and puts that in the place of descriptor 2. The Go runtime prints the stacks
-// of a process that dies straight to this descriptor; where nobody reads, it would wait there for ever, with all ports
-// open. A descriptor that does not block drops what has no room, and other processes that write to the same pipe still
-// have theirs as it was.
+// nonblockingStderr reopens stderr in non-blocking mode as descriptor 2 if it is a pipe. The Go
+// runtime writes the stack traces of a crash directly to that descriptor, and with a full pipe it
+// would block forever with all ports still open. A non-blocking descriptor drops the excess
+// instead. Reopening leaves the mode unchanged for other processes that write to the same pipe.
 //
-// What is no pipe stays: files take everything, terminals have somebody in front of them, and behind the socket that
-// systemd gives is its journal; there the watchdog ends what hangs. So does a pipe that only another user may open.
-func ownStderr() *os.File {
+// Other kinds of stderr are left alone. Files do not fill up like a pipe, terminals are attended,
+// and with systemd's journal socket the watchdog kills a process that hangs. A pipe that only
+// another user may open is also left alone.
+func nonblockingStderr() *os.File {
 	info, err := os.Stderr.Stat()
 	if err != nil || info.Mode()&fs.ModeNamedPipe == 0 {
 		return os.Stderr
@@ -27,7 +29,8 @@ func ownStderr() *os.File {
 		return os.Stderr
 	}
 	defer unix.Close(own)
-	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, stderrPipeBytes) // not everybody gets more room, and it is no must
+	// Best effort: an unprivileged process may not be allowed to enlarge the pipe.
+	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, stderrPipeBytes)
 	if err := unix.Dup3(own, 2, 0); err != nil {
 		return os.Stderr
 	}

@@ -19,12 +19,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// fullPipe is a pipe without room, as one is that nobody reads.
+// fullPipe returns a pipe whose buffer is full, as happens when it is not read.
 func fullPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	r, w, err := os.Pipe()
 	must(t, err)
-	t.Cleanup(func() { _ = errors.Join(r.Close(), w.Close()) }) // a test may have closed them
+	// The test may have closed them already.
+	t.Cleanup(func() { _ = errors.Join(r.Close(), w.Close()) })
 	raw, err := w.SyscallConn()
 	must(t, err)
 	must(t, raw.Control(func(fd uintptr) { _, err = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, stderrPipeBytes) }))
@@ -36,28 +37,28 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// alone runs a node that is its own cluster, with a stderr.
-func alone(ctx context.Context, t *testing.T, stderr *os.File) (cmd *exec.Cmd, cl *client.Client, http string) {
+// startSingleNode starts a single-node cluster with the given stderr.
+func startSingleNode(ctx context.Context, t *testing.T, stderr *os.File) (cmd *exec.Cmd, cl *client.Client, http string) {
 	t.Helper()
 	must(t, buildBinaries())
 	port, err := localcluster.FreePorts(3)
 	must(t, err)
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", port+i) }
-	cmd = exec.CommandContext(ctx, bin+"/multiraftd", "start", "--data-dir", t.TempDir(), "--client-addr", at(0), "--peer-addr", at(1), "--http-addr", at(2),
+	cmd = exec.CommandContext(ctx, binDir+"/multiraftd", "start", "--data-dir", t.TempDir(), "--client-addr", at(0), "--peer-addr", at(1), "--http-addr", at(2),
 		"--node-id", "1", "--bootstrap", "1="+at(1), "--log-level", "debug")
 	cmd.Stderr = stderr
 	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Process.Kill() }) // the test may have seen its end
+	t.Cleanup(func() { _ = cmd.Process.Kill() }) // the process may have exited already
 	cl, err = client.Open(client.Config{Addrs: []string{at(0)}})
 	must(t, err)
 	t.Cleanup(func() { must(t, cl.Close()) })
 	return cmd, cl, at(2)
 }
 
-var lostOnStderr = regexp.MustCompile(`(?m)^multiraft_stderr_lines_lost_total [1-9]`)
+var lostLinesMetric = regexp.MustCompile(`(?m)^multiraft_stderr_lines_lost_total [1-9]`)
 
-// TestANodeRunsAndStopsWhoeverReadsItsStderr has a node found a cluster, create a topic, and stop.
-func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
+// A node must bootstrap, create topics and stop cleanly even if its stderr is full or closed.
+func TestStderrUnreadDoesNotBlockNode(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	for name, gone := range map[string]bool{"nobody reads": false, "who read has gone": true} {
@@ -65,14 +66,14 @@ func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 			defer cancel()
 			r, w := fullPipe(t)
-			cmd, cl, http := alone(ctx, t, w)
+			cmd, cl, http := startSingleNode(ctx, t, w)
 			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "before", 1, 1); return err == nil && ready })
 			if gone {
 				must(t, r.Close())
 			}
 			testkit.Eventually(t, "another topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "after", 1, 1); return err == nil && ready })
 			if gone {
-				testkit.Eventually(t, "lost lines are counted", func() bool { return lostOnStderr.MatchString(scrape(ctx, t, http)) })
+				testkit.Eventually(t, "lost lines are counted", func() bool { return lostLinesMetric.MatchString(scrape(ctx, t, http)) })
 			}
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {
@@ -82,9 +83,9 @@ func TestANodeRunsAndStopsWhoeverReadsItsStderr(t *testing.T) {
 	}
 }
 
-// TestADyingNodeDoesNotWaitForWhoReadsItsStacks ends nodes as the watchdog does, and by a signal that Go takes for a crash of
-// its own. Both end by SIGABRT: Go's exit code 2 would say that the configuration is wrong.
-func TestADyingNodeDoesNotWaitForWhoReadsItsStacks(t *testing.T) {
+// TestStderrFullDoesNotBlockCrash sends SIGABRT, as the watchdog does, and SIGSEGV, which Go treats
+// as a crash. Both must end in SIGABRT, because Go's exit code 2 would mean a configuration error.
+func TestStderrFullDoesNotBlockCrash(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
@@ -92,7 +93,7 @@ func TestADyingNodeDoesNotWaitForWhoReadsItsStacks(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 			defer cancel()
 			_, w := fullPipe(t)
-			cmd, cl, _ := alone(ctx, t, w)
+			cmd, cl, _ := startSingleNode(ctx, t, w)
 			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
 			must(t, cmd.Process.Signal(signal))
 			var exit *exec.ExitError
@@ -106,14 +107,14 @@ func TestADyingNodeDoesNotWaitForWhoReadsItsStacks(t *testing.T) {
 	}
 }
 
-func TestWhatANodeSaysBeforeItsEndGetsOut(t *testing.T) {
+func TestStderrIsFlushedOnShutdown(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
 	log, err := os.Create(t.TempDir() + "/log")
 	must(t, err)
 	defer log.Close()
-	cmd, cl, _ := alone(ctx, t, log)
+	cmd, cl, _ := startSingleNode(ctx, t, log)
 	testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
 	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	must(t, cmd.Wait())

@@ -4,5 +4,5 @@ package main
 
 import "os"
 
-// ownStderr is what a node does on Linux about a pipe that nobody reads.
-func ownStderr() *os.File { return os.Stderr }
+// nonblockingStderr returns os.Stderr unchanged. Only on Linux is a stderr pipe made non-blocking.
+func nonblockingStderr() *os.File { return os.Stderr }

@@ -10,41 +10,42 @@ import (
 	"time"
 )
 
-// valve is a stderr that nobody reads before open is closed, and that loses its reader for the first so many writes.
-type valve struct {
-	open, noticed chan struct{} // noticed is closed when lost lines were spoken of
+// fakeStderr blocks all writes until open is closed. It then fails the first refusals writes, like
+// a pipe without a reader.
+type fakeStderr struct {
+	open, noticed chan struct{} // noticed is closed when the dropped-lines notice is written
 	refusals      int
 	text          bytes.Buffer
 }
 
-func newValve(refusals int) *valve {
-	return &valve{open: make(chan struct{}), noticed: make(chan struct{}), refusals: refusals}
+func newFakeStderr(refusals int) *fakeStderr {
+	return &fakeStderr{open: make(chan struct{}), noticed: make(chan struct{}), refusals: refusals}
 }
 
-func (v *valve) Write(p []byte) (int, error) {
+func (v *fakeStderr) Write(p []byte) (int, error) {
 	<-v.open
 	if v.refusals > 0 {
 		v.refusals--
 		return 0, errors.New("broken pipe")
 	}
 	v.text.Write(p)
-	if bytes.Contains(p, []byte(lostLines)) {
+	if bytes.Contains(p, []byte(lostLinesMessage)) {
 		close(v.noticed)
 	}
 	return len(p), nil
 }
 
-func (v *valve) lines() []string { return strings.Split(strings.TrimSpace(v.text.String()), "\n") }
+func (v *fakeStderr) lines() []string { return strings.Split(strings.TrimSpace(v.text.String()), "\n") }
 
-func TestWhatFindsNoRoomOnStderrIsCountedAndSaidInItsPlace(t *testing.T) {
-	v := newValve(0)
+func TestStderrQueueReportsDroppedLines(t *testing.T) {
+	v := newFakeStderr(0)
 	q := newStderrQueue(v)
 	logger, faults := newLogger(q, "error", "json")
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
 	padding, lines := strings.Repeat("x", 1000), 0
-	for ; linesLost(q)() < 3; lines++ {
+	for ; lostLinesCounter(q)() < 3; lines++ {
 		logger.Error("line", "n", lines, "padding", padding)
 	}
 	if most := stderrBytesMax / len(padding); lines < most/2 || lines > most {
@@ -66,33 +67,33 @@ func TestWhatFindsNoRoomOnStderrIsCountedAndSaidInItsPlace(t *testing.T) {
 	}
 }
 
-func TestStderrGoesOnWithAnotherReader(t *testing.T) {
-	v := newValve(3) // the first line, then the notice and the second
+func TestStderrQueueResumesAfterWriteError(t *testing.T) {
+	v := newFakeStderr(3) // fails line 0, the first notice and line 1
 	close(v.open)
 	q := newStderrQueue(v)
 	for i := range 3 {
 		fmt.Fprintln(q, "line", i)
 	}
 	q.close(e2eTimeout)
-	if all := v.lines(); len(all) != 2 || all[0] != "multiraftd: 2 "+lostLines || all[1] != "line 2" || linesLost(q)() != 2 {
-		t.Errorf("two lines had no reader, %d are counted, and the next one reads %q", linesLost(q)(), all)
+	if all := v.lines(); len(all) != 2 || all[0] != "multiraftd: 2 "+lostLinesMessage || all[1] != "line 2" || lostLinesCounter(q)() != 2 {
+		t.Errorf("two lines had no reader, %d are counted, and the next one reads %q", lostLinesCounter(q)(), all)
 	}
 }
 
-func TestTheEndDoesNotWaitForAReaderThatNeverComes(t *testing.T) {
-	v := newValve(0)
+func TestStderrQueueCloseTimesOut(t *testing.T) {
+	v := newFakeStderr(0)
 	q := newStderrQueue(v)
 	fmt.Fprintln(q, "last words")
 	q.close(time.Millisecond)
 	fmt.Fprintln(q, "too late")
-	if linesLost(q)() != 1 {
-		t.Errorf("%d lines are lost after the end, want 1", linesLost(q)())
+	if lostLinesCounter(q)() != 1 {
+		t.Errorf("%d lines are lost after the end, want 1", lostLinesCounter(q)())
 	}
 	close(v.open)
 	<-q.ended
 }
 
-func TestWhatGRPCSaysFollowsItsVariables(t *testing.T) {
+func TestGRPCLoggerHonorsEnvironment(t *testing.T) {
 	for _, test := range []struct{ level, formatter, want string }{
 		{"", "", "ERROR: an error: x\n"},
 		{"warning", "", "WARNING: a warning\nERROR: an error: x\n"},
@@ -101,12 +102,12 @@ func TestWhatGRPCSaysFollowsItsVariables(t *testing.T) {
 	} {
 		t.Setenv("GRPC_GO_LOG_SEVERITY_LEVEL", test.level)
 		t.Setenv("GRPC_GO_LOG_FORMATTER", test.formatter)
-		var said bytes.Buffer
-		l := grpcLogger(&said)
+		var output bytes.Buffer
+		l := grpcLogger(&output)
 		l.Info("news")
 		l.Warning("a warning")
 		l.Errorf("an error: %s", "x")
-		if got := regexp.MustCompile(`(?m)^[0-9/]+ [0-9:]+ `).ReplaceAllString(said.String(), ""); got != test.want {
+		if got := regexp.MustCompile(`(?m)^[0-9/]+ [0-9:]+ `).ReplaceAllString(output.String(), ""); got != test.want {
 			t.Errorf("level %q, formatter %q: it says %q, want %q", test.level, test.formatter, got, test.want)
 		}
 	}

@@ -21,82 +21,87 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// office makes certificates by `mrctl cert`.
-type office struct {
+// testCA issues certificates with "mrctl cert".
+type testCA struct {
 	t   *testing.T
 	ctx context.Context
 	dir string
 }
 
-func newOffice(ctx context.Context, t *testing.T) *office {
+func newTestCA(ctx context.Context, t *testing.T) *testCA {
 	t.Helper()
-	o := &office{t, ctx, t.TempDir()}
-	o.cert("ca", o.dir)
+	o := &testCA{t, ctx, t.TempDir()}
+	o.runCert("ca", o.dir)
 	return o
 }
 
-func (o *office) cert(args ...string) {
+func (o *testCA) runCert(args ...string) {
 	o.t.Helper()
-	if out, err := exec.CommandContext(o.ctx, filepath.Join(bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
 		o.t.Fatalf("mrctl cert %v: %v\n%s", args, err, out)
 	}
 }
 
-func (o *office) node(id string) { o.t.Helper(); o.cert("node", o.dir, id, "127.0.0.1", "localhost") }
+func (o *testCA) issueNodeCert(id string) {
+	o.t.Helper()
+	o.runCert("node", o.dir, id, "127.0.0.1", "localhost")
+}
 
-func (o *office) file(name string) string { return filepath.Join(o.dir, name) }
+func (o *testCA) file(name string) string { return filepath.Join(o.dir, name) }
 
-// put writes a file in one step, as who rotates certificates does.
-func (o *office) put(name string, content ...[]byte) {
+// put replaces a file atomically, as a certificate rotation would.
+func (o *testCA) put(name string, content ...[]byte) {
 	o.t.Helper()
 	must(o.t, os.WriteFile(o.file(name+".new"), bytes.Join(content, nil), 0o600))
 	must(o.t, os.Rename(o.file(name+".new"), o.file(name)))
 }
 
-func (o *office) content(name string) []byte {
+func (o *testCA) content(name string) []byte {
 	o.t.Helper()
 	b, err := os.ReadFile(o.file(name))
 	must(o.t, err)
 	return b
 }
 
-func (o *office) peerFlags(name string) []string {
+func (o *testCA) peerFlags(name string) []string {
 	return []string{"--peer-tls-cert", o.file(name + ".crt"), "--peer-tls-key", o.file(name + ".key"), "--peer-tls-ca", o.file("ca.crt")}
 }
 
-func (o *office) clientFlags(name string) []string {
+func (o *testCA) clientFlags(name string) []string {
 	return []string{"--client-tls-cert", o.file(name + ".crt"), "--client-tls-key", o.file(name + ".key"), "--client-tls-ca", o.file("ca.crt")}
 }
 
-func (o *office) flags(name string) []string {
+func (o *testCA) flags(name string) []string {
 	return append(o.peerFlags(name), o.clientFlags(name)...)
 }
 
-// asClient lets the tools of this test be a client of a cluster.
-func (o *office) asClient(name string) {
+// useClientCert sets the environment so that the tools in this test use the named client
+// certificate.
+func (o *testCA) useClientCert(name string) {
 	o.t.Helper()
 	for k, file := range map[string]string{"CA": "ca.crt", "CERT": name + ".crt", "KEY": name + ".key"} {
 		o.t.Setenv("MULTIRAFT_TLS_"+k, o.file(file))
 	}
 }
 
-// tlsCluster is three nodes with TLS on both addresses, each with a certificate of its own, and one more that may join.
-func tlsCluster(t *testing.T) (*localcluster.Cluster, *office, context.Context) {
+// tlsCluster starts three nodes with client and peer TLS, each with its own certificate. A fourth
+// node is configured to join, but not started.
+func tlsCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) {
 	t.Helper()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
-	o := newOffice(ctx, t)
+	o := newTestCA(ctx, t)
 	flags := map[int][]string{}
 	for id := 1; id <= 3; id++ {
-		o.node(fmt.Sprint(id))
+		o.issueNodeCert(fmt.Sprint(id))
 		flags[id] = o.flags(fmt.Sprintf("node-%d", id))
 	}
-	o.node("any")
+	o.issueNodeCert("any")
 	flags[4] = o.flags("node-any")
-	o.cert("client", o.dir, "test")
-	o.asClient("client-test")
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Joiners: 1, NodeFlags: flags})
+	o.runCert("client", o.dir, "test")
+	o.useClientCert("client-test")
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Joiners: 1, NodeFlags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
@@ -104,7 +109,7 @@ func tlsCluster(t *testing.T) (*localcluster.Cluster, *office, context.Context) 
 	return c, o, ctx
 }
 
-func (o *office) connect(c *localcluster.Cluster, addr string) *client.Client {
+func (o *testCA) connect(c *localcluster.Cluster, addr string) *client.Client {
 	o.t.Helper()
 	cfg, faults := tlsfiles.ForClient(tlsfiles.Paths{Cert: o.file("client-test.crt"), Key: o.file("client-test.key"), CA: o.file("ca.crt")}, "")
 	if len(faults) > 0 {
@@ -116,17 +121,17 @@ func (o *office) connect(c *localcluster.Cluster, addr string) *client.Client {
 	return cl
 }
 
-// says runs mrctl with flags, and wants an exit code and words.
-func says(ctx context.Context, t *testing.T, code int, words string, args ...string) {
+// wantCtlFailure runs mrctl and checks its exit code and that its output contains words.
+func wantCtlFailure(ctx context.Context, t *testing.T, code int, words string, args ...string) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, filepath.Join(bin, "mrctl"), args...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), args...).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(string(out), words) {
 		t.Errorf("mrctl %v: %v, want exit status %d and %q in:\n%s", args, err, code, words, out)
 	}
 }
 
-func TestAClusterWithTLSIsFoundedJoinedAndForwards(t *testing.T) {
+func TestTLSBootstrapJoinAndForward(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
@@ -140,26 +145,27 @@ func TestAClusterWithTLSIsFoundedJoinedAndForwards(t *testing.T) {
 	waitLog(t, c, 4, "msg=ready")
 	n := l.end(t)
 	for id := 1; id <= 4; id++ {
-		// Describe goes to the leader, wherever it is asked; node 4 has no replica and forwards all.
+		// Every node forwards Describe to the leader. Node 4 has no replica, so it forwards all
+		// requests.
 		if out := ctl(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id)); strings.Count(out, "record ") != n {
 			t.Errorf("node %d gives %d records, want %d", id, strings.Count(out, "record "), n)
 		}
 	}
-	must(t, killed(c, leader))
+	must(t, killNode(c, leader))
 	must(t, c.Start(leader))
 	must(t, c.Healthy(ctx))
 	wantRecords(ctx, t, cl, "t", n)
 }
 
-func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
+func TestTLSRejectsBadCertificates(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
-	foreign := newOffice(ctx, t)
-	foreign.node("3")
-	foreign.cert("client", foreign.dir, "test")
+	foreign := newTestCA(ctx, t)
+	foreign.issueNodeCert("3")
+	foreign.runCert("client", foreign.dir, "test")
 	ca, err := issue.OpenAuthority(o.file("ca.crt"), o.file("ca.key"))
 	must(t, err)
 	old, err := ca.Node(3, []string{"127.0.0.1"}, time.Now().Add(-time.Hour))
@@ -168,18 +174,18 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 
 	status := []string{"cluster", "status", "--timeout", "1s", "--addr", c.ClientAddr(1)}
 	none := []string{"--tls-cert", "", "--tls-key", ""}
-	says(ctx, t, 4, "requires TLS", append(append(status, none...), "--tls-ca", "")...)
-	says(ctx, t, 4, "requires a client certificate", append(status, none...)...)
-	says(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.file("client-test.crt"), "--tls-key", foreign.file("client-test.key"))...)
-	says(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.file("ca.crt"))...)
-	says(ctx, t, 4, "set that name as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
-	says(ctx, t, 2, "--tls-key is missing", append(status, "--tls-key", "")...)
-	says(ctx, t, 1, "already exists", "cert", "node", o.dir, "1", "127.0.0.1")
+	wantCtlFailure(ctx, t, 4, "requires TLS", append(append(status, none...), "--tls-ca", "")...)
+	wantCtlFailure(ctx, t, 4, "requires a client certificate", append(status, none...)...)
+	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.file("client-test.crt"), "--tls-key", foreign.file("client-test.key"))...)
+	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.file("ca.crt"))...)
+	wantCtlFailure(ctx, t, 4, "set that name as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
+	wantCtlFailure(ctx, t, 2, "--tls-key is missing", append(status, "--tls-key", "")...)
+	wantCtlFailure(ctx, t, 1, "already exists", "cert", "node", o.dir, "1", "127.0.0.1")
 
 	for _, tc := range []struct {
 		name  string
 		flags []string
-		code  int // 0 = it runs, and is kept out
+		code  int // expected exit code; 0 means that the node runs but its peers reject it
 		words string
 	}{
 		{"an expired certificate", o.flags("old"), exitUsage, "--peer-tls-cert " + o.file("old.crt") + ": the certificate expired at"},
@@ -190,7 +196,7 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 		{"plaintext between nodes", o.clientFlags("node-3"), 0, "requires TLS"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			must(t, killed(c, 3))
+			must(t, killNode(c, 3))
 			c.SetNodeFlags(3, tc.flags)
 			must(t, c.Start(3))
 			if tc.code != 0 {
@@ -202,10 +208,10 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 			} else {
 				waitLog(t, c, 3, tc.words)
 			}
-			l.waitFor(t, 200) // the others go on
+			l.waitFor(t, 200) // the other two nodes keep accepting writes
 			c.SetNodeFlags(3, o.flags("node-3"))
 			if tc.code == 0 {
-				must(t, killed(c, 3))
+				must(t, killNode(c, 3))
 			}
 			must(t, c.Start(3))
 			must(t, c.Healthy(ctx))
@@ -214,48 +220,49 @@ func TestWhoHasNotTheRightCertificateIsRefusedAndToldWhy(t *testing.T) {
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-func TestCertificatesAndTheCAAreReplacedWithoutARestart(t *testing.T) {
+func TestTLSRotationWithoutRestart(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	c, o, ctx := tlsCluster(t)
 	cl := o.connect(c, c.Addr())
 	mustCreate(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 200)
-	next := newOffice(ctx, t)
-	next.cert("client", next.dir, "test")
+	next := newTestCA(ctx, t)
+	next.runCert("client", next.dir, "test")
 	before := o.content("ca.crt")
-	o.put("ca.crt", before, next.content("ca.crt")) // both are trusted
+	o.put("ca.crt", before, next.content("ca.crt")) // trust both the old and the new CA
 	for id := 1; id <= 3; id++ {
 		name := fmt.Sprintf("node-%d", id)
-		next.node(fmt.Sprint(id))
-		o.put(name+".crt", next.content(name+".crt")) // for a moment it does not belong to the key
+		next.issueNodeCert(fmt.Sprint(id))
+		o.put(name+".crt", next.content(name+".crt")) // the certificate briefly mismatches the key
 		o.put(name+".key", next.content(name+".key"))
 	}
-	old := newOffice(ctx, t) // a client that knows the old CA only, and has its certificate
+	old := newTestCA(ctx, t) // for a client that trusts only the old CA
 	old.put("ca.crt", before)
 	status := []string{"cluster", "status", "--addr", c.ClientAddr(1), "--timeout", "4s"}
-	must(t, exec.CommandContext(ctx, filepath.Join(bin, "mrctl"), append(status, "--tls-ca", next.file("ca.crt"))...).Run())
-	says(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", old.file("ca.crt"))...)
+	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.file("ca.crt"))...).Run())
+	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", old.file("ca.crt"))...)
 
-	o.put("ca.crt", next.content("ca.crt")) // the old one is trusted no more
-	says(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.file("ca.crt"))...)
+	o.put("ca.crt", next.content("ca.crt")) // stop trusting the old CA
+	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.file("ca.crt"))...)
 	next.t = t
-	next.asClient("client-test")
-	must(t, killed(c, 2)) // it comes back with connections in both directions that are new
+	next.useClientCert("client-test")
+	must(t, killNode(c, 2)) // the restart forces new handshakes in both directions
 	must(t, c.Start(2))
 	must(t, c.Healthy(ctx))
-	l.waitFor(t, 200) // connections from before go on
+	l.waitFor(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
 		if out := scrape(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
 			t.Errorf("node %d has noticed nothing:\n%s", id, c.Tail(id))
 		}
 	}
-	// What does not load changes nothing, and is said once.
+	// An invalid certificate file is ignored, and the error is logged only once.
 	o.put("node-1.crt", []byte("rubbish"))
 	for range 3 {
 		ctl(ctx, t, c, "cluster", "status", "--addr", c.ClientAddr(1))
 	}
-	if n := strings.Count(c.Tail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 { // for each address once
+	// Expect at most one line per listener.
+	if n := strings.Count(c.Tail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 {
 		t.Errorf("said %d times:\n%s", n, c.Tail(1))
 	}
 	l.end(t)

@@ -21,13 +21,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// lifeCluster is three nodes and room for more that join.
-func lifeCluster(t *testing.T, joiners int, flags ...string) (*localcluster.Cluster, context.Context) {
+// startClusterWithJoiners bootstraps three nodes and then joins the given number of additional
+// nodes.
+func startClusterWithJoiners(t *testing.T, joiners int, flags ...string) (*localcluster.Cluster, context.Context) {
 	t.Helper()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Joiners: joiners, Flags: flags})
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Joiners: joiners, Flags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
@@ -39,8 +40,8 @@ func lifeCluster(t *testing.T, joiners int, flags ...string) (*localcluster.Clus
 	return c, ctx
 }
 
-// placeOffNode4 moves partition 0 of topic t to nodes 1 to 3. Whether a new topic uses node 4 depends
-// on how recently that node has joined.
+// placeOffNode4 moves partition 0 of topic t to nodes 1 to 3. Whether a new topic uses node 4
+// depends on how recently that node has joined.
 func placeOffNode4(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "1,2,3")
@@ -56,7 +57,7 @@ func waitLog(t *testing.T, c *localcluster.Cluster, id int, what string) {
 	})
 }
 
-// ctl runs mrctl, which must succeed, and returns what it says on stdout and stderr.
+// ctl runs mrctl, which must succeed, and returns its combined stdout and stderr.
 func ctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
 	out, err := c.Ctl(ctx, args...).CombinedOutput()
@@ -66,8 +67,8 @@ func ctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...str
 	return string(out)
 }
 
-// refusedCtl runs mrctl, which must end with a code, and returns what it says.
-func refusedCtl(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
+// ctlWantExit runs mrctl, which must exit with the given nonzero code, and returns its output.
+func ctlWantExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
 	t.Helper()
 	out, err := c.Ctl(ctx, args...).CombinedOutput()
 	var exit *exec.ExitError
@@ -77,8 +78,8 @@ func refusedCtl(ctx context.Context, t *testing.T, c *localcluster.Cluster, code
 	return string(out)
 }
 
-// replicas returns the nodes of every partition of a topic.
-func replicas(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (all [][]int) {
+// replicaNodes returns the IDs of the nodes that host each partition of a topic.
+func replicaNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (all [][]int) {
 	t.Helper()
 	out, err := c.Ctl(ctx, "topic", "describe", topic, "-o", "json").Output()
 	must(t, err)
@@ -101,58 +102,58 @@ func metadataLeader(ctx context.Context, t *testing.T, cl *client.Client) int {
 	return leader
 }
 
-func TestANodeJoinsTakesAPartitionAndADrainedNodeMayStop(t *testing.T) {
+func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 1)
+	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 4)
 	placeOffNode4(ctx, t, c)
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 500)
-	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
-	if !strings.Contains(said, "MOVED") || !strings.Contains(said, "t/0: replicas on nodes [2 3 4]") {
-		t.Fatalf("mrctl says\n%s", said)
+	output := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
+	if !strings.Contains(output, "MOVED") || !strings.Contains(output, "t/0: replicas on nodes [2 3 4]") {
+		t.Fatalf("mrctl says\n%s", output)
 	}
-	said = ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
-	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(said, "[3 4 2]") || !strings.Contains(said, "t/0: the leader is node 3") {
-		t.Fatalf("node %d leads, and mrctl says\n%s", leader, said)
+	output = ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
+	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
+		t.Fatalf("node %d leads, and mrctl says\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
 		waitLog(t, c, 4, stage)
 	}
-	refusedCtl(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
-	refusedCtl(ctx, t, c, 1, "node", "remove", "1")
+	ctlWantExit(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
+	ctlWantExit(ctx, t, c, 1, "node", "remove", "1")
 	ctl(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
 	if leader := leaderOf(ctx, t, c, "t"); leader != 4 {
 		t.Fatalf("node %d leads", leader)
 	}
-	said = ctl(ctx, t, c, "node", "drain", "1")
-	if !strings.Contains(said, "no replicas or leaders remain") || !strings.Contains(said, "DRAINED") {
-		t.Fatalf("mrctl says\n%s", said)
+	output = ctl(ctx, t, c, "node", "drain", "1")
+	if !strings.Contains(output, "no replicas or leaders remain") || !strings.Contains(output, "DRAINED") {
+		t.Fatalf("mrctl says\n%s", output)
 	}
-	for p, nodes := range replicas(ctx, t, c, "t") {
+	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if slices.Contains(nodes, 1) {
 			t.Errorf("partition %d is still on %v", p, nodes)
 		}
 	}
 	ctl(ctx, t, c, "node", "can-stop", "1")
-	must(t, killed(c, 1))
+	must(t, killNode(c, 1))
 	l.waitFor(t, 500)
 	wantRecords(ctx, t, cl, "t", l.end(t))
 	ctl(ctx, t, c, "node", "remove", "1")
 	must(t, c.Healthy(ctx))
-	// Its data directory still says node 1: it is told what to do.
+	// The data directory still belongs to the removed node 1, so the start fails with instructions.
 	must(t, c.Start(1))
-	if says := endOf(ctx, t, c, 1); !strings.Contains(says, "was removed") || !strings.Contains(says, "--join") {
-		t.Fatalf("node 1 says\n%s", says)
+	if logTail := wantDataExit(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
+		t.Fatalf("node 1 says\n%s", logTail)
 	}
 }
 
-func TestTheControllerGoesOnAfterItsNodeIsKilledInTheMiddleOfAMoveAndOfADrain(t *testing.T) {
+func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 2)
+	c, ctx := startClusterWithJoiners(t, 2)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 12)
 	testkit.Eventually(t, "five voters of the metadata group", func() bool {
@@ -165,16 +166,16 @@ func TestTheControllerGoesOnAfterItsNodeIsKilledInTheMiddleOfAMoveAndOfADrain(t 
 		controller := metadataLeader(ctx, t, cl)
 		args := []string{"node", "drain", strconv.Itoa(1 + controller%5)}
 		if what == "move" {
-			args = []string{"partition", "move", "t", "0", "--to", elsewhere(replicas(ctx, t, c, "t")[0], controller)}
+			args = []string{"partition", "move", "t", "0", "--to", moveTarget(replicaNodes(ctx, t, c, "t")[0], controller)}
 		}
 		cmd := c.Ctl(ctx, append(args, "--timeout", "60s")...)
-		var said bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &said, &said
+		var output bytes.Buffer
+		cmd.Stdout, cmd.Stderr = &output, &output
 		must(t, cmd.Start())
-		l.waitFor(t, 20) // it is under way
-		must(t, killed(c, controller))
+		l.waitFor(t, 20) // let the operation get started
+		must(t, killNode(c, controller))
 		if err := cmd.Wait(); err != nil {
-			t.Fatalf("round %d, controller %d killed: mrctl %v: %v\n%s", round, controller, args, err, said.String())
+			t.Fatalf("round %d, controller %d killed: mrctl %v: %v\n%s", round, controller, args, err, output.String())
 		}
 		l.waitFor(t, 200)
 		must(t, c.Start(controller))
@@ -183,9 +184,10 @@ func TestTheControllerGoesOnAfterItsNodeIsKilledInTheMiddleOfAMoveAndOfADrain(t 
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-// elsewhere returns three of five nodes for a partition to move to, as many new ones as there are. One is left out: the
-// move could not end without it.
-func elsewhere(now []int, without int) string {
+// moveTarget picks three of the five nodes as the target of a move, preferring nodes that are not
+// in now. It never picks the node without, because the move could not finish while that node is
+// down.
+func moveTarget(now []int, without int) string {
 	var to []string
 	for _, old := range []bool{false, true} {
 		for id := 1; id <= 5; id++ {
@@ -197,20 +199,20 @@ func elsewhere(now []int, without int) string {
 	return strings.Join(to[:3], ",")
 }
 
-func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
+func TestMoveWaitsForDownNode(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 1)
+	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 1)
 	placeOffNode4(ctx, t, c)
-	must(t, killed(c, 4))
-	to := elsewhere(replicas(ctx, t, c, "t")[0], 5)
+	must(t, killNode(c, 4))
+	to := moveTarget(replicaNodes(ctx, t, c, "t")[0], 5)
 	cmd := c.Ctl(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
-	said, err := cmd.StderrPipe()
+	output, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	lines, why := bufio.NewScanner(said), false
+	lines, why := bufio.NewScanner(output), false
 	for lines.Scan() {
 		t.Log(lines.Text())
 		if !why && strings.Contains(lines.Text(), "waiting for node 4, which is not alive") {
@@ -226,22 +228,22 @@ func TestAMoveToANodeThatIsDownSaysSoAndEndsWhenItIsBack(t *testing.T) {
 	}
 }
 
-func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
+func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 1)
+	c, ctx := startClusterWithJoiners(t, 1)
 	mustCreate(t, ctx, connect(t, c), "t", 1)
 	placeOffNode4(ctx, t, c)
-	must(t, killed(c, 4))
-	before := replicas(ctx, t, c, "t")[0]
-	said := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", elsewhere(before, 5), "--no-wait")
-	if !strings.Contains(said, "MOVING") {
-		t.Fatal(said)
+	must(t, killNode(c, 4))
+	before := replicaNodes(ctx, t, c, "t")[0]
+	output := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", moveTarget(before, 5), "--no-wait")
+	if !strings.Contains(output, "MOVING") {
+		t.Fatal(output)
 	}
-	if said := ctl(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(said, "TAKEN BACK") {
-		t.Fatal(said)
+	if output := ctl(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(output, "TAKEN BACK") {
+		t.Fatal(output)
 	}
-	after := replicas(ctx, t, c, "t")[0]
+	after := replicaNodes(ctx, t, c, "t")[0]
 	slices.Sort(before)
 	slices.Sort(after)
 	if !slices.Equal(after, before) {
@@ -249,39 +251,40 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 	}
 }
 
-func TestADeadNodeIsReplacedWithoutAnOperatorAndMayComeBack(t *testing.T) {
+func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 1, "--replace-after", "2s")
+	c, ctx := startClusterWithJoiners(t, 1, "--replace-after", "2s")
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 6)
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 500)
 	begin := time.Now()
-	must(t, killed(c, 3))
+	must(t, killNode(c, 3))
 	testkit.Eventually(t, "node 3 is shown as dead", func() bool {
 		st, err := cl.ClusterStatus(ctx)
 		return err == nil && !st.GetNodes()[2].GetAlive()
 	})
 	t.Logf("shown as dead after %v", time.Since(begin))
 	testkit.Eventually(t, "all replicas are elsewhere", func() bool {
-		return !slices.ContainsFunc(replicas(ctx, t, c, "t"), func(nodes []int) bool { return slices.Contains(nodes, 3) || len(nodes) != 3 })
+		return !slices.ContainsFunc(replicaNodes(ctx, t, c, "t"), func(nodes []int) bool { return slices.Contains(nodes, 3) || len(nodes) != 3 })
 	})
 	t.Logf("replaced after %v", time.Since(begin))
-	must(t, c.Start(3)) // it deletes what was given to others, and is of use again
+	must(t, c.Start(3)) // node 3 deletes its replaced replicas and becomes usable again
 	must(t, c.Healthy(ctx))
-	// The members are the new ones a moment before the controller has recorded that: until then the group is on its way.
+	// The Raft membership changes shortly before the controller records the move as complete. Until
+	// then, a new move is rejected.
 	testkit.Eventually(t, "the replacement is settled, and the partition goes back", func() bool {
-		said, err := c.Ctl(ctx, "partition", "move", "t", "0", "--to", "1,2,3").CombinedOutput()
-		if err != nil && !strings.Contains(string(said), "MOVE_UNDER_WAY") {
-			t.Fatalf("%v: %s", err, said)
+		output, err := c.Ctl(ctx, "partition", "move", "t", "0", "--to", "1,2,3").CombinedOutput()
+		if err != nil && !strings.Contains(string(output), "MOVE_UNDER_WAY") {
+			t.Fatalf("%v: %s", err, output)
 		}
 		return err == nil
 	})
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
+func TestWipedNodeRejoinsAsInstructed(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -290,25 +293,27 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 	l := startLoad(ctx, t, cl, "t")
 	l.waitFor(t, 500)
 	wipe(t, c, 3)
-	says := endOf(ctx, t, c, 3)
-	if !strings.Contains(says, "mrctl node remove 3 --force") || !strings.Contains(says, "--join "+c.PeerAddr(1)) {
-		t.Fatalf("node 3 says\n%s", says)
+	logTail := wantDataExit(ctx, t, c, 3)
+	if !strings.Contains(logTail, "mrctl node remove 3 --force") || !strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
+		t.Fatalf("node 3 says\n%s", logTail)
 	}
 	var health string
-	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool { // the others heard its refused start
-		health = refusedCtl(ctx, t, c, 10, "cluster", "health")
+	// The other nodes received traffic from node 3 during its failed start, so wait for that to
+	// expire.
+	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool {
+		health = ctlWantExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
 		t.Fatalf("health says\n%s", health)
 	}
-	refusedCtl(ctx, t, c, 1, "node", "remove", "3") // it has replicas
+	ctlWantExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
 	ctl(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
 	waitLog(t, c, 3, "as node 4")
 	must(t, c.Healthy(ctx))
-	for p, nodes := range replicas(ctx, t, c, "t") {
+	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
 			t.Errorf("partition %d is on %v", p, nodes)
 		}
@@ -316,9 +321,9 @@ func TestAWipedNodeIsRefusedAndWhatItSaysToTypeWorks(t *testing.T) {
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-// TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted: a supervisor starts again what has ended. The copy has no
-// other start number than the original after one start, and a higher one after two.
-func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T) {
+// A supervisor restarts a node that exits, so the copy must be rejected on every start. Its start
+// number equals the original's after one start and exceeds it after two.
+func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -335,19 +340,19 @@ func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T)
 	must(t, c.Start(3))
 	must(t, c.Healthy(ctx))
 	l.waitFor(t, 200)
-	must(t, killed(c, 3))
+	must(t, killNode(c, 3))
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, os.Rename(copied, c.DataDir(3)))
 	for try := range 4 {
-		if try == 2 { // what the others remember of node 3 ends with their processes, but not what is registered
+		if try == 2 { // restart the peers, so that only the start history in the metadata remains
 			for id := 1; id <= 2; id++ {
-				must(t, killed(c, id))
+				must(t, killNode(c, id))
 				must(t, c.Start(id))
 			}
 		}
 		must(t, c.Start(3))
-		if says := endOf(ctx, t, c, 3); !strings.Contains(says, "node was started from a copy of its data directory") || !strings.Contains(says, "mrctl node remove 3 --force") {
-			t.Fatalf("start %d: node 3 says\n%s", try+1, says)
+		if logTail := wantDataExit(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
+			t.Fatalf("start %d: node 3 says\n%s", try+1, logTail)
 		}
 	}
 	ctl(ctx, t, c, "node", "remove", "3", "--force")
@@ -358,17 +363,17 @@ func TestAnOldCopyOfADataDirectoryIsRefusedHoweverOftenItIsStarted(t *testing.T)
 	wantRecords(ctx, t, cl, "t", l.end(t))
 }
 
-func TestANodeComesBackWithAnotherAddressWithAndWithoutJoin(t *testing.T) {
+func TestNodeRestartsWithNewAddress(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := lifeCluster(t, 1)
+	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "t", 4)
 	ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	for _, how := range [][]string{nil, {"--join", c.PeerAddr(2)}} {
-		must(t, killed(c, 4))
+		must(t, killNode(c, 4))
 		args := append([]string{"start", "--data-dir", c.DataDir(4), "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"}, how...)
-		cmd := exec.CommandContext(ctx, filepath.Join(bin, "multiraftd"), args...)
+		cmd := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), args...)
 		must(t, cmd.Start())
 		must(t, c.Healthy(ctx))
 		testkit.Eventually(t, "whichever node is asked knows that node 4 is elsewhere, and alive", func() bool {
@@ -378,7 +383,7 @@ func TestANodeComesBackWithAnotherAddressWithAndWithoutJoin(t *testing.T) {
 			return n.GetClientAddr() != c.ClientAddr(4) && n.GetAlive()
 		})
 		must(t, cmd.Process.Kill())
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // always an error, because the process was killed
 		must(t, c.Start(4))
 		must(t, c.Healthy(ctx))
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestARehearsalComparesABackupAndLeavesNothing(t *testing.T) {
+func TestBackupRehearseVerifiesAndCleansUp(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "kinds", 2)
 	mustCreate(t, ctx, cl, "bulk", 2)
-	everyKind(ctx, t, cl, "kinds", 2, 300)
-	bulk(ctx, t, c, "bulk", 20_000)
+	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
+	appendBulk(ctx, t, c, "bulk", 20_000)
 	mrctl(ctx, t, c, "read", "kinds", "--group", "readers", "--max", "500")
 	dir, work := filepath.Join(t.TempDir(), "backup"), t.TempDir()
 	mrctl(ctx, t, c, "backup", dir, "--keep", "3")
@@ -41,18 +41,19 @@ func TestARehearsalComparesABackupAndLeavesNothing(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
-	if _, says, err := tryCtl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(says, "the backup is corrupt") {
-		t.Errorf("a damaged one: %v\n%s", err, says)
+	if _, errOut, err := tryCtl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(errOut, "the backup is corrupt") {
+		t.Errorf("a damaged one: %v\n%s", err, errOut)
 	}
 }
 
-func TestWhatWasStoredBeforeAMomentComesBackByTheLeadersClocks(t *testing.T) {
+func TestRestoreUntilUsesLeaderAppendTime(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
 	mustCreate(t, ctx, cl, "kinds", 2)
-	everyKind(ctx, t, cl, "kinds", 2, 300) // their own times say nothing
+	// The records' own timestamps are unrelated to the append time.
+	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	next := func() time.Time {
 		second := time.Now().Truncate(time.Second).Add(2 * time.Second)
 		testkit.Eventually(t, "another second has begun", func() bool { return time.Now().After(second) })
@@ -60,13 +61,13 @@ func TestWhatWasStoredBeforeAMomentComesBackByTheLeadersClocks(t *testing.T) {
 	}
 	moment := next()
 	next()
-	everyKind(ctx, t, cl, "kinds", 2, 300)
+	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	dir := filepath.Join(t.TempDir(), "backup")
 	mrctl(ctx, t, c, "backup", dir)
 	mrctl(ctx, t, c, "restore", dir, "--topic", "kinds", "--as", "before", "--until", moment.Format(time.RFC3339))
 	for p := range 2 {
-		got := allRecords(ctx, t, c, "before", p, "end")
-		if got != allRecords(ctx, t, c, "kinds", p, "450") || got.lines != 450 {
+		got := digestRecords(ctx, t, c, "before", p, "end")
+		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lines != 450 {
 			t.Errorf("partition %d has %d records, or others", p, got.lines)
 		}
 	}

@@ -16,16 +16,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// running is an mrctl whose stdout is read line by line.
-type running struct {
+// ctlProcess is a running mrctl whose stdout is read line by line.
+type ctlProcess struct {
 	cmd    *exec.Cmd
 	lines  *bufio.Scanner
 	stderr bytes.Buffer
 }
 
-func runCtl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io.Reader, args ...string) *running {
+func startCtl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io.Reader, args ...string) *ctlProcess {
 	t.Helper()
-	r := &running{cmd: c.Ctl(ctx, args...)}
+	r := &ctlProcess{cmd: c.Ctl(ctx, args...)}
 	r.cmd.Stdin, r.cmd.Stderr = stdin, &r.stderr
 	out, err := r.cmd.StdoutPipe()
 	must(t, err)
@@ -34,7 +34,7 @@ func runCtl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io
 	return r
 }
 
-func (r *running) line(t *testing.T) string {
+func (r *ctlProcess) readLine(t *testing.T) string {
 	t.Helper()
 	if !r.lines.Scan() {
 		t.Fatalf("%v has ended: %v\n%s", r.cmd.Args, r.cmd.Wait(), r.stderr.String())
@@ -42,8 +42,9 @@ func (r *running) line(t *testing.T) string {
 	return r.lines.Text()
 }
 
-// wantStop waits for the end, with nothing more on stdout, and for an error with all these words.
-func (r *running) wantStop(t *testing.T, words ...string) {
+// wantFailure checks that the process exits with code 1 without further output on stdout, and that
+// stderr contains all the words.
+func (r *ctlProcess) wantFailure(t *testing.T, words ...string) {
 	t.Helper()
 	for r.lines.Scan() {
 		t.Errorf("%v goes on: %s", r.cmd.Args, r.lines.Text())
@@ -59,16 +60,18 @@ func (r *running) wantStop(t *testing.T, words ...string) {
 	}
 }
 
-// replace kills all nodes and starts, on their addresses, those whose data are in the folders that end in next. What was
-// there is kept under previous. It returns the id of the cluster that runs then.
-func replace(ctx context.Context, t *testing.T, c *localcluster.Cluster, previous, next string) string {
+// swapCluster kills all nodes and starts a different cluster on the same addresses. It adds the
+// suffix previous to the current data directories and activates those with the suffix next. It
+// returns the ID of the new cluster.
+func swapCluster(ctx context.Context, t *testing.T, c *localcluster.Cluster, previous, next string) string {
 	t.Helper()
 	for id := 1; id <= 3; id++ {
-		must(t, killed(c, id))
+		must(t, killNode(c, id))
 	}
 	for id := 1; id <= 3; id++ {
 		must(t, os.Rename(c.DataDir(id), c.DataDir(id)+previous))
-		if err := os.Rename(c.DataDir(id)+next, c.DataDir(id)); err != nil && !errors.Is(err, os.ErrNotExist) { // not there = to be founded
+		// Without a directory, the node bootstraps a new cluster.
+		if err := os.Rename(c.DataDir(id)+next, c.DataDir(id)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}
 	}
@@ -79,7 +82,7 @@ func replace(ctx context.Context, t *testing.T, c *localcluster.Cluster, previou
 	return st.GetClusterId()
 }
 
-func TestWhatRunsEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
+func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -89,30 +92,30 @@ func TestWhatRunsEndsWhenAnotherClusterHasItsAddresses(t *testing.T) {
 	l.waitFor(t, 100)
 	users := l.end(t)
 
-	first := replace(ctx, t, c, ".standin", ".first")
+	first := swapCluster(ctx, t, c, ".standin", ".first")
 	mustCreate(t, ctx, connect(t, c), "orders", 1)
 	stdin, orders, err := os.Pipe()
 	must(t, err)
 	defer stdin.Close()
 	defer orders.Close()
-	producer := runCtl(ctx, t, c, stdin, "append", "orders", "--receipt", "--timeout", "2m")
-	follower := runCtl(ctx, t, c, nil, "read", "orders", "--follow", "--timeout", "2m")
+	producer := startCtl(ctx, t, c, stdin, "append", "orders", "--receipt", "--timeout", "2m")
+	follower := startCtl(ctx, t, c, nil, "read", "orders", "--follow", "--timeout", "2m")
 	for i := range 10 {
 		order := fmt.Sprint("order ", i)
 		_, err := fmt.Fprintln(orders, order)
 		must(t, err)
-		if receipt := producer.line(t); !strings.HasPrefix(receipt, fmt.Sprintf("0\t%d\t1\t", i)) {
+		if receipt := producer.readLine(t); !strings.HasPrefix(receipt, fmt.Sprintf("0\t%d\t1\t", i)) {
 			t.Fatalf("%s is acknowledged with %q", order, receipt)
 		}
-		if got := follower.line(t); got != order {
+		if got := follower.readLine(t); got != order {
 			t.Fatalf("%q follows, want %q", got, order)
 		}
 	}
 
-	second := replace(ctx, t, c, ".first", ".standin")
+	second := swapCluster(ctx, t, c, ".first", ".standin")
 	_, err = fmt.Fprintln(orders, "order 10")
 	must(t, err)
-	producer.wantStop(t, "WRONG_CLUSTER", first, second, "appended 10 records")
-	follower.wantStop(t, "WRONG_CLUSTER", first, second)
+	producer.wantFailure(t, "WRONG_CLUSTER", first, second, "appended 10 records")
+	follower.wantFailure(t, "WRONG_CLUSTER", first, second)
 	wantRecords(ctx, t, connect(t, c), "users", users)
 }

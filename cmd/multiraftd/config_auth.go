@@ -8,33 +8,33 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-// passwordEnv has the password of whom the node joins with, where no file has it.
+// passwordEnv holds the password for --user when --password-file is not set.
 const passwordEnv = "MULTIRAFT_PASSWORD"
 
-// access reads the settings about who may do what.
-func (e effective) access(cfg *node.Config) (faults []string) {
+// applyAuthSettings copies the authentication and authorization settings to cfg.
+func (e mergedSettings) applyAuthSettings(cfg *node.Config) (faults []string) {
 	switch e.String("authorization") {
 	case "on":
 		cfg.Authorization = true
 	case "off":
 	default:
-		faults = append(faults, fmt.Sprintf("%s %q: want on or off", e.at("authorization"), e.String("authorization")))
+		faults = append(faults, fmt.Sprintf("%s %q: want on or off", e.label("authorization"), e.String("authorization")))
 	}
 	cfg.AuditLog = e.String("audit-log")
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.String("oauth-keys"), e.String("oauth-issuer")
 	cfg.OAuth.Audience, cfg.OAuth.UserClaim = e.String("oauth-audience"), e.String("oauth-user-claim")
-	cfg.Admins, cfg.User = e.addrs("admins"), e.String("user")
+	cfg.Admins, cfg.User = e.list("admins"), e.String("user")
 	file := e.String("password-file")
 	if file == "" {
 		cfg.Password = os.Getenv(passwordEnv)
-		if cfg.User == "" || cfg.Password == "" { // the other one alone is mrctl's
+		if cfg.User == "" || cfg.Password == "" { // without --user, the password is meant for mrctl
 			cfg.Password = ""
 		}
 		return faults
 	}
 	password, err := cliutil.Password(file)
 	if err != nil {
-		faults = append(faults, fmt.Sprintf("%s: %v", e.at("password-file"), err))
+		faults = append(faults, fmt.Sprintf("%s: %v", e.label("password-file"), err))
 	}
 	cfg.Password = password
 	return faults

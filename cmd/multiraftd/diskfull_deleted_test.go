@@ -1,0 +1,57 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestDiskFullPurgesDeletedTopic(t *testing.T) {
+	testkit.Long(t, "fills a file system") // not parallel: fillDisk allows each append 2 s
+	const disk = 1024                      // in MiB; the low-space threshold is 256 MiB free
+	must(t, buildBinaries())
+	dir := mountSmallDisk(t, disk)
+	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
+	defer cancel()
+	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: dir, Nodes: 1, Flags: []string{"--election-timeout", "200ms"}})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	must(t, c.StartAll())
+	must(t, c.Healthy(ctx))
+	cl := connect(t, c)
+	for _, topic := range []string{"a", "b"} {
+		if _, _, err := cl.CreateTopic(ctx, topic, 1, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	appendMiB(ctx, t, c, "a", disk/4)
+	ctl := func(args ...string) string {
+		t.Helper()
+		out, err := c.Ctl(ctx, args...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v: %v: %s", args, err, out)
+		}
+		return string(out)
+	}
+	if output := ctl("topic", "delete", "a"); !strings.Contains(output, "to undo the deletion") {
+		t.Fatal(output)
+	}
+	appendMiB(ctx, t, c, "b", disk/8)
+	if output := ctl("topic", "list", "--deleted"); !strings.Contains(output, "\na ") {
+		t.Fatalf("the disk is not full yet, and these wait:\n%s", output)
+	}
+	n, full := fillDisk(ctx, t, cl, "b", disk)
+	if !full {
+		t.Fatalf("%d more MiB stored, and the disk was never full", n)
+	}
+	awaitSpace(ctx, t, cl, dir, "b")
+	if output := ctl("topic", "list", "--deleted"); strings.Contains(output, "\na ") {
+		t.Fatalf("it is to have made room:\n%s", output)
+	}
+	wantReadable(ctx, t, cl, "b", disk/8+n)
+}

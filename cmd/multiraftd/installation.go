@@ -1,0 +1,162 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+)
+
+const (
+	packagedConfigFile = "/etc/multiraftd/multiraftd.yaml"
+	serviceUnit        = "multiraftd"
+	// systemdRunDir exists only on a machine that was booted with systemd; see sd_booted(3).
+	systemdRunDir = "/run/systemd/system"
+
+	certificateDays = 365
+	caDays          = 3650
+	dirMode         = 0o755
+	secretMode      = 0o600
+)
+
+// installation is a node installed from a package, which the open and join commands reconfigure.
+// They create these files next to the configuration file:
+//
+//	tls/ca.crt tls/node.crt tls/node.key  the node's TLS files
+//	ca/ca.crt ca/ca.key                   the CA, on the first machine; root only
+//	join/HOST                             the join file for HOST; root only
+type installation struct {
+	file     string
+	settings mergedSettings
+	out      io.Writer
+}
+
+// bindConfigFlag adds the --config flag, which names the configuration file that the command edits.
+func bindConfigFlag(cmd *cobra.Command) (file *string) {
+	return cmd.Flags().String("config", packagedConfigFile, "the node's YAML configuration `file`")
+}
+
+func loadInstallation(file string, out io.Writer) (*installation, error) {
+	e, err := loadFileSettings(file)
+	return &installation{file, e, out}, err
+}
+
+// path returns a path relative to the directory of the configuration file.
+func (m *installation) path(path ...string) string {
+	return filepath.Join(append([]string{filepath.Dir(m.file)}, path...)...)
+}
+
+// isOpen reports whether the node is configured for connections from other machines.
+func (m *installation) isOpen() bool { return m.settings.String("advertise-peer") != "" }
+
+// stateDir returns the parent of the data directory. It exists before the node's first start and is
+// owned by the node's user.
+func (m *installation) stateDir() string { return filepath.Dir(m.settings.String("data-dir")) }
+
+// addrWithHost returns the listen address in setting key with its host replaced by host.
+func (m *installation) addrWithHost(host, key string) (string, error) {
+	_, port, err := net.SplitHostPort(m.settings.String(key))
+	if err != nil {
+		return "", usageErrorf("%s: %s: %v", m.file, key, err)
+	}
+	return net.JoinHostPort(host, port), nil
+}
+
+// enableRemoteAccess rewrites the configuration so that the node listens on all interfaces with TLS
+// and advertises host. change can make further edits before the file is saved.
+func (m *installation) enableRemoteAccess(host string, change func(*configLines) error) error {
+	text, err := readConfigLines(m.file)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{"client", "peer"} {
+		address, err := m.addrWithHost(host, name+"-addr")
+		if err != nil {
+			return err
+		}
+		everywhere, err := m.addrWithHost("", name+"-addr")
+		if err != nil {
+			return err
+		}
+		err = errors.Join(text.set(name+"-addr", everywhere), text.set("advertise-"+name, address),
+			text.set(name+"-tls-cert", m.path("tls", "node.crt")), text.set(name+"-tls-key", m.path("tls", "node.key")), text.set(name+"-tls-ca", m.path("tls", "ca.crt")))
+		if err != nil {
+			return err
+		}
+	}
+	text.unset("bootstrap")
+	if err := change(&text); err != nil {
+		return err
+	}
+	return text.save(m.file)
+}
+
+// checkCertHost returns an error if the installed node certificate is not valid for host.
+func (m *installation) checkCertHost(host string) error {
+	pair, err := tlsfiles.ReadPair(m.path("tls", "node.crt"), m.path("tls", "node.key"))
+	if err != nil {
+		return err
+	}
+	if err := pair.Leaf.VerifyHostname(host); err != nil {
+		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.path("tls", "node.crt"), err)
+	}
+	return nil
+}
+
+// managedBySystemd reports whether systemd runs this node.
+func (m *installation) managedBySystemd() bool {
+	_, err := os.Stat(systemdRunDir)
+	return err == nil && m.file == packagedConfigFile
+}
+
+func (m *installation) systemctl(ctx context.Context, verb string) error {
+	cmd := exec.CommandContext(ctx, "systemctl", verb, serviceUnit)
+	cmd.Stdout, cmd.Stderr = m.out, m.out
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause", verb, serviceUnit, err, serviceUnit)
+	}
+	return nil
+}
+
+// restart restarts the node through systemd, or else prints how to restart it by hand.
+func (m *installation) restart(ctx context.Context) error {
+	if m.managedBySystemd() {
+		return m.systemctl(ctx, "restart")
+	}
+	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", m.file)
+	return err
+}
+
+// stop stops the node through systemd. Without systemd, it returns an error if the node appears to
+// be running.
+func (m *installation) stop(ctx context.Context) error {
+	if m.managedBySystemd() {
+		return m.systemctl(ctx, "stop")
+	}
+	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
+	if err != nil {
+		return fmt.Errorf("stop the node on this machine first: the node appears to be running, because this command cannot listen on the node's client address: %w", err)
+	}
+	return listener.Close()
+}
+
+func daysFromNow(n int) time.Time { return time.Now().Add(time.Duration(n) * 24 * time.Hour) }
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+func usageErrorf(format string, args ...any) error {
+	return &node.UsageError{Faults: []string{fmt.Sprintf(format, args...)}}
+}

@@ -1,0 +1,255 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
+	"github.com/multiraftd/multiraftd/transport"
+)
+
+// probeTimeout limits the check that another node is down.
+const probeTimeout = 2 * time.Second
+
+// recoverer holds the state of one run of "multiraftd recover".
+type recoverer struct {
+	*recoverOptions
+	out io.Writer
+	// Report file of each other node, as given on the command line.
+	reportFiles map[raftcore.NodeID]string
+	ownReport   *recovery.Report
+	plan        *recovery.Plan
+	backupPath  string // location of the backup made before --apply
+}
+
+func nowMillis() int64 { return time.Now().UnixMilli() }
+
+// checkCanApply returns an error if the recovery, which is irreversible, is unsafe or might be
+// unnecessary.
+func (r *recoverer) checkCanApply(ctx context.Context) error {
+	if slices.Contains(r.plan.Strangers, r.ownReport.Node) {
+		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.ownReport.Node, recovery.ErrStranger)}
+	}
+	if len(r.plan.Missing) > 0 {
+		return usageErrorf("cannot apply the recovery without a report from %s: pass each node's report in --reports, or list the node in --lost if its disk is permanently lost", formatNodes(r.plan.Missing))
+	}
+	if len(r.plan.Groups) == 0 {
+		return &node.DataError{Reason: recovery.ErrNothing.Error()}
+	}
+	return r.checkPeersDown(ctx)
+}
+
+// checkPeersDown returns an error if another node of the cluster is still running, unless that node
+// has already applied the same recovery.
+func (r *recoverer) checkPeersDown(ctx context.Context) error {
+	var wait sync.WaitGroup
+	found := make([]error, len(r.plan.Left)+len(r.plan.Lost))
+	for i, n := range append(r.plan.Left[:len(r.plan.Left):len(r.plan.Left)], r.plan.Lost...) {
+		if n.ID != r.ownReport.Node {
+			wait.Go(func() { found[i] = r.checkPeerDown(ctx, n) })
+		}
+	}
+	wait.Wait()
+	return errors.Join(found...)
+}
+
+func (r *recoverer) checkPeerDown(ctx context.Context, n recovery.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.Peer)
+	if err != nil {
+		return nil // unreachable, so the node is down as required
+	}
+	_ = conn.Close() // the connection was only a reachability check
+	if answer, err := transport.Probe(ctx, n.Peer, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
+		return nil
+	}
+	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. If that node's disk is intact, you may not need a recovery: just start this node normally. To recover anyway, first stop the running node", n.ID, n.Peer)}
+}
+
+// survivingPeers returns the peer addresses of the other surviving nodes in --bootstrap format.
+func (r *recoverer) survivingPeers() string {
+	peers := map[raftcore.NodeID]string{}
+	for _, n := range r.plan.Left {
+		if n.ID != r.ownReport.Node {
+			peers[n.ID] = n.Peer
+		}
+	}
+	return node.FormatBootstrap(peers)
+}
+
+// printPlan prints the result of a dry run: what survives, what would be lost and which command to
+// run next.
+func (r *recoverer) printPlan() {
+	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.plan.Cluster, r.ownReport.Node)
+	r.printGroups()
+	r.printOffsetResets()
+	switch {
+	case len(r.plan.Missing) > 0:
+		r.printMissingReports()
+	case len(r.plan.Groups) == 0:
+		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrNothing.Error()))
+	default:
+		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.applyCommandLine(shellQuote(r.dataDir), r.ownReport.Node, r.plan.Lost))
+	}
+}
+
+func (r *recoverer) printGroups() {
+	if len(r.plan.Groups) == 0 {
+		return
+	}
+	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "GROUP\tWHAT\tNEWEST COPY\tALL IS THERE BELOW\tNEXT OFFSET\tSURELY LOST")
+	for i := range r.plan.Groups {
+		g := &r.plan.Groups[i]
+		where, sure, end, lost := fmt.Sprintf("node %d", g.Node), "-", "-", "-"
+		if g.Empty {
+			where = fmt.Sprintf("no replica survives; node %d will create an empty replica", g.Node)
+		}
+		if g.Damaged != 0 {
+			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.Damaged, g.Node)
+		}
+		if g.Topic != 0 {
+			sure, end = fmt.Sprint(g.Sure), fmt.Sprint(g.End)
+		}
+		if g.Proven > g.End {
+			lost = fmt.Sprintf("%d to %d", g.End, g.Proven-1)
+		} else if g.Empty {
+			lost = "all"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", g.Group, &g.Partition, where, sure, end, lost)
+	}
+	_ = w.Flush() // fails only if stdout was closed
+	gone := append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)
+	without := ""
+	if len(gone) > 0 {
+		without = " without " + formatNodes(gone)
+	}
+	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply would recover%s. %s\n", len(r.plan.Groups), without, describeIntactGroups(r.plan.Sound))
+	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, and NEXT OFFSET is that replica's log end offset.\n"+
+		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. Acknowledged records at or above that offset may be lost.\n"+
+		"The SURELY LOST column lists the offsets that are known to be lost. A \"-\" in that column does not rule out a loss.\n\n")
+}
+
+func describeIntactGroups(groups int) string {
+	if groups == 0 {
+		return "No Raft group has a majority of its replicas left."
+	}
+	return fmt.Sprintf("%d other Raft groups still have a majority of their replicas and are not changed.", groups)
+}
+
+func (r *recoverer) printOffsetResets() {
+	for i := range r.plan.Back {
+		b := &r.plan.Back[i]
+		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", b.Consumers, b.Offset, b.To, &b.Partition)
+	}
+	if len(r.plan.Back) > 0 {
+		fmt.Fprintln(r.out)
+	}
+}
+
+// printMissingReports prints the next commands for nodes without a report, both for the case that
+// their disks are readable and for the case that they are lost.
+func (r *recoverer) printMissingReports() {
+	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.plan.Missing))
+	var files []string
+	for _, n := range r.plan.Missing {
+		files = append(files, reportName(n.ID))
+		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", reportName(n.ID))
+	}
+	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
+		shellQuote(r.dataDir), reportName(r.ownReport.Node), strings.Join(append(r.reportFilesFor(r.ownReport.Node), files...), ","))
+	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
+		r.applyCommandLine(shellQuote(r.dataDir), r.ownReport.Node, append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)))
+}
+
+// printApplied prints the result of the recovery and the remaining steps.
+func (r *recoverer) printApplied() {
+	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.plan.Number, r.ownReport.Node, r.backupPath)
+	for _, n := range r.plan.Left {
+		if n.ID != r.ownReport.Node {
+			fmt.Fprintf(r.out, "Apply the recovery on the machine of node %d too, unless you already have. The following command must print the same recovery ID there (%s):\n\n    %s\n\n", n.ID, r.plan.Number, r.applyCommandLine("DIR", n.ID, r.plan.Lost))
+		}
+	}
+	var join string
+	for _, n := range r.plan.Left {
+		if n.ID == r.ownReport.Node {
+			fmt.Fprintf(r.out, "Start this node as usual, with systemctl or a command such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", shellQuote(r.dataDir), n.Client, n.Peer)
+		}
+		if n.ID == r.plan.Voter {
+			join = n.Peer
+		}
+	}
+	if len(r.plan.Lost) == 0 { // the lost nodes had already been removed from the cluster
+		return
+	}
+	fmt.Fprintf(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. For each lost node, start a replacement on an empty data directory:\n\n"+
+		"    multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --join %s\n\n", join)
+	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", formatNodes(r.plan.Lost))
+}
+
+// applyCommandLine returns the command that applies the recovery on the machine of node at.
+func (r *recoverer) applyCommandLine(dir string, at raftcore.NodeID, lost []recovery.Node) string {
+	words := []string{"multiraftd", "recover", "--data-dir", dir}
+	if files := r.reportFilesFor(at); len(files) > 0 {
+		words = append(words, "--reports", strings.Join(files, ","))
+	}
+	if len(lost) > 0 {
+		ids := make([]string, len(lost))
+		for i, n := range lost {
+			ids[i] = fmt.Sprint(n.ID)
+		}
+		words = append(words, "--lost", strings.Join(ids, ","))
+	}
+	return strings.Join(append(words, "--apply"), " ")
+}
+
+// reportFilesFor returns the report files that the command on node at needs. For another machine,
+// it assumes the file names that reportName suggests.
+func (r *recoverer) reportFilesFor(at raftcore.NodeID) (files []string) {
+	for _, n := range r.plan.Left {
+		if n.ID == at {
+			continue
+		}
+		file := r.reportFiles[n.ID]
+		if file == "" || at != r.ownReport.Node {
+			file = reportName(n.ID)
+		}
+		files = append(files, shellQuote(file))
+	}
+	return files
+}
+
+func reportName(n raftcore.NodeID) string { return fmt.Sprintf("node-%d.json", n) }
+
+// formatNodes formats a non-empty list of nodes, such as "node 2" or "nodes 2 and 3".
+func formatNodes(all []recovery.Node) string {
+	names := make([]string, len(all))
+	for i, n := range all {
+		names[i] = fmt.Sprint(n.ID)
+	}
+	if len(names) == 1 {
+		return "node " + names[0]
+	}
+	return "nodes " + strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}
+
+func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+
+// shellQuote quotes path for a POSIX shell if necessary.
+func shellQuote(path string) string {
+	if strings.ContainsAny(path, " \t'\"$`\\!*?[](){}<>|&;~#") {
+		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+	}
+	return path
+}
