@@ -10,13 +10,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// What gRPC and Go put around the causes for which a connection did not come to be.
+// These patterns match the text that gRPC and package net add around the cause of a connection
+// error.
 var (
-	wrapping = regexp.MustCompile(`^(?:last |latest )?(?:connection error: |balancer error: )*desc = (".*")$`)
-	dialling = regexp.MustCompile(`^(?:transport: )?(?:Error while dialing: )?(?:dial tcp(?: [^ ]+)?: )?(?:connect: )?`)
+	grpcWrapperPattern = regexp.MustCompile(`^(?:last |latest )?(?:connection error: |balancer error: )*desc = (".*")$`)
+	dialPrefixPattern  = regexp.MustCompile(`^(?:transport: )?(?:Error while dialing: )?(?:dial tcp(?: [^ ]+)?: )?(?:connect: )?`)
 )
 
-// Cause says why a call failed, in words for people who know already who was called: "connection refused".
+// Cause returns a short description of why a call failed, such as "connection refused". It omits
+// the address, which the caller already knows.
 func Cause(err error) string {
 	var call interface{ GRPCStatus() *status.Status }
 	if errors.As(err, &call) {
@@ -25,9 +27,10 @@ func Cause(err error) string {
 	return err.Error()
 }
 
-// Plain is the cause in a message of gRPC's: several when a name has several addresses, each with its own.
+// Plain extracts the cause from the message of a gRPC connection error. If a host name has several
+// addresses, it joins their distinct causes with commas.
 func Plain(message string) string {
-	quoted := wrapping.FindStringSubmatch(message)
+	quoted := grpcWrapperPattern.FindStringSubmatch(message)
 	if quoted == nil {
 		return message
 	}
@@ -37,7 +40,7 @@ func Plain(message string) string {
 	}
 	var causes []string
 	for line := range strings.SplitSeq(inner, "\n") {
-		if cause := dialling.ReplaceAllString(line, ""); !slices.Contains(causes, cause) {
+		if cause := dialPrefixPattern.ReplaceAllString(line, ""); !slices.Contains(causes, cause) {
 			causes = append(causes, cause)
 		}
 	}

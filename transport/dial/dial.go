@@ -13,27 +13,29 @@ import (
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
-// Node returns a connection to the node at addr, host:port, which comes to be when it is first used. Certificates are
-// checked against the host in addr. opts come last: a dialer among them gets addr as it is.
+// Node returns a client connection to the node at addr (host:port). It connects on first use, and
+// verifies certificates against the host in addr. opts override the defaults, and a custom dialer
+// among them receives addr unchanged.
 func Node(addr string, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	all := slices.Concat([]grpc.DialOption{grpc.WithContextDialer(TCP), grpc.WithNoProxy()}, packing.DialOptions(), opts)
 	return grpc.NewClient("passthrough:///"+url.PathEscape(addr), all...)
 }
 
-// TCP connects to addr. Where a name has several addresses, each gets its share of the time that ctx leaves: one that is
-// silent must not use up what the others need.
+// TCP connects to addr. If the host name has several addresses, it tries them in turn and splits
+// the remaining time of ctx among them, so that one unresponsive address cannot use it all.
 func TCP(ctx context.Context, addr string) (net.Conn, error) {
-	return firstOf(ctx, addr, new(net.Dialer).DialContext)
+	return dialFirstReachable(ctx, addr, new(net.Dialer).DialContext)
 }
 
-type dialer func(ctx context.Context, network, addr string) (net.Conn, error)
+type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
-func firstOf(ctx context.Context, addr string, dial dialer) (net.Conn, error) {
+func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" { // this machine, or nothing that can be dialled, as dial will say
+	// An empty host means this machine. For a malformed address, dial returns the error.
+	if err != nil || host == "" {
 		return dial(ctx, "tcp", addr)
 	}
-	found, err := theNames.find(ctx, host)
+	found, err := defaultCache.find(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +50,8 @@ func firstOf(ctx context.Context, addr string, dial dialer) (net.Conn, error) {
 	return nil, errors.Join(failures...)
 }
 
-// dialWithin dials within one of so many shares of the time that is left.
-func dialWithin(ctx context.Context, shares int, addr string, dial dialer) (net.Conn, error) {
+// dialWithin dials addr with a timeout of 1/shares of the time left in ctx.
+func dialWithin(ctx context.Context, shares int, addr string, dial dialFunc) (net.Conn, error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(shares))

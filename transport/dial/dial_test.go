@@ -26,13 +26,13 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestANodeIsDialledUnderItsAddressAsItIsWritten(t *testing.T) {
+func TestNodeDialsAddressUnchanged(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:7081", "node-1:7081", "[::1]:7081", "[fe80::1%eth0]:7081", "unix:7081", "a?b:7081", "a#b:7081", "%41:7081", "/a:7081"} {
 		dialled := make(chan string, 1)
 		dial := func(_ context.Context, addr string) (net.Conn, error) {
 			select {
 			case dialled <- addr:
-			default: // the first attempt is enough
+			default: // only the first attempt is checked
 			}
 			return nil, errors.New("refused")
 		}
@@ -49,8 +49,8 @@ func TestANodeIsDialledUnderItsAddressAsItIsWritten(t *testing.T) {
 	}
 }
 
-func TestANameThatMovesIsFoundAtTheNextAttempt(t *testing.T) {
-	names := serveNames(t, [4]byte{127, 0, 0, 1})
+func TestNodeResolvesNameOnReconnect(t *testing.T) {
+	names := useFakeDNS(t, [4]byte{127, 0, 0, 1})
 	first, addr := serve(t, "127.0.0.1:0")
 	_, port, err := net.SplitHostPort(addr)
 	must(t, err)
@@ -58,7 +58,8 @@ func TestANameThatMovesIsFoundAtTheNextAttempt(t *testing.T) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: time.Second}))
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // gRPC's own resolver would look again after 30
+	// The timeout is shorter than the 30 s after which gRPC's own resolver would look again.
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})
 	must(t, err)
@@ -66,34 +67,34 @@ func TestANameThatMovesIsFoundAtTheNextAttempt(t *testing.T) {
 	first.Stop()
 	conn.WaitForStateChange(ctx, connectivity.Ready)
 	serve(t, net.JoinHostPort("127.0.0.2", port))
-	names.at.Store(&[][4]byte{{127, 0, 0, 2}})
+	names.addrs.Store(&[][4]byte{{127, 0, 0, 2}})
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.WaitForReady(true))
 	must(t, err)
 }
 
-// serve serves health on addr, and returns where.
+// serve starts a gRPC health server on addr and returns it with its actual address.
 func serve(t *testing.T, addr string) (*grpc.Server, string) {
 	t.Helper()
 	lis, err := net.Listen("tcp", addr)
 	must(t, err)
 	s := grpc.NewServer()
 	healthv1.RegisterHealthServer(s, health.NewServer())
-	go func() { _ = s.Serve(lis) }() // its failure shows as a node that cannot be reached
+	go func() { _ = s.Serve(lis) }() // a failure shows up as an unreachable server
 	t.Cleanup(s.Stop)
 	return s, lis.Addr().String()
 }
 
-// nameServer is one for which every name has the same addresses.
-type nameServer struct{ at atomic.Pointer[[][4]byte] }
+// nameServer is a fake DNS server that returns the same addresses for every name.
+type nameServer struct{ addrs atomic.Pointer[[][4]byte] }
 
-// serveNames has this process ask a name server of its own.
-func serveNames(t *testing.T, at ...[4]byte) *nameServer {
+// useFakeDNS starts a nameServer and makes it the default resolver for the duration of the test.
+func useFakeDNS(t *testing.T, at ...[4]byte) *nameServer {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	must(t, err)
 	n := &nameServer{}
-	n.at.Store(&at)
-	go n.answer(conn)
+	n.addrs.Store(&at)
+	go n.serve(conn)
 	before := net.DefaultResolver
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", conn.LocalAddr().String())
@@ -105,12 +106,12 @@ func serveNames(t *testing.T, at ...[4]byte) *nameServer {
 	return n
 }
 
-func (n *nameServer) answer(conn net.PacketConn) {
+func (n *nameServer) serve(conn net.PacketConn) {
 	buf := make([]byte, 512)
 	for {
 		size, from, err := conn.ReadFrom(buf)
 		if err != nil {
-			return // closed
+			return // the test closed the socket
 		}
 		var m dnsmessage.Message
 		if m.Unpack(buf[:size]) != nil || len(m.Questions) != 1 {
@@ -118,25 +119,25 @@ func (n *nameServer) answer(conn net.PacketConn) {
 		}
 		m.Response, m.Additionals = true, nil
 		if q := m.Questions[0]; q.Type == dnsmessage.TypeA {
-			for _, ip := range *n.at.Load() {
+			for _, ip := range *n.addrs.Load() {
 				m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class},
 					Body: &dnsmessage.AResource{A: ip}})
 			}
 		}
 		if reply, err := m.Pack(); err == nil {
-			_, _ = conn.WriteTo(reply, from) // who hears nothing asks again
+			_, _ = conn.WriteTo(reply, from) // the resolver retries if the reply is lost
 		}
 	}
 }
 
-func TestASilentAddressLeavesTimeForTheOthersOfItsName(t *testing.T) {
-	serveNames(t, [4]byte{127, 0, 0, 1}, [4]byte{127, 0, 0, 2}, [4]byte{127, 0, 0, 3})
+func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
+	useFakeDNS(t, [4]byte{127, 0, 0, 1}, [4]byte{127, 0, 0, 2}, [4]byte{127, 0, 0, 3})
 	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 	defer cancel()
 	answers, silent := net.Pipe()
 	defer silent.Close()
 	var tried []string
-	conn, err := firstOf(ctx, "node.test:7071", func(ctx context.Context, _, addr string) (net.Conn, error) {
+	conn, err := dialFirstReachable(ctx, "node.test:7071", func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if tried = append(tried, addr); len(tried) == 3 {
 			return answers, ctx.Err()
 		}
@@ -149,14 +150,14 @@ func TestASilentAddressLeavesTimeForTheOthersOfItsName(t *testing.T) {
 	must(t, conn.Close())
 }
 
-func TestACertificateIsWantedForTheHostThatIsDialled(t *testing.T) {
+func TestNodeUsesHostAsTLSServerName(t *testing.T) {
 	asked := make(chan string, 1)
 	near, far := net.Pipe()
 	go func() {
 		_ = tls.Server(far, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			asked <- hello.ServerName
 			return nil, errors.New("that was all")
-		}}).Handshake() // it fails, and has told the name
+		}}).Handshake() // fails on purpose after capturing the server name
 	}()
 	conn, err := Node("node-1.test:7071", grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{})),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return near, nil }))

@@ -1,15 +1,15 @@
-// Package dial makes gRPC connections to nodes. Nodes, their clients and the tools all do it here, because what gRPC does
-// of itself is wrong for them:
+// Package dial creates gRPC connections to nodes. Nodes, clients and tools all use it, because
+// these gRPC defaults do not suit them:
 //
-//	names    gRPC's resolver looks a name up once, and again 30 s later at the earliest; before it uses what it found
-//	         it asks for a service's configuration, too. A node that comes back under its name with another address
-//	         is out of reach meanwhile. Here each attempt to connect looks the name up, and takes where it was last
-//	         for an answer that does not come.
-//	zones    A target is a URL: the zone of [fe80::1%eth0]:7071 would be read as something else.
-//	proxies  A web proxy is not the way to a database.
-//	memory   Its buffers do not fit large messages, and are cleared each time.
+//   - DNS: gRPC's resolver waits at least 30 s before it resolves a name again, and also queries
+//     for a service config before it uses the result. A node that restarts with a new IP address
+//     would be unreachable in the meantime. This package resolves the name for each connection
+//     attempt, and falls back to the last known addresses if DNS does not respond.
+//   - IPv6 zones: a gRPC target is a URL, so the zone in [fe80::1%eth0]:7071 would be misparsed.
+//   - Proxies: connections to a node must not go through an HTTP proxy.
+//   - Buffers: gRPC's pooled buffers fit large messages poorly and are zeroed on each use.
 //
-// Cause says why a call failed without what gRPC puts around it.
+// Cause returns the reason for a failed call without the text that gRPC adds.
 //
-// It does not choose credentials, timeouts or limits.
+// The caller chooses the credentials, timeouts and limits.
 package dial

@@ -9,95 +9,97 @@ import (
 	"time"
 )
 
-// resolver is net.Resolver's LookupNetIP.
+// resolver has the signature of net.Resolver.LookupNetIP.
 type resolver func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-// families are those of addresses.
+// families lists the IP address families by their network names.
 var families = []string{"ip4", "ip6"}
 
-// lookup is one question, in parts if need be.
+// lookup is the resolution of one host name, which may take several concurrent queries.
 type lookup struct {
-	ctx      context.Context
-	resolve  resolver
-	answers  chan answer // has room for all
-	left     int         // families of the name, as it was given, without an answer
-	found    []netip.Addr
-	failures []error
+	ctx             context.Context
+	resolve         resolver
+	results         chan queryResult // buffered for all queries, so that none blocks
+	pendingFamilies int              // families without a result for the name as given
+	found           []netip.Addr
+	failures        []error
 }
 
-// answer is that to a part of a question.
-type answer struct {
-	families int // that it settles
+// queryResult is the result of one query of a lookup.
+type queryResult struct {
+	families int // number of address families that this result resolves
 	found    []netip.Addr
 	err      error
 }
 
-// ask asks one question.
-func (r resolver) ask(host string) ([]string, error) {
+// lookupHost resolves host. If the first query is slow, it starts the fallback queries that
+// dnsCache describes.
+func (r resolver) lookupHost(host string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	l := &lookup{ctx: ctx, resolve: r, answers: make(chan answer, 1+2*len(families)), left: len(families)}
-	l.begin("ip", host, len(families))
-	apart, rooted := time.After(familiesDelay), time.After(familiesDelay+searchDelay)
-	var enough <-chan time.Time
-	for l.left > 0 {
+	l := &lookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(families)), pendingFamilies: len(families)}
+	l.startQuery("ip", host, len(families))
+	splitFamilies, skipSearchDomains := time.After(familiesDelay), time.After(familiesDelay+searchDelay)
+	var graceOver <-chan time.Time
+	for l.pendingFamilies > 0 {
 		select {
-		case a := <-l.answers:
-			if l.take(a); enough == nil && len(l.found) > 0 {
-				enough = time.After(otherFamilyWait)
+		case a := <-l.results:
+			if l.addResult(a); graceOver == nil && len(l.found) > 0 {
+				graceOver = time.After(otherFamilyWait)
 			}
-		case <-apart:
-			l.beginEach(host, 1)
-		case <-rooted:
-			l.beginEach(strings.TrimSuffix(host, ".")+".", 0)
-		case <-enough:
-			return texts(l.found), nil
+		case <-splitFamilies:
+			l.queryEachFamily(host, 1)
+		case <-skipSearchDomains:
+			l.queryEachFamily(strings.TrimSuffix(host, ".")+".", 0)
+		case <-graceOver:
+			return uniqueStrings(l.found), nil
 		}
 	}
-	return texts(l.found), l.failure()
+	return uniqueStrings(l.found), l.failure()
 }
 
-func (l *lookup) begin(network, host string, settles int) {
+func (l *lookup) startQuery(network, host string, resolves int) {
 	go func() {
 		found, err := l.resolve(l.ctx, network, host)
-		l.answers <- answer{settles, found, err}
+		l.results <- queryResult{resolves, found, err}
 	}()
 }
 
-func (l *lookup) beginEach(host string, settles int) {
+func (l *lookup) queryEachFamily(host string, resolves int) {
 	for _, family := range families {
-		l.begin(family, host, settles)
+		l.startQuery(family, host, resolves)
 	}
 }
 
-func (l *lookup) take(a answer) {
-	l.left -= a.families
+func (l *lookup) addResult(a queryResult) {
+	l.pendingFamilies -= a.families
 	l.found = append(l.found, a.found...)
 	if a.err != nil && a.families > 0 {
 		l.failures = append(l.failures, a.err)
 	}
 }
 
-// failure is why nothing was found. A name is nowhere only if it has addresses of no family.
+// failure returns the error of a lookup that found no address. It returns a not-found error only if
+// the name was not found for any address family.
 func (l *lookup) failure() error {
 	if len(l.found) > 0 {
 		return nil
 	}
 	for _, err := range l.failures {
-		if !isNowhere(err) {
+		if !isNotFound(err) {
 			return err
 		}
 	}
 	return errors.Join(l.failures...)
 }
 
-func isNowhere(err error) bool {
+func isNotFound(err error) bool {
 	var failure *net.DNSError
 	return errors.As(err, &failure) && failure.IsNotFound
 }
 
-// texts writes addresses as they are dialled, each once.
-func texts(found []netip.Addr) (all []string) {
+// uniqueStrings formats the addresses for dialing and removes duplicates.
+func uniqueStrings(found []netip.Addr) (all []string) {
 	seen := map[netip.Addr]bool{}
 	for _, a := range found {
 		if a = a.Unmap(); !seen[a] {

@@ -13,86 +13,88 @@ import (
 	"time"
 )
 
-// never is a resolver's answer that does not come.
-func never(ctx context.Context) ([]netip.Addr, error) {
+// hangUntilDone simulates a DNS query that never gets a response.
+func hangUntilDone(ctx context.Context) ([]netip.Addr, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func at(addr string) ([]netip.Addr, error) { return []netip.Addr{netip.MustParseAddr(addr)}, nil }
+func resolveTo(addr string) ([]netip.Addr, error) {
+	return []netip.Addr{netip.MustParseAddr(addr)}, nil
+}
 
-var nowhere = &net.DNSError{Err: "no such host", Name: "node-1", IsNotFound: true}
+var errNotFound = &net.DNSError{Err: "no such host", Name: "node-1", IsNotFound: true}
 
-func TestAnAnswerThatNeverComesHoldsUpNoOther(t *testing.T) {
+func TestFindIgnoresHangingQueries(t *testing.T) {
 	for what, r := range map[string]resolver{
 		"about IPv6": func(ctx context.Context, network, host string) ([]netip.Addr, error) {
 			if network == "ip4" && host == "node-1" {
-				return at("127.0.0.1")
+				return resolveTo("127.0.0.1")
 			}
-			return never(ctx)
+			return hangUntilDone(ctx)
 		},
 		"about a search domain": func(ctx context.Context, network, host string) ([]netip.Addr, error) {
 			switch {
 			case host != "node-1.":
-				return never(ctx)
+				return hangUntilDone(ctx)
 			case network == "ip6":
-				return nil, nowhere
+				return nil, errNotFound
 			}
-			return at("127.0.0.1")
+			return resolveTo("127.0.0.1")
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
 				defer cancel()
-				if got, err := newNames(r).find(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
+				if got, err := newDNSCache(r).find(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
 					t.Errorf("got %v, %v", got, err)
 				}
-				<-time.After(lookupTimeout) // the unanswered queries end
+				<-time.After(lookupTimeout) // let the unanswered queries time out
 			})
 		})
 	}
 }
 
-func TestANameThatIsNowhereIsNotLookedForWithoutSearchDomains(t *testing.T) {
-	n := newNames(func(_ context.Context, _, host string) ([]netip.Addr, error) {
+func TestFindSkipsFallbackIfNotFound(t *testing.T) {
+	n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		if host == "node-1." {
-			return at("127.0.0.66") // somebody else's
+			return resolveTo("127.0.0.66") // an unrelated host with the same name
 		}
-		return nil, nowhere
+		return nil, errNotFound
 	})
-	if got, err := n.find(t.Context(), "node-1"); !errors.Is(err, nowhere) || got != nil {
+	if got, err := n.find(t.Context(), "node-1"); !errors.Is(err, errNotFound) || got != nil {
 		t.Errorf("got %v, %v", got, err)
 	}
 }
 
-func TestANameIsNowhereOnlyWithoutAddressesOfAnyFamily(t *testing.T) {
+func TestLookupNotFoundNeedsAllFamilies(t *testing.T) {
 	slow := &net.DNSError{Err: "i/o timeout", Name: "node-1", IsTimeout: true}
 	for _, c := range []struct {
-		answers []answer
+		answers []queryResult
 		want    error
 	}{
-		{[]answer{{1, nil, nowhere}, {1, nil, slow}}, slow},
-		{[]answer{{1, nil, nowhere}, {1, nil, nowhere}}, nowhere},
-		{[]answer{{0, nil, nowhere}, {2, nil, slow}}, slow},
-		{[]answer{{1, []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil}, {1, nil, slow}}, nil},
+		{[]queryResult{{1, nil, errNotFound}, {1, nil, slow}}, slow},
+		{[]queryResult{{1, nil, errNotFound}, {1, nil, errNotFound}}, errNotFound},
+		{[]queryResult{{0, nil, errNotFound}, {2, nil, slow}}, slow},
+		{[]queryResult{{1, []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil}, {1, nil, slow}}, nil},
 	} {
-		l := &lookup{left: len(families)}
+		l := &lookup{pendingFamilies: len(families)}
 		for _, a := range c.answers {
-			l.take(a)
+			l.addResult(a)
 		}
-		if err := l.failure(); !errors.Is(err, c.want) || l.left != 0 {
-			t.Errorf("%v: got %v, want %v; %d are left", c.answers, err, c.want, l.left)
+		if err := l.failure(); !errors.Is(err, c.want) || l.pendingFamilies != 0 {
+			t.Errorf("%v: got %v, want %v; %d are left", c.answers, err, c.want, l.pendingFamilies)
 		}
 	}
 }
 
-func TestAnAttemptThatIsShorterThanAnAnswerLeavesTheQuestionToTheNext(t *testing.T) {
+func TestLookupContinuesAfterCallerCancels(t *testing.T) {
 	answer, asked := make(chan struct{}), new(atomic.Int64)
-	n := newNames(func(context.Context, string, string) ([]netip.Addr, error) {
+	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) {
 		asked.Add(1)
 		<-answer
-		return at("127.0.0.1")
+		return resolveTo("127.0.0.1")
 	})
 	short, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -100,7 +102,7 @@ func TestAnAttemptThatIsShorterThanAnAnswerLeavesTheQuestionToTheNext(t *testing
 	if _, err := n.find(short, "node-1"); !errors.As(err, &failure) || failure.Name != "node-1" {
 		t.Fatalf("got %v", err)
 	}
-	q, _ := n.ask("node-1")
+	q, _ := n.startLookup("node-1")
 	close(answer)
 	<-q.done
 	if got, err := n.find(t.Context(), "node-1"); err != nil || len(got) != 1 {
@@ -117,7 +119,7 @@ func TestFindKeepsLastAddress(t *testing.T) { synctest.Test(t, testFindKeepsLast
 func testFindKeepsLastAddress(t *testing.T) {
 	var say atomic.Pointer[func(ctx context.Context) ([]netip.Addr, error)]
 	answers := func(f func(ctx context.Context) ([]netip.Addr, error)) { say.Store(&f) }
-	n := newNames(func(ctx context.Context, _, _ string) ([]netip.Addr, error) { return (*say.Load())(ctx) })
+	n := newDNSCache(func(ctx context.Context, _, _ string) ([]netip.Addr, error) { return (*say.Load())(ctx) })
 	want := func(addr string, refusal error) {
 		t.Helper()
 		got, err := n.find(t.Context(), "node-1")
@@ -125,36 +127,36 @@ func testFindKeepsLastAddress(t *testing.T) {
 			t.Errorf("got %v, %v; want %s, %v", got, err, addr, refusal)
 		}
 	}
-	answers(func(context.Context) ([]netip.Addr, error) { return at("127.0.0.1") })
+	answers(func(context.Context) ([]netip.Addr, error) { return resolveTo("127.0.0.1") })
 	want("127.0.0.1", nil)
-	answers(func(context.Context) ([]netip.Addr, error) { return at("127.0.0.2") })
+	answers(func(context.Context) ([]netip.Addr, error) { return resolveTo("127.0.0.2") })
 	want("127.0.0.2", nil)
 	answers(func(context.Context) ([]netip.Addr, error) {
 		return nil, &net.DNSError{Err: "server misbehaving", IsTemporary: true}
 	})
 	want("127.0.0.2", nil)
-	answers(func(context.Context) ([]netip.Addr, error) { return nil, nowhere })
-	want("", nowhere)
+	answers(func(context.Context) ([]netip.Addr, error) { return nil, errNotFound })
+	want("", errNotFound)
 	silent, end := context.WithCancel(t.Context())
-	answers(func(context.Context) ([]netip.Addr, error) { return never(silent) })
+	answers(func(context.Context) ([]netip.Addr, error) { return hangUntilDone(silent) })
 	want("127.0.0.2", nil)
 	end()
 }
 
-func TestNamesAreForgottenWhenThereAreMany(t *testing.T) {
-	n := newNames(func(context.Context, string, string) ([]netip.Addr, error) { return at("127.0.0.1") })
-	for i := range namesMax + 100 {
+func TestDNSCacheSizeIsLimited(t *testing.T) {
+	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) { return resolveTo("127.0.0.1") })
+	for i := range cacheEntriesMax + 100 {
 		if _, err := n.find(t.Context(), fmt.Sprintf("node-%d", i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(n.known) > namesMax {
-		t.Errorf("%d are remembered", len(n.known))
+	if len(n.entries) > cacheEntriesMax {
+		t.Errorf("%d are remembered", len(n.entries))
 	}
 }
 
-func TestAnAddressIsNotLookedUp(t *testing.T) {
-	n := newNames(func(context.Context, string, string) ([]netip.Addr, error) {
+func TestFindSkipsLookupForIPAddress(t *testing.T) {
+	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) {
 		return nil, errors.New("somebody was asked")
 	})
 	for _, addr := range []string{"127.0.0.1", "::1", "fe80::1%eth0"} {
@@ -164,8 +166,8 @@ func TestAnAddressIsNotLookedUp(t *testing.T) {
 	}
 }
 
-func TestASilentServerEndsWithTheAttempt(t *testing.T) {
-	conn, err := net.ListenPacket("udp", "127.0.0.1:0") // takes questions, and says nothing
+func TestFindTimesOutWithContext(t *testing.T) {
+	conn, err := net.ListenPacket("udp", "127.0.0.1:0") // a DNS server that never responds
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
 	silent := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -174,7 +176,7 @@ func TestASilentServerEndsWithTheAttempt(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	var failure *net.DNSError
-	if _, err := newNames(silent.LookupNetIP).find(ctx, "node-1.test"); !errors.As(err, &failure) || !failure.Timeout() {
+	if _, err := newDNSCache(silent.LookupNetIP).find(ctx, "node-1.test"); !errors.As(err, &failure) || !failure.Timeout() {
 		t.Errorf("got %v", err)
 	}
 }

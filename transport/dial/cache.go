@@ -1,0 +1,130 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	lookupTimeout = 30 * time.Second // for one lookup; the system resolver gives up sooner
+	// familiesDelay is the time before IPv4 and IPv6 are queried separately.
+	familiesDelay = 250 * time.Millisecond
+	// searchDelay is the additional time before the name is queried without search domains.
+	searchDelay = time.Second
+	// otherFamilyWait is how long to wait for more addresses after the first ones arrive.
+	otherFamilyWait = 50 * time.Millisecond
+	// freshWait is how long to wait for DNS before falling back to the cached addresses.
+	freshWait       = time.Second
+	cacheEntriesMax = 1024 // host names in the cache
+)
+
+// dnsCache resolves host names and works around slow resolvers. An IPv6 query may hang although the
+// IPv4 result is available, or the server of a search domain may be down. A slow lookup may also
+// outlast a connection attempt. Therefore:
+//
+//   - A lookup continues after its caller gives up, and the next attempt uses its result.
+//   - After familiesDelay, each address family is queried separately, and the first addresses win.
+//   - After searchDelay more, the name is queried without search domains, as the system resolver
+//     does last. Doing so sooner could return an unrelated host with the same name.
+//   - If DNS fails or is slow, the last known addresses are used. A not-found response is returned
+//     as an error instead.
+type dnsCache struct {
+	resolve resolver
+	mu      sync.Mutex
+	entries map[string]*cacheEntry
+}
+
+// cacheEntry is the cached state of one host name. It is guarded by dnsCache.mu.
+type cacheEntry struct {
+	addrs   []string // last known addresses; nil if the name never resolved
+	pending *pendingLookup
+}
+
+// pendingLookup is a lookup that several callers can wait for. Its result is valid after done is
+// closed.
+type pendingLookup struct {
+	done  chan struct{}
+	addrs []string
+	err   error
+}
+
+func newDNSCache(r resolver) *dnsCache {
+	return &dnsCache{resolve: r, entries: map[string]*cacheEntry{}}
+}
+
+// defaultCache is shared by the whole process, like the system resolver.
+var defaultCache = newDNSCache(func(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, network, host)
+})
+
+// find returns the IP addresses of host. An IP address is returned without a lookup.
+func (n *dnsCache) find(ctx context.Context, host string) ([]string, error) {
+	if _, err := netip.ParseAddr(host); err == nil {
+		return []string{host}, nil
+	}
+	q, cached := n.startLookup(host)
+	var fallback <-chan time.Time
+	if cached != nil {
+		t := time.NewTimer(freshWait)
+		defer t.Stop()
+		fallback = t.C
+	}
+	select {
+	case <-q.done:
+	case <-fallback:
+		return cached, nil
+	case <-ctx.Done():
+		return nil, &net.DNSError{Err: "stopped waiting for a DNS response", Name: host, IsTimeout: errors.Is(ctx.Err(), context.DeadlineExceeded), IsTemporary: true}
+	}
+	if q.err != nil && cached != nil && !isNotFound(q.err) {
+		return cached, nil
+	}
+	return q.addrs, q.err
+}
+
+// startLookup starts a lookup of host unless one is in progress. It returns that lookup and the
+// last known addresses.
+func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	k := n.entries[host]
+	if k == nil {
+		n.evict()
+		k = new(cacheEntry)
+		n.entries[host] = k
+	}
+	if k.pending == nil {
+		q := &pendingLookup{done: make(chan struct{})}
+		k.pending = q
+		go func() {
+			q.addrs, q.err = n.resolve.lookupHost(host)
+			n.finishLookup(k, q)
+		}()
+	}
+	return k.pending, k.addrs
+}
+
+func (n *dnsCache) finishLookup(k *cacheEntry, q *pendingLookup) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if k.pending = nil; q.err == nil {
+		k.addrs = q.addrs
+	}
+	close(q.done)
+}
+
+// evict removes arbitrary idle entries while the cache is full. n.mu must be held.
+func (n *dnsCache) evict() {
+	for host, k := range n.entries {
+		if len(n.entries) < cacheEntriesMax {
+			return
+		}
+		if k.pending == nil {
+			delete(n.entries, host)
+		}
+	}
+}
