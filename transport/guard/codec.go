@@ -13,26 +13,27 @@ import (
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
-// Codec is gRPC's protobuf codec for a server, which inflates no message for which there is no room, and unpacks none with
-// too many elements for its size. Message fields and strings count, on all levels.
+// Codec returns the protobuf codec for a gRPC server. It decompresses a message only if the memory
+// budget allows, and rejects a message that has too many elements for its size. Elements are nested
+// messages and repeated strings or bytes, at any depth.
 func Codec() encoding.CodecV2 { return codec{packing.Codec()} }
 
 type codec struct{ encoding.CodecV2 }
 
-// Unpacking is what RecvMsg may be given instead of a message by who wants a say in when that is unpacked: Begin is called
-// when all of it has come, and unpacking begins when it returns.
+// Unpacking can be passed to RecvMsg in place of a message to control when the message is decoded.
+// Begin is called once the whole message has arrived, and decoding starts when Begin returns.
 type Unpacking struct {
 	Message proto.Message
 	Begin   func()
 }
 
-// Unmarshal is part of encoding.CodecV2.
+// Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	a, ok := v.(*arrival)
+	a, ok := v.(*recvState)
 	if !ok {
-		a = &arrival{into: v}
+		a = &recvState{target: v}
 	}
-	v = a.into
+	v = a.target
 	if u, ok := v.(*Unpacking); ok {
 		u.Begin()
 		v = u.Message
@@ -43,7 +44,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	buf := data.MaterializeToBuffer(packing.Buffers())
 	defer buf.Free()
-	b, err := a.unpack(buf.ReadOnlyData())
+	b, err := a.decompress(buf.ReadOnlyData())
 	if err != nil || a.refusal != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return proto.Unmarshal(b, m)
 }
 
-// TooManyElementsError says that a message would take far more memory than it has bytes.
+// TooManyElementsError rejects a message whose decoded form would be far larger than its encoding.
 type TooManyElementsError struct{ Bytes, ElementsMax int }
 
 func (e *TooManyElementsError) Error() string {
@@ -61,7 +62,7 @@ func (e *TooManyElementsError) Error() string {
 }
 
 func checkElements(b []byte, d protoreflect.MessageDescriptor) error {
-	if len(b) <= elementsMin { // an element takes at least two bytes, its share of the limit even less
+	if len(b) <= elementsMin { // every element takes at least two bytes, so the limit holds
 		return nil
 	}
 	limit := min(elementsMin+len(b)/elementBytesMin, elementsMax)
@@ -71,34 +72,36 @@ func checkElements(b []byte, d protoreflect.MessageDescriptor) error {
 	return nil
 }
 
-// shape says which fields of a message type are elements: by field number, nil for those that are none.
-type shape struct{ fields []*element }
+// messageShape records which fields of a message type count as elements. It is indexed by field
+// number, with nil for the fields that do not count.
+type messageShape struct{ fields []*elementField }
 
-type element struct {
-	d      protoreflect.MessageDescriptor // nil for strings and bytes
-	lookup sync.Once
-	shape  *shape
+type elementField struct {
+	descriptor protoreflect.MessageDescriptor // nil for string and bytes fields
+	once       sync.Once
+	shape      *messageShape
 }
 
-func (e *element) content() *shape {
-	e.lookup.Do(func() {
-		if e.d != nil {
-			e.shape = shapeOf(e.d)
+func (e *elementField) nestedShape() *messageShape {
+	e.once.Do(func() {
+		if e.descriptor != nil {
+			e.shape = shapeOf(e.descriptor)
 		}
 	})
 	return e.shape
 }
 
-// fieldNumberMax is the highest field number looked at: what is above it are no elements that anybody defined.
+// fieldNumberMax is the highest field number that can count as an element. No schema in use has an
+// element field with a higher number.
 const fieldNumberMax = 255
 
-var shapes sync.Map // protoreflect.FullName -> *shape
+var shapeCache sync.Map // protoreflect.FullName -> *shape
 
-func shapeOf(d protoreflect.MessageDescriptor) *shape {
-	if s, ok := shapes.Load(d.FullName()); ok {
-		return s.(*shape)
+func shapeOf(d protoreflect.MessageDescriptor) *messageShape {
+	if s, ok := shapeCache.Load(d.FullName()); ok {
+		return s.(*messageShape)
 	}
-	s := &shape{}
+	s := &messageShape{}
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		n := int(f.Number())
@@ -106,31 +109,32 @@ func shapeOf(d protoreflect.MessageDescriptor) *shape {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
-			continue // numbers: at most eight bytes for one
+			continue // a repeated number decodes to at most eight bytes
 		}
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)
 		}
-		s.fields[n] = &element{d: f.Message()}
+		s.fields[n] = &elementField{descriptor: f.Message()}
 	}
-	kept, _ := shapes.LoadOrStore(d.FullName(), s)
-	return kept.(*shape)
+	kept, _ := shapeCache.LoadOrStore(d.FullName(), s)
+	return kept.(*messageShape)
 }
 
-// count takes the elements of b, which may be no message at all, from left; below zero there are too many. It
-// looks at every field of every message that comes, and so has paths of its own for what is common.
-func (s *shape) count(b []byte, left int) int {
+// count subtracts the number of elements in b from left and returns the result, which is negative
+// if there are too many. b may be malformed. count visits every field of every incoming message, so
+// it has fast paths for one-byte tags and lengths.
+func (s *messageShape) count(b []byte, left int) int {
 	for len(b) > 0 && left >= 0 {
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 {
 			number, kind, n = protowire.ConsumeTag(b)
 		}
 		if n < 0 {
-			return left // it is no message: unpacking it says so
+			return left // malformed; proto.Unmarshal will report the error
 		}
 		b = b[n:]
 		if kind != protowire.BytesType {
-			if n = skip(number, kind, b); n < 0 {
+			if n = valueLen(number, kind, b); n < 0 {
 				return left
 			}
 			b = b[n:]
@@ -147,15 +151,16 @@ func (s *shape) count(b []byte, left int) int {
 			continue
 		}
 		left--
-		if inner := s.fields[number].content(); inner != nil {
+		if inner := s.fields[number].nestedShape(); inner != nil {
 			left = inner.count(content, left)
 		}
 	}
 	return left
 }
 
-// skip returns how long a value is; below zero, it is none.
-func skip(number protowire.Number, kind protowire.Type, b []byte) int {
+// valueLen returns the encoded length of the field value at the start of b, or a negative number if
+// the value is malformed.
+func valueLen(number protowire.Number, kind protowire.Type, b []byte) int {
 	if kind == protowire.VarintType {
 		for i := range b {
 			if b[i] < 0x80 {

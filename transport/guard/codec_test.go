@@ -14,37 +14,39 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// list is a field that repeats content n times.
-func list(field protowire.Number, n int, content []byte) []byte {
+// repeatedField encodes a length-delimited field n times with the given content.
+func repeatedField(field protowire.Number, n int, content []byte) []byte {
 	one := protowire.AppendBytes(protowire.AppendTag(nil, field, protowire.BytesType), content)
 	return bytes.Repeat(one, n)
 }
 
-func in(field protowire.Number, content []byte) []byte { return list(field, 1, content) }
+func singleField(field protowire.Number, content []byte) []byte {
+	return repeatedField(field, 1, content)
+}
 
-func unpack(b []byte, m proto.Message) error {
+func decode(b []byte, m proto.Message) error {
 	return Codec().Unmarshal(mem.BufferSlice{mem.SliceBuffer(b)}, m)
 }
 
-func TestAMessageOfEmptyElementsIsNotUnpacked(t *testing.T) {
+func TestCodecRejectsTooManyElements(t *testing.T) {
 	const many = 1 << 20
 	for name, row := range map[string]struct {
 		b []byte
 		m proto.Message
 	}{
-		"items":                     {list(1, many, nil), new(multiraftv1.AppendRequest)},
-		"records":                   {in(1, in(5, list(1, many, nil))), new(multiraftv1.AppendOnceRequest)},
-		"headers of one record":     {in(1, in(5, in(1, list(3, many, nil)))), new(multiraftv1.AppendOnceRequest)},
-		"envelopes":                 {in(2, list(3, many, nil)), new(raftv1.ExchangeRequest)},
-		"heartbeats":                {in(2, list(2, many, nil)), new(raftv1.ExchangeRequest)},
-		"entries":                   {list(6, many, nil), new(raftv1.AppendEntriesRequest)},
-		"traces":                    {in(2, list(5, many, nil)), new(raftv1.ExchangeRequest)},
-		"one field again and again": {list(1, many, nil), new(raftv1.AppendEntriesRequest)},
+		"items":                     {repeatedField(1, many, nil), new(multiraftv1.AppendRequest)},
+		"records":                   {singleField(1, singleField(5, repeatedField(1, many, nil))), new(multiraftv1.AppendOnceRequest)},
+		"headers of one record":     {singleField(1, singleField(5, singleField(1, repeatedField(3, many, nil)))), new(multiraftv1.AppendOnceRequest)},
+		"envelopes":                 {singleField(2, repeatedField(3, many, nil)), new(raftv1.ExchangeRequest)},
+		"heartbeats":                {singleField(2, repeatedField(2, many, nil)), new(raftv1.ExchangeRequest)},
+		"entries":                   {repeatedField(6, many, nil), new(raftv1.AppendEntriesRequest)},
+		"traces":                    {singleField(2, repeatedField(5, many, nil)), new(raftv1.ExchangeRequest)},
+		"one field again and again": {repeatedField(1, many, nil), new(raftv1.AppendEntriesRequest)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			err := unpack(row.b, row.m)
+			err := decode(row.b, row.m)
 			runtime.ReadMemStats(&after)
 			var many *TooManyElementsError
 			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != elementsMax {
@@ -57,13 +59,13 @@ func TestAMessageOfEmptyElementsIsNotUnpacked(t *testing.T) {
 	}
 }
 
-func TestWhatAClientMaySendIsUnpacked(t *testing.T) {
+func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 	items := &multiraftv1.AppendRequest{}
 	for i := range uint64(8192) {
 		items.Items = append(items.Items, &multiraftv1.AppendItem{RequestId: i})
 	}
 	frame := &raftv1.Frame{}
-	for i := range uint64(80_000) { // heartbeats of so many groups make 1 MiB
+	for i := range uint64(80_000) { // heartbeats for this many groups take about 1 MiB
 		frame.Heartbeats = append(frame.Heartbeats, &raftv1.GroupHeartbeat{GroupId: i + 200, FromReplica: 1, ToReplica: 2, Term: 1, Commit: 1})
 	}
 	for i := range uint64(1 << 14) {
@@ -82,16 +84,16 @@ func TestWhatAClientMaySendIsUnpacked(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := m.ProtoReflect().New().Interface()
-		if err := unpack(b, got); err != nil || proto.Size(got) != len(b) {
+		if err := decode(b, got); err != nil || proto.Size(got) != len(b) {
 			t.Errorf("%s: %v, %d of %d bytes", name, err, proto.Size(got), len(b))
 		}
 	}
 }
 
-func TestWhatIsNoMessageIsNotUnpackedEither(t *testing.T) {
+func TestCodecRejectsMalformedMessages(t *testing.T) {
 	long := bytes.Repeat([]byte{0xff}, elementsMin+1)
-	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(list(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
-		if err := unpack(b, new(multiraftv1.AppendRequest)); err == nil {
+	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(repeatedField(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
+		if err := decode(b, new(multiraftv1.AppendRequest)); err == nil {
 			t.Errorf("%s: it was taken", name)
 		}
 	}
@@ -100,15 +102,16 @@ func TestWhatIsNoMessageIsNotUnpackedEither(t *testing.T) {
 	}
 }
 
-// FuzzElements: whatever is unpacked takes memory in proportion to its size.
+// FuzzElements checks that every accepted message has a number of elements proportional to its
+// size.
 func FuzzElements(f *testing.F) {
-	f.Add(list(1, 10_000, nil))
-	f.Add(in(2, list(3, 10_000, in(8, nil))))
+	f.Add(repeatedField(1, 10_000, nil))
+	f.Add(singleField(2, repeatedField(3, 10_000, singleField(8, nil))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(multiraftv1.AppendRequest), new(raftv1.ExchangeRequest), new(raftv1.AppendEntriesRequest), new(multiraftv1.NodeStatusRequest)} {
 			limit := min(elementsMin+len(b)/elementBytesMin, elementsMax)
 			left := shapeOf(m.ProtoReflect().Descriptor()).count(b, len(b)+1)
-			if err := unpack(b, m); err == nil && len(b) > elementsMin && len(b)+1-left > limit {
+			if err := decode(b, m); err == nil && len(b) > elementsMin && len(b)+1-left > limit {
 				t.Errorf("%T: %d elements in %d bytes were unpacked", m, len(b)+1-left, len(b))
 			}
 		}

@@ -8,60 +8,64 @@ import (
 	"time"
 )
 
-// conn is one client's connection, with what the guard knows of its streams.
+// conn wraps a client connection and tracks its HTTP/2 streams.
 type conn struct {
 	net.Conn
-	listener *Listener
-	host     string
-	leave    sync.Once
-	section  section     // guarded by listener.mu
-	extra    atomic.Bool // section is above the limits
-	parting  atomic.Bool // another connection has got the place
+	listener   *Listener
+	host       string
+	closeOnce  sync.Once
+	slot       slotClass   // guarded by listener.mu
+	inOverflow atomic.Bool // true if slot is an overflow slot
+	evicted    atomic.Bool // true if another connection has taken the slot
 
-	mu               sync.Mutex // guards what follows: gRPC reads and writes in goroutines of their own
-	in, out          frames
-	uploads          map[uint32]*upload // the streams that are open
-	newest           uint32             // highest stream id seen
-	held             int64              // of messages that are not complete, in all uploads
-	headers          int                // bytes of the header block that is being read
-	resets, offences int                // seen and not yet reported
-	plain            bool               // what is read and written here are frames; else they are within TLS
-	shaken           int                // bytes read of a TLS handshake; -1 = it is over
-	early            []byte             // with which a client without TLS has begun, where it may
-	severed          bool
+	// mu guards the fields below, because gRPC reads and writes in separate goroutines.
+	mu                 sync.Mutex
+	in, out            frameParser
+	uploads            map[uint32]*upload // open streams by ID
+	maxStreamID        uint32             // highest stream ID seen
+	heldBytes          int64              // bytes of incomplete messages on all streams
+	headerBytes        int                // bytes of the header block being read
+	resets, violations int                // seen but not yet charged to the host
+	plaintext          bool               // true if the connection carries HTTP/2 without TLS
+	// handshakeBytes counts the bytes of the TLS handshake read so far. It is -1 afterwards.
+	handshakeBytes int
+	// replay holds the first bytes from a plaintext client, which gRPC must read again.
+	replay  []byte
+	severed bool
 }
 
-// upload is what a client has sent of a message on one stream.
+// upload tracks the partially received message on one stream.
 type upload struct {
-	message
-	since  uint64 // when the message began, in Listener.begun; 0 = none is under way
-	closed bool   // the client sends nothing more; the call goes on
+	messageTracker
+	startSeq   uint64 // Listener.messageSeq when the message started; 0 if there is none
+	halfClosed bool   // the client has half-closed the stream, and the call continues
 }
 
 func newConn(c net.Conn, l *Listener, host string) *conn {
-	g := &conn{Conn: c, listener: l, host: host, uploads: map[uint32]*upload{}, plain: !l.secure && !l.opaque}
-	g.in, g.out = frames{to: (*received)(g), preface: clientPrefaceBytes}, frames{to: (*sent)(g)}
+	g := &conn{Conn: c, listener: l, host: host, uploads: map[uint32]*upload{}, plaintext: !l.usesTLS && !l.opaque}
+	g.in, g.out = frameParser{sink: (*inboundSink)(g), preface: clientPrefaceBytes}, frameParser{sink: (*outboundSink)(g)}
 	return g
 }
 
-// Read is part of net.Conn. What is too much gRPC does not get to see.
+// Read implements net.Conn. Data that exceeds a limit closes the connection and never reaches gRPC.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	switch {
 	case c.listener.opaque:
 		return n, err
-	case c.parting.Load() && c.plain:
-		return 0, c.part(c)
-	case c.parting.Load():
-		return 0, io.EOF // to TLS; opened says the rest
-	case !c.plain:
-		return c.ciphered(b[:n], err)
+	case c.evicted.Load() && c.plaintext:
+		return 0, c.sendGoAwayAndClose(c)
+	case c.evicted.Load():
+		return 0, io.EOF // this goes to the TLS layer; tlsConn.Read sends the GOAWAY
+	case !c.plaintext:
+		return c.inspectTLSRead(b[:n], err)
 	}
-	return c.came(b[:n], err)
+	return c.inspectRead(b[:n], err)
 }
 
-// came takes what has been read of frames.
-func (c *conn) came(b []byte, err error) (int, error) {
+// inspectRead parses the HTTP/2 bytes just read and enforces the limits. It returns the result for
+// Read.
+func (c *conn) inspectRead(b []byte, err error) (int, error) {
 	if len(b) == 0 {
 		return 0, err
 	}
@@ -69,49 +73,51 @@ func (c *conn) came(b []byte, err error) (int, error) {
 	if !c.severed {
 		c.in.feed(b)
 	}
-	resets, endless := c.resets, c.headers > headerBlockMax
+	resets, headersTooLarge := c.resets, c.headerBytes > headerBlockMax
 	c.resets = 0
 	c.mu.Unlock()
 	if resets > 0 {
-		c.listener.broken(c, resets)
+		c.listener.recordResets(c, resets)
 	}
-	if endless {
+	if headersTooLarge {
 		c.listener.counters.Offences.Add(1)
-		c.listener.offended(c, 1)
+		c.listener.recordViolations(c, 1)
 		c.sever()
 	}
-	c.listener.relieve()
-	if c.gone() {
+	c.listener.shedPartialMessages()
+	if c.isSevered() {
 		return 0, net.ErrClosed
 	}
 	return len(b), err
 }
 
-func (c *conn) gone() bool {
+func (c *conn) isSevered() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.severed
 }
 
-// Write is part of net.Conn. After a failure gRPC waits for Read to fail as well.
+// Write implements net.Conn. A failed write closes the connection, because gRPC waits for Read to
+// fail as well.
 func (c *conn) Write(b []byte) (n int, err error) {
-	err = c.write(func() error {
+	err = c.writeWithTimeout(func() error {
 		n, err = c.Conn.Write(b)
 		return err
 	})
-	if c.plain {
-		c.went(b[:n])
+	if c.plaintext {
+		c.inspectWrite(b[:n])
 	}
 	return n, err
 }
 
-// write calls f, which writes, with as much time as the client has for taking that.
-func (c *conn) write(f func() error) error {
-	patience := c.listener.limits.WriteTimeout
-	if c.parting.Load() {
-		patience = min(patience, goodbyeTimeout)
+// writeWithTimeout sets the write deadline and calls f, which does the write. It closes the
+// connection if f fails.
+func (c *conn) writeWithTimeout(f func() error) error {
+	timeout := c.listener.limits.WriteTimeout
+	if c.evicted.Load() {
+		timeout = min(timeout, goAwayTimeout)
 	}
-	if err := c.SetWriteDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 	err := f()
@@ -121,166 +127,172 @@ func (c *conn) write(f func() error) error {
 	return err
 }
 
-// WriteBuffers writes buffers to a connection in as few calls of the system as it takes, if it is a Listener's that is opaque.
+// WriteBuffers writes b to a connection. If the connection comes from an Opaque Listener, it uses
+// vectored I/O to minimize system calls.
 func WriteBuffers(to net.Conn, b net.Buffers) error {
 	c, ok := to.(*conn)
 	if !ok || !c.listener.opaque {
 		_, err := b.WriteTo(to)
 		return err
 	}
-	return c.write(func() error {
+	return c.writeWithTimeout(func() error {
 		_, err := b.WriteTo(c.Conn)
 		return err
 	})
 }
 
-// went takes what has been written of frames.
-func (c *conn) went(b []byte) {
+// inspectWrite parses the HTTP/2 bytes just written, to track the streams that the server ends.
+func (c *conn) inspectWrite(b []byte) {
 	c.mu.Lock()
 	if !c.severed {
 		c.out.feed(b)
 	}
-	offences := c.offences
-	c.offences = 0
+	violations := c.violations
+	c.violations = 0
 	c.mu.Unlock()
-	if offences > 0 {
-		c.listener.offended(c, offences)
+	if violations > 0 {
+		c.listener.recordViolations(c, violations)
 	}
 }
 
-// Close is part of net.Conn.
+// Close implements net.Conn.
 func (c *conn) Close() error {
-	c.leave.Do(func() {
-		c.forget()
-		c.listener.left(c)
+	c.closeOnce.Do(func() {
+		c.releaseStreams()
+		c.listener.removeConn(c)
 	})
 	return c.Conn.Close()
 }
 
-// RemoteAddr is part of net.Conn. It leads a call's context back to its connection.
-func (c *conn) RemoteAddr() net.Addr { return &addr{c.Conn.RemoteAddr(), c} }
+// RemoteAddr implements net.Conn. The address points back to c, so that connOf can find the
+// connection from a call's context.
+func (c *conn) RemoteAddr() net.Addr { return &connAddr{c.Conn.RemoteAddr(), c} }
 
-// addr is a client's address.
-type addr struct {
+// connAddr is a client's address together with its connection.
+type connAddr struct {
 	net.Addr
 	conn *conn
 }
 
-// sever ends the connection. gRPC finds out, and closes it.
+// sever closes the underlying connection. gRPC notices the failure and calls Close.
 func (c *conn) sever() {
-	c.forget()
-	_ = c.Conn.Close() // whatever it says, the connection is of no use any more
+	c.releaseStreams()
+	_ = c.Conn.Close() // the connection is unusable regardless of the error
 }
 
-// forget gives back what the connection counts for.
-func (c *conn) forget() {
+// releaseStreams stops tracking the connection's streams and removes them and their bytes from the
+// listener's totals.
+func (c *conn) releaseStreams() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.severed = true
 	c.listener.streams.Add(-int64(len(c.uploads)))
-	c.charge(-c.held)
+	c.addHeldBytes(-c.heldBytes)
 	clear(c.uploads)
 }
 
-// oldest says when the message has begun that it has been sending for longest; 0 = it sends none.
-func (c *conn) oldest() (since uint64) {
+// oldestUpload returns the sequence number of the connection's oldest incomplete message, or 0 if
+// it has none.
+func (c *conn) oldestUpload() (since uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, u := range c.uploads {
-		if u.since > 0 && (since == 0 || u.since < since) {
-			since = u.since
+		if u.startSeq > 0 && (since == 0 || u.startSeq < since) {
+			since = u.startSeq
 		}
 	}
 	return since
 }
 
-func (c *conn) open() int {
+func (c *conn) openStreams() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.uploads)
 }
 
-func (c *conn) charge(n int64) {
-	c.held += n
-	c.listener.partial.Add(n)
+func (c *conn) addHeldBytes(n int64) {
+	c.heldBytes += n
+	c.listener.partialBytes.Add(n)
 }
 
-func (c *conn) drop(stream uint32) {
+func (c *conn) dropStream(stream uint32) {
 	if u := c.uploads[stream]; u != nil {
-		c.charge(-u.held)
+		c.addHeldBytes(-u.held)
 		delete(c.uploads, stream)
 		c.listener.streams.Add(-1)
 	}
 }
 
-// received takes what the client sends. c.mu is held.
-type received conn
+// inboundSink is the frameSink for frames from the client. Its methods are called with c.mu held.
+type inboundSink conn
 
-func (r *received) begin(kind byte, stream uint32, payload int) {
+func (r *inboundSink) sendPartial(kind byte, stream uint32, payload int) {
 	c := (*conn)(r)
 	switch kind {
 	case frameContinuation:
-		c.headers += payload
+		c.headerBytes += payload
 	case frameHeaders:
-		c.headers = payload
-		if stream > c.newest && len(c.uploads) < streamsTrackedMax {
-			c.newest = stream
+		c.headerBytes = payload
+		if stream > c.maxStreamID && len(c.uploads) < streamsTrackedMax {
+			c.maxStreamID = stream
 			c.uploads[stream] = new(upload)
 			c.listener.streams.Add(1)
 		}
 	case frameData:
-		// Frames cost memory beyond their content: a message in pieces of one byte would be held for a hundredth
-		// of what it takes. An empty one costs nothing.
-		if u := c.uploads[stream]; u != nil && !u.closed && payload > 0 {
-			if u.since == 0 {
-				u.since = c.listener.begun.Add(1)
+		// Charge for the memory overhead of each frame. Otherwise a message sent in one-byte frames
+		// would be charged about 1% of its real cost. An empty frame is free.
+		if u := c.uploads[stream]; u != nil && !u.halfClosed && payload > 0 {
+			if u.startSeq == 0 {
+				u.startSeq = c.listener.messageSeq.Add(1)
 			}
 			u.held += frameCostBytes
-			c.charge(frameCostBytes)
+			c.addHeldBytes(frameCostBytes)
 		}
 	}
 }
 
-func (r *received) data(stream uint32, piece []byte) {
+func (r *inboundSink) data(stream uint32, piece []byte) {
 	c := (*conn)(r)
 	u := c.uploads[stream]
-	if u == nil || u.closed {
+	if u == nil || u.halfClosed {
 		return
 	}
-	if c.charge(u.take(piece)); u.held == 0 {
-		u.since = 0
+	if c.addHeldBytes(u.consume(piece)); u.held == 0 {
+		u.startSeq = 0
 	}
 }
 
-// end: the call goes on, but what there is of a message will never be one.
-func (r *received) end(stream uint32, reset bool) {
+// end handles a reset or half-closed stream. After a half-close the call continues, but its partial
+// message can never be completed and is released.
+func (r *inboundSink) end(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
-		if c.uploads[stream] != nil { // a call that the server has not ended itself
+		if c.uploads[stream] != nil { // count only calls that the server has not ended yet
 			c.resets++
 		}
-		c.drop(stream)
+		c.dropStream(stream)
 		return
 	}
 	if u := c.uploads[stream]; u != nil {
-		c.charge(-u.held)
-		*u = upload{closed: true}
+		c.addHeldBytes(-u.held)
+		*u = upload{halfClosed: true}
 	}
 }
 
-func (r *received) goAway(uint32) {}
+func (r *inboundSink) goAway(uint32) {}
 
-// sent takes what the server sends. c.mu is held. What the client still sends on a stream that the server has
-// ended gRPC throws away.
-type sent conn
+// outboundSink is the frameSink for frames from the server. Its methods are called with c.mu held.
+// A stream that the server has ended is no longer tracked, because gRPC discards its further data.
+type outboundSink conn
 
-func (s *sent) begin(byte, uint32, int)   {}
-func (s *sent) data(uint32, []byte)       {}
-func (s *sent) end(stream uint32, _ bool) { (*conn)(s).drop(stream) }
+func (s *outboundSink) sendPartial(byte, uint32, int) {}
+func (s *outboundSink) data(uint32, []byte)           {}
+func (s *outboundSink) end(stream uint32, _ bool)     { (*conn)(s).dropStream(stream) }
 
-// goAway: gRPC tells a client off who pings too often.
-func (s *sent) goAway(code uint32) {
+// goAway counts a violation for ENHANCE_YOUR_CALM, which gRPC sends to a client that pings too
+// often.
+func (s *outboundSink) goAway(code uint32) {
 	if code == codeEnhanceYourCalm {
-		s.offences++
+		s.violations++
 	}
 }

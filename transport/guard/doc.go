@@ -1,34 +1,37 @@
-// Package guard stands between strangers and a node's gRPC servers, so that what they may send costs the node a
-// bounded amount of memory. It knows HTTP/2 and gRPC framing, and nothing of ours.
+// Package guard limits the memory that untrusted clients can make a node's gRPC servers use. It
+// understands HTTP/2 and gRPC framing, but none of the multiraftd protocols.
 //
-// A Listener refuses connections above a number, in all and from one host (Above says for what there is room all the same),
-// ends those that do not take what is written to them, and follows the frames on each connection, because gRPC leaves three
-// things unbounded:
+// A Listener limits the number of connections, in total and per host (see Above for the
+// exceptions), and closes connections whose writes stay blocked. It also parses the frames on each
+// connection, because gRPC leaves three things unbounded:
 //
-//   - Messages that have begun and do not end. gRPC grants a message its whole announced size at once, so that
-//     streams x the largest message can be held for nothing. Above Limits.PartialBytes, of all connections
-//     together, the connection that has been sending its message for longest is closed.
-//   - Calls. HTTP/2 bounds them per connection only. Above Limits.Streams in all, a connection that has
-//     StreamsFloor of them gets no more; one that has fewer does, so that a flood locks nobody out. A call counts
-//     once its HEADERS have been read, so what comes in a burst counts before it is judged.
-//   - What a message unpacks to. An empty element of a list takes two bytes on the wire and a hundred in
-//     memory. Codec counts elements first and refuses a message that has too many for its size.
+//   - Partially received messages. gRPC immediately grants a message its whole announced size, so a
+//     client could pin one maximum-size message per stream by never finishing them. When all
+//     connections together exceed Limits.PartialBytes, the connection with the oldest incomplete
+//     message is closed.
+//   - Concurrent calls. HTTP/2 limits them only per connection. Above Limits.Streams in total, a
+//     connection that has StreamsFloor calls gets no more. A connection with fewer still does, so a
+//     flood cannot lock out other clients. A call counts as soon as its HEADERS frame is read, so a
+//     burst of calls is counted before any of them is admitted.
+//   - The decoded size of a message. An empty list element takes two bytes on the wire and about a
+//     hundred in memory. Codec counts the elements first and rejects a message that has too many
+//     for its size.
 //
-// It does not end calls, but for whole connections (Sever): what gRPC has queued for a client that takes nothing
-// can't be taken back otherwise.
+// The package does not end individual calls, only whole connections (see Sever). That is the only
+// way to free the data that gRPC has queued for a client that does not read.
 //
-//	Accept -> conn.Read  -> [frames -> uploads: what each stream has of a message] -> too much? -> close the oldest
-//	          conn.Write -> [frames -> which streams have ended]
-//	gRPC's reader -> Tap: may this call begin?
+//	Accept -> conn.Read -> track partial messages -> over the limit? -> close the oldest
+//	          conn.Write -> track the streams that the server ends
+//	gRPC's reader -> Listener.tap: may this call start?
 //
-// With TLS (Credentials) the frames are those within it: a connection is counted, and its writes bounded, from Accept on,
-// and what it says is looked at above the TLS connection. A handshake may have so many bytes, and ends with gRPC's
-// ConnectionTimeout. Which certificates are right is the tls.Config's affair.
+// With TLS (see Credentials), a connection is counted and its writes are limited from Accept on,
+// and its frames are parsed after decryption. The TLS handshake has a size limit and is subject to
+// gRPC's ConnectionTimeout. The tls.Config decides which certificates are valid.
 //
-//	Accept -> conn -> ServerHandshake: tls.Conn -> opened.Read, opened.Write -> [frames, as above]
+//	Accept -> conn -> ServerHandshake: tls.Conn -> tlsConn.Read, tlsConn.Write -> as above
 //
-// Of another protocol (Config.Opaque) it knows no frames: it counts connections, and ends those that do not take what is written
-// to them.
+// For protocols other than HTTP/2 (Config.Opaque), a Listener parses nothing. It only limits the
+// connections and closes those whose writes stay blocked.
 //
-// It starts no goroutine.
+// The package starts no goroutine.
 package guard

@@ -2,7 +2,7 @@ package guard
 
 import "encoding/binary"
 
-// What of HTTP/2 (RFC 9113) and gRPC's framing is looked at.
+// Constants from the HTTP/2 (RFC 9113) and gRPC wire formats.
 const (
 	clientPrefaceBytes = 24
 	frameHeaderBytes   = 9
@@ -13,7 +13,7 @@ const (
 	frameRST            = 0x3
 	frameGoAway         = 0x7
 	frameContinuation   = 0x9
-	goAwayBytes         = 8 // the last stream, and the code
+	goAwayBytes         = 8 // last stream ID and error code
 	codeNoError         = 0x0
 	codeEnhanceYourCalm = 0xb
 	flagEndStream       = 0x1
@@ -22,118 +22,118 @@ const (
 	unknownPadding      = -1
 )
 
-// frames follows one direction of an HTTP/2 connection, in whatever pieces it comes. It checks nothing: what is
-// no HTTP/2 gRPC refuses.
-type frames struct {
-	to frameSink
+// frameParser incrementally parses one direction of an HTTP/2 connection. It does not validate the
+// input, because gRPC rejects invalid HTTP/2.
+type frameParser struct {
+	sink frameSink
 
-	preface int // bytes of the client's preface still to come
+	preface int // bytes of the client preface not yet read
 	head    [frameHeaderBytes]byte
-	have    int // bytes of head that have come; of a GOAWAY's payload, which is kept there too
-	// Of the frame under way:
+	headLen int // bytes in head, which holds a frame header or the start of a GOAWAY payload
+	// The remaining fields describe the current frame.
 	kind, flags byte
 	stream      uint32
-	left        int // bytes of payload still to come
-	padding     int // at its end; unknownPadding until its length has come
+	remaining   int // payload bytes not yet read
+	padding     int // trailing padding bytes; unknownPadding until the length is read
 }
 
-// frameSink is told of the frames. begin comes with a frame's header, data with each piece of a DATA frame's
-// content, end when the sender has closed the stream with it, or reset it, and goAway when it wants to end the connection.
+// frameSink receives the events of a frameParser: begin for each frame header, data for each piece
+// of a DATA payload, end when the sender closes or resets a stream, and goAway for a GOAWAY frame.
 type frameSink interface {
-	begin(kind byte, stream uint32, payload int)
+	sendPartial(kind byte, stream uint32, payload int)
 	data(stream uint32, piece []byte)
 	end(stream uint32, reset bool)
 	goAway(code uint32)
 }
 
-func (f *frames) feed(b []byte) {
+func (f *frameParser) feed(b []byte) {
 	for len(b) > 0 {
 		switch {
 		case f.preface > 0:
 			n := min(f.preface, len(b))
 			f.preface, b = f.preface-n, b[n:]
-		case f.left > 0:
-			n := min(f.left, len(b))
-			f.payload(b[:n])
+		case f.remaining > 0:
+			n := min(f.remaining, len(b))
+			f.parsePayload(b[:n])
 			b = b[n:]
 		default:
-			n := copy(f.head[f.have:], b)
-			f.have, b = f.have+n, b[n:]
-			if f.have == frameHeaderBytes {
-				f.header()
+			n := copy(f.head[f.headLen:], b)
+			f.headLen, b = f.headLen+n, b[n:]
+			if f.headLen == frameHeaderBytes {
+				f.parseHeader()
 			}
 		}
 	}
 }
 
-func (f *frames) header() {
-	f.have = 0
-	f.left = int(f.head[0])<<16 | int(f.head[1])<<8 | int(f.head[2])
+func (f *frameParser) parseHeader() {
+	f.headLen = 0
+	f.remaining = int(f.head[0])<<16 | int(f.head[1])<<8 | int(f.head[2])
 	f.kind, f.flags, f.stream, f.padding = f.head[3], f.head[4], binary.BigEndian.Uint32(f.head[5:])&streamIDMask, 0
 	if f.kind == frameData && f.flags&flagPadded != 0 {
 		f.padding = unknownPadding
 	}
-	f.to.begin(f.kind, f.stream, f.left)
-	if f.left == 0 {
-		f.finish()
+	f.sink.sendPartial(f.kind, f.stream, f.remaining)
+	if f.remaining == 0 {
+		f.finishFrame()
 	}
 }
 
-func (f *frames) payload(b []byte) {
-	f.left -= len(b)
+func (f *frameParser) parsePayload(b []byte) {
+	f.remaining -= len(b)
 	if f.kind == frameData {
 		if f.padding == unknownPadding {
 			f.padding, b = int(b[0]), b[1:]
 		}
-		if extra := f.padding - f.left; extra > 0 {
+		if extra := f.padding - f.remaining; extra > 0 {
 			b = b[:max(0, len(b)-extra)]
 		}
 		if len(b) > 0 {
-			f.to.data(f.stream, b)
+			f.sink.data(f.stream, b)
 		}
 	}
 	if f.kind == frameGoAway {
-		f.have += copy(f.head[f.have:goAwayBytes], b)
+		f.headLen += copy(f.head[f.headLen:goAwayBytes], b)
 	}
-	if f.left == 0 {
-		f.finish()
+	if f.remaining == 0 {
+		f.finishFrame()
 	}
 }
 
-func (f *frames) finish() {
-	if f.kind == frameGoAway && f.have == goAwayBytes {
-		f.to.goAway(binary.BigEndian.Uint32(f.head[4:]))
+func (f *frameParser) finishFrame() {
+	if f.kind == frameGoAway && f.headLen == goAwayBytes {
+		f.sink.goAway(binary.BigEndian.Uint32(f.head[4:]))
 	}
-	f.have = 0
+	f.headLen = 0
 	if reset := f.kind == frameRST; reset || (f.kind == frameData || f.kind == frameHeaders) && f.flags&flagEndStream != 0 {
-		f.to.end(f.stream, reset)
+		f.sink.end(f.stream, reset)
 	}
 }
 
-// message follows gRPC messages in the DATA of one stream.
-type message struct {
-	prefix [grpcPrefixBytes]byte
-	have   int   // bytes of prefix that have come
-	left   int64 // bytes of the message still to come
-	held   int64 // what has come of a message that is not complete
+// messageTracker finds the boundaries of the gRPC messages in one stream's DATA frames.
+type messageTracker struct {
+	prefix    [grpcPrefixBytes]byte
+	prefixLen int   // bytes of prefix received
+	remaining int64 // bytes of the message not yet received
+	held      int64 // bytes received of the incomplete message
 }
 
-// take passes over a piece, and says how held has changed.
-func (m *message) take(b []byte) (change int64) {
+// consume processes a piece of a DATA payload and returns the change in m.held.
+func (m *messageTracker) consume(b []byte) (change int64) {
 	before := m.held
 	for len(b) > 0 {
-		if m.have < grpcPrefixBytes {
-			n := copy(m.prefix[m.have:], b)
-			m.have, m.held, b = m.have+n, m.held+int64(n), b[n:]
-			if m.have < grpcPrefixBytes {
+		if m.prefixLen < grpcPrefixBytes {
+			n := copy(m.prefix[m.prefixLen:], b)
+			m.prefixLen, m.held, b = m.prefixLen+n, m.held+int64(n), b[n:]
+			if m.prefixLen < grpcPrefixBytes {
 				break
 			}
-			m.left = int64(binary.BigEndian.Uint32(m.prefix[1:]))
+			m.remaining = int64(binary.BigEndian.Uint32(m.prefix[1:]))
 		}
-		n := min(m.left, int64(len(b)))
-		m.left, m.held, b = m.left-n, m.held+n, b[n:]
-		if m.left == 0 {
-			m.have, m.held = 0, 0
+		n := min(m.remaining, int64(len(b)))
+		m.remaining, m.held, b = m.remaining-n, m.held+n, b[n:]
+		if m.remaining == 0 {
+			m.prefixLen, m.held = 0, 0
 		}
 	}
 	return m.held - before

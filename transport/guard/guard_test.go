@@ -25,59 +25,59 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const testTimeout = 30 * time.Second // ends what hangs; no measure of speed
+const testTimeout = 30 * time.Second // only guards against a hang
 
-// loose are limits that no test reaches, but for the one that it lowers.
-func loose() Limits {
+// looseLimits returns limits that no test reaches. Each test lowers the limit that it checks.
+func looseLimits() Limits {
 	return Limits{Connections: 1000, ConnectionsPerHost: 1000, Resets: 1000, Offences: 1000, ConnectionRate: 1e6, ResetRate: 1e6, OffenceRate: 1e6,
 		Streams: 1 << 20, StreamsFloor: 1, PartialBytes: 1 << 40, MessageBytes: 1 << 30, InflatedBytes: 1 << 40, WriteTimeout: time.Hour}
 }
 
 var (
-	errTooMany    = status.Error(codes.ResourceExhausted, "too many calls")
-	errNoRoomHere = status.Error(codes.ResourceExhausted, "no room to inflate")
+	errTooMany      = status.Error(codes.ResourceExhausted, "too many calls")
+	errTestNoMemory = status.Error(codes.ResourceExhausted, "no room to inflate")
 )
 
 func newTestListener(l net.Listener, limits Limits) *Listener {
-	return Listen(l, Config{Limits: limits, Refusal: errTooMany, NoRoom: errNoRoomHere, Counters: new(Counters)})
+	return Listen(l, Config{Limits: limits, Refusal: errTooMany, NoRoom: errTestNoMemory, Counters: new(Counters)})
 }
 
-// server answers any call: it reads messages until the client has no more, and answers with what they hold.
-type server struct {
+// testServer is a gRPC server behind a Listener. It accepts any method and echoes each message.
+type testServer struct {
 	*Listener
-	t    *testing.T
-	ctx  context.Context
-	addr string
-	big  int // bytes of each answer instead
-	mu   sync.Mutex
-	came []context.Context // of the calls
+	t             *testing.T
+	ctx           context.Context
+	addr          string
+	responseBytes int // if positive, the size of each response instead of an echo
+	mu            sync.Mutex
+	callContexts  []context.Context // contexts of the calls received
 
-	certs    *certs // nil = plaintext
-	patience time.Duration
-	failures []error // of handshakes
+	certs            *testCerts // nil means plaintext
+	handshakeTimeout time.Duration
+	failures         []error // errors of failed TLS handshakes
 }
 
-func serve(t *testing.T, limits Limits) *server {
+func serve(t *testing.T, limits Limits) *testServer {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return serveBehind(t, newTestListener(lis, limits))
+	return serveOn(t, newTestListener(lis, limits))
 }
 
-// serveBehind is serve with a Listener that has more than limits.
-func serveBehind(t *testing.T, l *Listener) *server {
+// serveOn is like serve, but uses a Listener that the caller has configured.
+func serveOn(t *testing.T, l *Listener) *testServer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	s := &server{Listener: l, t: t, ctx: ctx, addr: l.Addr().String()}
+	s := &testServer{Listener: l, t: t, ctx: ctx, addr: l.Addr().String()}
 	opts := append(s.ServerOptions(), grpc.UnknownServiceHandler(s.handle), grpc.WaitForHandlers(true))
-	if s.secure(); s.certs != nil {
-		config := s.certs.server // tests may change what the client has
-		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.failed)), grpc.ConnectionTimeout(s.patience))
+	if s.configureTLS(); s.certs != nil {
+		config := s.certs.server // copied because some tests replace s.certs for the client
+		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.recordFailure)), grpc.ConnectionTimeout(s.handshakeTimeout))
 	}
 	g := grpc.NewServer(opts...)
-	Registrar(g).RegisterService(&known, s)
+	Registrar(g).RegisterService(&testService, s)
 	var loop sync.WaitGroup
 	loop.Go(func() {
 		if err := g.Serve(s.Listener); err != nil {
@@ -88,7 +88,7 @@ func serveBehind(t *testing.T, l *Listener) *server {
 		cancel()
 		g.Stop()
 		loop.Wait()
-		if p, n := s.partial.Load(), s.streams.Load(); p != 0 || n != 0 || len(s.conns) != 0 {
+		if p, n := s.partialBytes.Load(), s.streams.Load(); p != 0 || n != 0 || len(s.conns) != 0 {
 			t.Errorf("at the end %d bytes are held, %d streams and %d connections counted", p, n, len(s.conns))
 		}
 		for name, h := range s.hosts {
@@ -100,9 +100,9 @@ func serveBehind(t *testing.T, l *Listener) *server {
 	return s
 }
 
-func (s *server) handle(_ any, stream grpc.ServerStream) error {
+func (s *testServer) handle(_ any, stream grpc.ServerStream) error {
 	s.mu.Lock()
-	s.came = append(s.came, stream.Context())
+	s.callContexts = append(s.callContexts, stream.Context())
 	s.mu.Unlock()
 	for {
 		m := new(wrapperspb.BytesValue)
@@ -112,8 +112,8 @@ func (s *server) handle(_ any, stream grpc.ServerStream) error {
 			}
 			return err
 		}
-		if s.big > 0 {
-			m.Value = make([]byte, s.big)
+		if s.responseBytes > 0 {
+			m.Value = make([]byte, s.responseBytes)
 		}
 		if err := stream.SendMsg(m); err != nil {
 			return err
@@ -121,58 +121,60 @@ func (s *server) handle(_ any, stream grpc.ServerStream) error {
 	}
 }
 
-func (s *server) must(err error) {
+func (s *testServer) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *server) dial(settings ...http2.Setting) *guardtest.Client {
+func (s *testServer) dial(settings ...http2.Setting) *guardtest.Client {
 	s.t.Helper()
 	c, err := s.dialFrom("127.0.0.1", settings...)
 	s.must(err)
-	s.t.Cleanup(func() { _ = c.Close() }) // the server may have closed it
+	s.t.Cleanup(func() { _ = c.Close() }) // the server may already have closed it
 	return c
 }
 
 const method = "/any.Service/Method"
 
-// begin begins a message of which the rest never comes; it returns when all that it sends has arrived.
-func (s *server) begin(c *guardtest.Client, announced, come int) (id uint32) {
+// sendPartial starts a call, announces a message and sends only the first sent bytes of it. It
+// returns after the server has read them.
+func (s *testServer) sendPartial(c *guardtest.Client, announced, sent int) (id uint32) {
 	s.t.Helper()
-	before := s.partial.Load()
+	before := s.partialBytes.Load()
 	id, err := c.Open(method)
 	s.must(err)
 	s.must(c.Send(id, guardtest.Prefix(false, announced), false))
-	if announced > 1<<16 { // more than the window at first: the server adds the message's size
+	// The message exceeds the initial window, so wait for the server's window update.
+	if announced > 1<<16 {
 		s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Window[id] >= int64(announced) }))
 	}
-	s.must(c.Send(id, make([]byte, come), false))
-	testkit.Eventually(s.t, "the server has read the bytes", func() bool { return s.partial.Load() >= before+int64(come) || s.counters.Uploads.Load() > 0 })
+	s.must(c.Send(id, make([]byte, sent), false))
+	testkit.Eventually(s.t, "the server has read the bytes", func() bool { return s.partialBytes.Load() >= before+int64(sent) || s.counters.Uploads.Load() > 0 })
 	return id
 }
 
-func closed(seen *guardtest.Seen) bool { return seen.Closed }
+func isClosed(seen *guardtest.Seen) bool { return seen.Closed }
 
-func TestTheConnectionThatHasSentItsMessageForLongestMakesRoom(t *testing.T) {
-	limits := loose()
+func TestPartialLimitClosesOldestConnection(t *testing.T) {
+	limits := looseLimits()
 	limits.PartialBytes = 3 << 20
 	s := serve(t, limits)
 	var cs []*guardtest.Client
-	for range 3 { // one MiB each, less than 3 together only without their prefixes and frames
+	for range 3 { // just under 1 MiB each, which leaves space for the framing overhead
 		c := s.dial()
-		s.begin(c, 8<<20, 1<<20-30_000)
+		s.sendPartial(c, 8<<20, 1<<20-30_000)
 		cs = append(cs, c)
 	}
-	s.must(s.good(10_000))
+	s.must(s.callEcho(10_000))
 	if n := s.counters.Uploads.Load(); n != 0 {
 		t.Fatalf("%d connections closed below the limit", n)
 	}
-	s.begin(s.dial(), 8<<20, 1<<20-30_000)
-	s.must(cs[0].Await(s.ctx, closed))
-	s.must(s.good(1 << 20)) // for which the second goes
-	s.must(cs[1].Await(s.ctx, closed))
+	s.sendPartial(s.dial(), 8<<20, 1<<20-30_000)
+	s.must(cs[0].Await(s.ctx, isClosed))
+	s.must(s.callEcho(1 << 20)) // this message evicts the second connection
+	s.must(cs[1].Await(s.ctx, isClosed))
 	s.must(cs[2].Ping())
 	s.must(cs[2].Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
 	if n := s.counters.Uploads.Load(); n != 2 {
@@ -180,40 +182,41 @@ func TestTheConnectionThatHasSentItsMessageForLongestMakesRoom(t *testing.T) {
 	}
 }
 
-func TestAMessageInTinyPiecesCountsForWhatItTakes(t *testing.T) {
-	limits := loose()
+func TestPartialLimitCountsFrameOverhead(t *testing.T) {
+	limits := looseLimits()
 	limits.PartialBytes = 64 << 10
 	s := serve(t, limits)
 	c := s.dial()
 	id, err := c.Open(method)
 	s.must(err)
 	s.must(c.Send(id, guardtest.Prefix(false, 10_000), false))
-	_ = c.SendIn(id, make([]byte, 9_000), 1, false) // it fails when the connection is closed before the end
-	s.must(c.Await(s.ctx, closed))
+	// SendIn fails if the server closes the connection first.
+	_ = c.SendIn(id, make([]byte, 9_000), 1, false)
+	s.must(c.Await(s.ctx, isClosed))
 }
 
-func TestWhatAStreamHeldIsGivenBackHoweverItEnds(t *testing.T) {
-	s := serve(t, loose())
+func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
+	s := serve(t, looseLimits())
 	c := s.dial()
-	reset, half, whole := s.begin(c, 1000, 600), s.begin(c, 1000, 600), s.begin(c, 1000, 600)
+	reset, half, whole := s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600)
 	s.must(c.Reset(reset))
-	s.must(c.Send(half, nil, true)) // the message will never be complete
+	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
-	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partial.Load() == 0 })
-	// A message above gRPC's limit ends the call from the server's side, while the client goes on.
-	small := s.begin(c, 1000, 600)
+	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialBytes.Load() == 0 })
+	// An oversized message makes the server end the call while the client keeps sending.
+	small := s.sendPartial(c, 1000, 600)
 	over, err := c.Open(method)
 	s.must(err)
 	s.must(c.Send(over, append(guardtest.Prefix(false, 1<<30+1), make([]byte, 5000)...), false))
 	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[over], "8 ") }))
 	s.must(c.Send(over, make([]byte, 5000), false))
-	testkit.Eventually(s.t, "the partial message is released", func() bool { return s.partial.Load() < 1000 })
+	testkit.Eventually(s.t, "the partial message is released", func() bool { return s.partialBytes.Load() < 1000 })
 	s.must(c.Send(small, make([]byte, 400), true))
-	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partial.Load() == 0 })
+	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialBytes.Load() == 0 })
 }
 
-func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
-	limits := loose()
+func TestStreamLimitKeepsPerConnectionFloor(t *testing.T) {
+	limits := looseLimits()
 	limits.Streams, limits.StreamsFloor = 20, 2
 	s := serve(t, limits)
 	greedy := s.dial()
@@ -231,8 +234,8 @@ func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
 		s.must(greedy.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[id], "8 too many calls") }))
 	}
 	testkit.Eventually(s.t, "all streams are in use", func() bool { return s.streams.Load() == int64(limits.Streams) })
-	for range 10 { // as many as it likes, one after the other
-		s.must(s.good(10))
+	for range 10 { // another client can still make any number of sequential calls
+		s.must(s.callEcho(10))
 	}
 	if n := s.counters.Calls.Load(); n != 10 {
 		t.Errorf("%d calls refused, want 10", n)
@@ -244,23 +247,23 @@ func TestCallsAboveTheLimitAreRefusedButForThoseWithFew(t *testing.T) {
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
 }
 
-func TestConnectionsAboveTheLimitsAreClosed(t *testing.T) {
+func TestConnectionLimits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		limits Limits
-		hosts  []string // of connections that are taken
-		many   string   // and of the one too many
+		hosts  []string // source addresses of the accepted connections
+		many   string   // source address of the connection above the limit
 	}{
 		"in all":        {Limits{Connections: 3, ConnectionsPerHost: 3}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, "127.0.0.4"},
 		"from one host": {Limits{Connections: 9, ConnectionsPerHost: 2}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.2"}, "127.0.0.2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			limits := loose()
+			limits := looseLimits()
 			limits.Connections, limits.ConnectionsPerHost = tc.limits.Connections, tc.limits.ConnectionsPerHost
 			s := serve(t, limits)
 			dial := func(from string) *guardtest.Client {
 				c, err := s.dialFrom(from)
 				s.must(err)
-				t.Cleanup(func() { _ = c.Close() }) // one of them the server has closed
+				t.Cleanup(func() { _ = c.Close() }) // the server has already closed one connection
 				return c
 			}
 			answers := func(c *guardtest.Client) {
@@ -272,7 +275,7 @@ func TestConnectionsAboveTheLimitsAreClosed(t *testing.T) {
 				taken = append(taken, dial(from))
 				answers(taken[len(taken)-1])
 			}
-			s.must(dial(tc.many).Await(s.ctx, closed))
+			s.must(dial(tc.many).Await(s.ctx, isClosed))
 			if n := s.counters.Connections.Load(); n != 1 {
 				t.Errorf("%d refused, want 1", n)
 			}
@@ -287,8 +290,8 @@ func TestConnectionsAboveTheLimitsAreClosed(t *testing.T) {
 	}
 }
 
-func TestAHostThatConnectsTooOftenWaits(t *testing.T) {
-	limits := loose()
+func TestConnectionRateLimitPerHost(t *testing.T) {
+	limits := looseLimits()
 	limits.ConnectionsPerHost, limits.ConnectionRate = 3, 1e-9
 	s := serve(t, limits)
 	for range limits.ConnectionsPerHost {
@@ -297,7 +300,7 @@ func TestAHostThatConnectsTooOftenWaits(t *testing.T) {
 		s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
 		s.must(c.Close())
 	}
-	s.must(s.dial().Await(s.ctx, closed))
+	s.must(s.dial().Await(s.ctx, isClosed))
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
@@ -305,8 +308,8 @@ func TestAHostThatConnectsTooOftenWaits(t *testing.T) {
 	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
 }
 
-func TestAHostThatBreaksOffTooManyCallsIsClosed(t *testing.T) {
-	limits := loose()
+func TestResetLimitBlocksHost(t *testing.T) {
+	limits := looseLimits()
 	limits.Resets, limits.ResetRate = 10, 1e-9
 	s := serve(t, limits)
 	reset := func(c *guardtest.Client, n int) {
@@ -324,58 +327,59 @@ func TestAHostThatBreaksOffTooManyCallsIsClosed(t *testing.T) {
 	s.must(second.Ping())
 	s.must(second.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
 	reset(second, 1)
-	s.must(second.Await(s.ctx, closed))
+	s.must(second.Await(s.ctx, isClosed))
 	if n := s.counters.Resets.Load(); n != 1 {
 		t.Errorf("%d connections closed for it", n)
 	}
-	// Its other connection may go on, but there are no new ones.
+	// The host's other connection stays open, but new connections are refused.
 	s.must(first.Ping())
 	s.must(first.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 2 }))
-	s.must(s.dial().Await(s.ctx, closed))
+	s.must(s.dial().Await(s.ctx, isClosed))
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
 	reset(other, 10)
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
-	s.must(other.Reset(1)) // what is not open costs nothing
+	s.must(other.Reset(1)) // resetting a closed stream is not counted
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 2 }))
 }
 
-func TestAnAllowanceFillsUpAgainToItsBurstAndDebtsAreBounded(t *testing.T) {
+func TestTokenBucketRefillAndDebt(t *testing.T) {
 	now := time.Now()
-	a := allowance{left: 10, at: now}
+	a := tokenBucket{tokens: 10, refilledAt: now}
 	for i, step := range []struct {
 		after time.Duration
 		n     int
 		left  float64
 	}{{0, 10, 0}, {0, 1, -1}, {time.Second, 1, 0}, {time.Hour, 11, -1}, {0, 100, -10}, {5 * time.Second, 0, 0}, {2500 * time.Millisecond, 4, 1}} {
 		now = now.Add(step.after)
-		a.fill(2, 10, now)
-		if ok := a.spend(step.n, 10); ok != (step.left >= 0) || a.left != step.left {
-			t.Errorf("step %d: %v with %v left, want %v", i, ok, a.left, step.left)
+		a.refill(2, 10, now)
+		if ok := a.spend(step.n, 10); ok != (step.left >= 0) || a.tokens != step.left {
+			t.Errorf("step %d: %v with %v left, want %v", i, ok, a.tokens, step.left)
 		}
 	}
 }
 
-func TestHostsThatAreAsGoodAsNewAreForgottenWhenThereAreMany(t *testing.T) {
-	limits := loose()
+func TestListenerEvictsIdleHosts(t *testing.T) {
+	limits := looseLimits()
 	limits.ConnectionsPerHost, limits.ConnectionRate = 2, 1e-9
 	l := newTestListener(nil, limits)
 	stays := newConn(nil, l, "connected")
-	if !l.enter(stays) {
+	if !l.admitConn(stays) {
 		t.Fatal("it does not get in")
 	}
 	for i := range hostsKeptMin + 10 {
 		c := newConn(nil, l, fmt.Sprint(i))
-		if !l.enter(c) {
+		if !l.admitConn(c) {
 			t.Fatalf("host %d does not get in", i)
 		}
-		l.left(c)
+		l.removeConn(c)
 		l.mu.Lock()
-		if l.hosts[c.host].connected.left = 2; i == 7 { // as if a while had passed, but for one
-			l.hosts[c.host].connected.left = 1
+		// Simulate a refilled token bucket for every host except host 7.
+		if l.hosts[c.host].connects.tokens = 2; i == 7 {
+			l.hosts[c.host].connects.tokens = 1
 		}
 		l.mu.Unlock()
 	}
@@ -384,7 +388,7 @@ func TestHostsThatAreAsGoodAsNewAreForgottenWhenThereAreMany(t *testing.T) {
 	}
 }
 
-func TestHostsAreCountedByWhatOneOfThemHas(t *testing.T) {
+func TestHostOfGroupsIPv6ByPrefix(t *testing.T) {
 	for addr, want := range map[string]string{
 		"10.1.2.3:80": "10.1.2.3", "[::ffff:10.1.2.3]:80": "10.1.2.3", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64",
 	} {
@@ -401,11 +405,11 @@ func TestHostsAreCountedByWhatOneOfThemHas(t *testing.T) {
 	}
 }
 
-func TestAConnectionThatTakesNothingEnds(t *testing.T) {
-	limits := loose()
+func TestWriteTimeoutClosesConnection(t *testing.T) {
+	limits := looseLimits()
 	limits.WriteTimeout = 50 * time.Millisecond
 	s := serve(t, limits)
-	s.big = 64 << 20 // more than the system's buffers
+	s.responseBytes = 64 << 20 // larger than the kernel's socket buffers
 	conn, err := s.connect("127.0.0.1")
 	s.must(err)
 	defer conn.Close()
@@ -414,7 +418,8 @@ func TestAConnectionThatTakesNothingEnds(t *testing.T) {
 	fr := http2.NewFramer(conn, nil)
 	s.must(fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}))
 	s.must(fr.WriteWindowUpdate(0, 1<<30))
-	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc" // POST, http, :path, :authority, content-type
+	// The HPACK block encodes POST, http, :path, :authority and content-type.
+	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
 	s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
 	s.must(fr.WriteData(1, false, guardtest.Prefix(false, 0)))
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
@@ -425,16 +430,16 @@ func TestAConnectionThatTakesNothingEnds(t *testing.T) {
 	}
 }
 
-func (s *server) calls() []context.Context {
+func (s *testServer) calls() []context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.came
+	return s.callContexts
 }
 
-func TestSeverEndsTheConnectionThatACallCameOn(t *testing.T) {
-	s := serve(t, loose())
+func TestSeverClosesConnectionOfCall(t *testing.T) {
+	s := serve(t, looseLimits())
 	c := s.dial()
-	s.begin(c, 1000, 500)
+	s.sendPartial(c, 1000, 500)
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	if host := Host(s.calls()[0]); host != "127.0.0.1" {
 		t.Errorf("it comes from %q", host)
@@ -442,7 +447,7 @@ func TestSeverEndsTheConnectionThatACallCameOn(t *testing.T) {
 	if !Sever(s.calls()[0]) {
 		t.Error("the connection is not known")
 	}
-	s.must(c.Await(s.ctx, closed))
+	s.must(c.Await(s.ctx, isClosed))
 	if Sever(t.Context()) || Host(t.Context()) != "" {
 		t.Error("a call without connection has one")
 	}
@@ -451,7 +456,7 @@ func TestSeverEndsTheConnectionThatACallCameOn(t *testing.T) {
 	}
 }
 
-func TestLimitsThatAreMissingLetNothingThrough(t *testing.T) {
+func TestZeroLimitsRejectEverything(t *testing.T) {
 	for name, zero := range map[string]func(*Limits){
 		"Connections":        func(l *Limits) { l.Connections = 0 },
 		"ConnectionsPerHost": func(l *Limits) { l.ConnectionsPerHost = 0 },
@@ -459,9 +464,9 @@ func TestLimitsThatAreMissingLetNothingThrough(t *testing.T) {
 		"PartialBytes":       func(l *Limits) { l.PartialBytes = 0 },
 		"WriteTimeout":       func(l *Limits) { l.WriteTimeout = 0 },
 	} {
-		limits := loose()
+		limits := looseLimits()
 		zero(&limits)
-		if err := serve(t, limits).good(100_000); err == nil {
+		if err := serve(t, limits).callEcho(100_000); err == nil {
 			t.Errorf("%s: a call got through", name)
 		}
 	}

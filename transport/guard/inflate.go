@@ -9,110 +9,118 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/codes"
-	grpcgzip "google.golang.org/grpc/encoding/gzip" // with which answers go out as requests came in
+	grpcgzip "google.golang.org/grpc/encoding/gzip" // also compresses responses to gzip requests
 	"google.golang.org/grpc/status"
 )
 
-// A message may be a thousand times as large as what has come of it. gRPC inflates one before anybody can say whether there
-// is room for it; so the server's decompressor leaves it as it came, and Codec, which knows by then whose it is, inflates
-// it within Limits.InflatedBytes. What a call holds of that it gives back when it takes its next message, or ends.
+// A compressed message can expand about a thousandfold, and gRPC decompresses it before any memory
+// check can run. The server's decompressor therefore passes the message through unchanged. Codec,
+// which knows the sending host, then decompresses it within Limits.InflatedBytes. A call releases
+// that memory when it receives its next message or ends.
 //
-//	gRPC --as it came--> asItCame --> Codec: is there room for the next part? --> inflate it --> unpack
+//	gRPC -> passthroughDecompressor -> Codec: reserve memory -> decompress -> unmarshal
 
-// asItCame is the decompressor of a server with Codec.
-type asItCame struct{}
+// passthroughDecompressor leaves gzip data compressed, so that Codec can decompress it.
+type passthroughDecompressor struct{}
 
-// Type is part of grpc.Decompressor.
-func (asItCame) Type() string { return grpcgzip.Name }
+// Type implements grpc.Decompressor.
+func (passthroughDecompressor) Type() string { return grpcgzip.Name }
 
-// Do is part of grpc.Decompressor.
-func (asItCame) Do(r io.Reader) ([]byte, error) {
+// Do implements grpc.Decompressor.
+func (passthroughDecompressor) Do(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(r)
-	if err == nil && !isPacked(b) {
+	if err == nil && !isGzip(b) {
 		err = gzip.ErrHeader
 	}
 	return b, err
 }
 
-// isPacked tells what asItCame has passed from a message as it is. No message begins so: it would be with a field of a wire
-// type that there is not.
-func isPacked(b []byte) bool { return len(b) > 1 && b[0] == 0x1f && b[1] == 0x8b }
+// isGzip reports whether b starts with the gzip magic number. A protobuf message never does,
+// because the first byte would be a tag with an invalid wire type.
+func isGzip(b []byte) bool { return len(b) > 1 && b[0] == 0x1f && b[1] == 0x8b }
 
-// arrival is a message that a call waits for.
-type arrival struct {
-	into    any
-	conn    *conn // nil = unknown
-	held    int   // bytes inflated
-	refusal error // Codec's errors are all INTERNAL to gRPC: what is none leaves the message empty
+// recvState wraps the message that a call is receiving, so that Codec can charge the sending host.
+type recvState struct {
+	target   any
+	conn     *conn // nil if the connection is unknown
+	reserved int   // bytes reserved for the decompressed message
+	// refusal is the limit error for the current message, which is then left empty. Codec cannot
+	// return it, because gRPC turns every codec error into INTERNAL.
+	refusal error
 }
 
-// await makes a what gRPC is given in place of m.
-func (a *arrival) await(m any) *arrival {
+// prepare releases the previous message's memory, and returns the value to pass to gRPC in place of
+// m.
+func (a *recvState) prepare(m any) *recvState {
 	a.release()
-	a.into = m
+	a.target = m
 	return a
 }
 
-// came says how that went.
-func (a *arrival) came(err error) error {
+// finish returns the result of a receive. An undecodable message counts as a violation by the
+// sending host.
+func (a *recvState) finish(err error) error {
 	if err == nil {
 		err = a.refusal
 	}
-	if a.conn != nil && status.Code(err) == codes.Internal { // gRPC's word for a message that it can't decompress or decode
-		a.conn.listener.offended(a.conn, 1)
+	// gRPC returns INTERNAL for a message that it cannot decompress or decode.
+	if a.conn != nil && status.Code(err) == codes.Internal {
+		a.conn.listener.recordViolations(a.conn, 1)
 	}
 	return err
 }
 
-// release gives back what the last message held.
-func (a *arrival) release() {
-	if a.held > 0 {
-		a.conn.listener.inflated(a.conn, -a.held)
-		a.held = 0
+// release frees the memory reserved for the previous message.
+func (a *recvState) release() {
+	if a.reserved > 0 {
+		a.conn.listener.reserveInflated(a.conn, -a.reserved)
+		a.reserved = 0
 	}
 }
 
-// hold takes room for n bytes more.
-func (a *arrival) hold(n int) bool {
+// reserve reserves n more bytes of decompression memory and reports whether it succeeded.
+func (a *recvState) reserve(n int) bool {
 	if a.conn == nil {
 		return true
 	}
-	if !a.conn.listener.inflated(a.conn, n) {
+	if !a.conn.listener.reserveInflated(a.conn, n) {
 		return false
 	}
-	a.held += n
+	a.reserved += n
 	return true
 }
 
-// inflated counts what compressed messages have become. No host gets more than what it leaves free.
-func (l *Listener) inflated(c *conn, n int) bool {
+// reserveInflated reserves n bytes of decompression memory for c's host, or frees them if n is
+// negative. It returns false if the host would hold more than is currently free.
+func (l *Listener) reserveInflated(c *conn, n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.hosts[c.host]
-	if n > 0 && (h == nil || h.inflated+n > l.limits.InflatedBytes-l.inflatedBytes) {
+	if n > 0 && (h == nil || h.inflatedBytes+n > l.limits.InflatedBytes-l.inflatedBytes) {
 		return false
 	}
 	l.inflatedBytes += n
-	h.inflated += n // forget keeps hosts that have some
+	h.inflatedBytes += n // h is not nil, because evictIdleHosts keeps hosts with reserved memory
 	return true
 }
 
-var errNoRoom, errTooLong = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
+var errInflateNoMemory, errInflateTooLarge = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
 
-// unpack returns the message that b is, inflated if need be. With a.refusal it has not.
-func (a *arrival) unpack(b []byte) ([]byte, error) {
-	if !isPacked(b) {
+// decompress returns b, decompressed if it is gzip data. If a limit is exceeded, it sets a.refusal
+// and returns no message.
+func (a *recvState) decompress(b []byte) ([]byte, error) {
+	if !isGzip(b) {
 		return b, nil
 	}
 	if a.conn == nil {
-		return inflate(b, inflatedStrangeMax, a.hold)
+		return inflate(b, inflatedUntrackedMax, a.reserve)
 	}
 	l := a.conn.listener
-	out, err := inflate(b, l.limits.MessageBytes, a.hold)
+	out, err := inflate(b, l.limits.MessageBytes, a.reserve)
 	switch {
-	case errors.Is(err, errNoRoom):
-		a.refusal, err = l.noRoom, nil
-	case errors.Is(err, errTooLong):
+	case errors.Is(err, errInflateNoMemory):
+		a.refusal, err = l.errNoMemory, nil
+	case errors.Is(err, errInflateTooLarge):
 		a.refusal, err = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytes), nil
 	}
 	if a.refusal != nil {
@@ -121,19 +129,20 @@ func (a *arrival) unpack(b []byte) ([]byte, error) {
 	return out, err
 }
 
-var inflaters = sync.Pool{New: func() any { return new(gzip.Reader) }}
+var gzipReaderPool = sync.Pool{New: func() any { return new(gzip.Reader) }}
 
-// inflate takes room before it fills it.
-func inflate(b []byte, most int, hold func(int) bool) (out []byte, err error) {
-	r := inflaters.Get().(*gzip.Reader)
-	defer inflaters.Put(r)
+// inflate decompresses b, which may expand to at most limit bytes. It calls reserve before each
+// allocation.
+func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error) {
+	r := gzipReaderPool.Get().(*gzip.Reader)
+	defer gzipReaderPool.Put(r)
 	if err := r.Reset(bytes.NewReader(b)); err != nil {
 		return nil, err
 	}
 	for next := max(inflatedSize(b), inflatedMin); ; next = 2 * cap(out) {
-		next = min(next, most) + 1 // the end shows when there is room beyond it
-		if !hold(next - cap(out)) {
-			return nil, errNoRoom
+		next = min(next, limit) + 1 // the extra byte lets the reader detect the end of the data
+		if !reserve(next - cap(out)) {
+			return nil, errInflateNoMemory
 		}
 		out = append(make([]byte, 0, next), out...)
 		for err == nil && len(out) < cap(out) {
@@ -146,13 +155,14 @@ func inflate(b []byte, most int, hold func(int) bool) (out []byte, err error) {
 			return out, nil
 		case err != nil:
 			return nil, err
-		case len(out) > most:
-			return nil, errTooLong
+		case len(out) > limit:
+			return nil, errInflateTooLarge
 		}
 	}
 }
 
-// inflatedSize is what the end of b claims, if that can be.
+// inflatedSize returns the size claimed by the gzip trailer of b, capped at the largest possible
+// expansion.
 func inflatedSize(b []byte) int {
 	if len(b) < 4 {
 		return 0

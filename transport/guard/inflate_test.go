@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-func squeezed(t testing.TB, b []byte) []byte {
+func gzipped(t testing.TB, b []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
@@ -30,8 +30,8 @@ func squeezed(t testing.TB, b []byte) []byte {
 	return out.Bytes()
 }
 
-// sendSqueezed sends a compressed message, and returns the call that it is of.
-func (s *server) sendSqueezed(c *guardtest.Client, path string, message []byte, last bool) uint32 {
+// sendGzipped starts a call, sends a compressed message on it, and returns the stream ID.
+func (s *testServer) sendGzipped(c *guardtest.Client, path string, message []byte, last bool) uint32 {
 	s.t.Helper()
 	id, err := c.Open(path, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 	s.must(err)
@@ -39,7 +39,7 @@ func (s *server) sendSqueezed(c *guardtest.Client, path string, message []byte, 
 	return id
 }
 
-func (s *server) endOf(c *guardtest.Client, id uint32) (how string) {
+func (s *testServer) awaitOutcome(c *guardtest.Client, id uint32) (how string) {
 	s.t.Helper()
 	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
 		how = seen.Ends[id]
@@ -48,8 +48,8 @@ func (s *server) endOf(c *guardtest.Client, id uint32) (how string) {
 	return how
 }
 
-func TestAClientThatCompressesIsAnsweredAsOthersAre(t *testing.T) {
-	limits := loose()
+func TestCompressedCallsSucceed(t *testing.T) {
+	limits := looseLimits()
 	limits.Offences, limits.OffenceRate = 3, 1e-9
 	s := serve(t, limits)
 	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
@@ -62,20 +62,20 @@ func TestAClientThatCompressesIsAnsweredAsOthersAre(t *testing.T) {
 			}
 		}
 	}
-	s.must(s.good(100))
+	s.must(s.callEcho(100))
 }
 
-func TestWhatMessagesInflateToIsBounded(t *testing.T) {
-	limits := loose()
+func TestDecompressedSizeIsLimited(t *testing.T) {
+	limits := looseLimits()
 	limits.MessageBytes, limits.InflatedBytes = 1<<20, 5<<19
 	s := serve(t, limits)
 	message := func(size int) []byte {
 		b, err := proto.Marshal(wrapperspb.Bytes(make([]byte, size)))
 		s.must(err)
-		return squeezed(t, b)
+		return gzipped(t, b)
 	}
 	c := s.dial()
-	if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Call", message(2<<20), true)); how != "8 decompressed message exceeds the limit of 1048576 bytes" {
+	if how := s.awaitOutcome(c, s.sendGzipped(c, "/any.Known/Call", message(2<<20), true)); how != "8 decompressed message exceeds the limit of 1048576 bytes" {
 		t.Errorf("a message above the limit: %q", how)
 	}
 	held := func(want int) {
@@ -87,20 +87,21 @@ func TestWhatMessagesInflateToIsBounded(t *testing.T) {
 		})
 	}
 	held(0)
-	first := s.sendSqueezed(c, "/any.Known/Hold", message(1<<20-100), true) // one host gets half of the room
+	// One host may reserve at most half of InflatedBytes.
+	first := s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)
 	held(1<<20 - 100)
-	if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Hold", message(1<<20-100), true)); how != "8 no room to inflate" {
+	if how := s.awaitOutcome(c, s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); how != "8 no room to inflate" {
 		t.Errorf("one too many: %q", how)
 	}
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
-	if how := s.endOf(other, s.sendSqueezed(other, "/any.Known/Call", message(1<<19), true)); how != "0 " {
+	if how := s.awaitOutcome(other, s.sendGzipped(other, "/any.Known/Call", message(1<<19), true)); how != "0 " {
 		t.Errorf("another host's: %q", how)
 	}
 	s.must(c.Reset(first))
 	held(0)
-	if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Call", message(1<<20-100), true)); how != "0 " {
+	if how := s.awaitOutcome(c, s.sendGzipped(c, "/any.Known/Call", message(1<<20-100), true)); how != "0 " {
 		t.Errorf("after that: %q", how)
 	}
 	if n := s.counters.Inflated.Load(); n != 2 {
@@ -108,20 +109,21 @@ func TestWhatMessagesInflateToIsBounded(t *testing.T) {
 	}
 }
 
-func TestWhatDoesNotInflateIsAnOffence(t *testing.T) {
-	good := squeezed(t, []byte("some text"))
+func TestInvalidGzipCountsAsViolation(t *testing.T) {
+	good := gzipped(t, []byte("some text"))
 	for what, message := range map[string][]byte{"no gzip": make([]byte, 20), "half of it": good[:len(good)/2]} {
 		t.Run(what, func(t *testing.T) {
-			limits := loose()
+			limits := looseLimits()
 			limits.Offences, limits.OffenceRate = 1, 1e-9
 			s := serve(t, limits)
 			c := s.dial()
-			if how := s.endOf(c, s.sendSqueezed(c, "/any.Known/Call", message, true)); !strings.HasPrefix(how, "13 ") { // INTERNAL
+			// gRPC status 13 is INTERNAL.
+			if how := s.awaitOutcome(c, s.sendGzipped(c, "/any.Known/Call", message, true)); !strings.HasPrefix(how, "13 ") {
 				t.Errorf("it ends with %q", how)
 			}
-			s.sendSqueezed(c, "/any.Known/Call", message, true)
-			s.must(c.Await(s.ctx, closed))
-			s.must(s.dial().Await(s.ctx, closed))
+			s.sendGzipped(c, "/any.Known/Call", message, true)
+			s.must(c.Await(s.ctx, isClosed))
+			s.must(s.dial().Await(s.ctx, isClosed))
 		})
 	}
 }
@@ -131,13 +133,13 @@ func FuzzInflate(f *testing.F) {
 	f.Add(make([]byte, 70_000), uint16(3))
 	f.Fuzz(func(t *testing.T, b []byte, damage uint16) {
 		const most = 64 << 10
-		for _, packed := range [][]byte{b, squeezed(t, b)} {
+		for _, packed := range [][]byte{b, gzipped(t, b)} {
 			if damage > 0 && len(packed) > 0 {
 				packed[int(damage)%len(packed)] ^= byte(damage >> 8)
 			}
 			room := 0
 			out, err := inflate(packed, most, func(n int) bool { room += n; return room <= 2*most })
-			if len(out) > room || room > 2*most && !errors.Is(err, errNoRoom) || err == nil && len(out) > most {
+			if len(out) > room || room > 2*most && !errors.Is(err, errInflateNoMemory) || err == nil && len(out) > most {
 				t.Fatalf("%d bytes inflate to %d in room for %d: %v", len(packed), len(out), room, err)
 			}
 		}

@@ -2,47 +2,59 @@ package guard
 
 import "time"
 
-// Limits bound what the clients of one Listener may take of a node. One that is 0 lets nothing through, or, of
-// a rate, nothing more.
+// Limits restricts the resources that the clients of one Listener may use. Zero does not mean
+// unlimited: a zero limit allows nothing, and a zero rate allows nothing after the initial burst.
 type Limits struct {
-	// Connections are open at once, in all; ConnectionsPerHost from one address (IPv6: one /64), which never gets more than
-	// three times what it leaves free, either.
+	// Connections limits the open connections in total, and ConnectionsPerHost those from one IPv4
+	// address or IPv6 /64. A host also gets at most three times as many as it leaves free.
 	Connections, ConnectionsPerHost int
-	// Resets is how many calls a host may break off at once: each costs as much as one that ends.
+	// Resets is the burst of calls that a host may cancel. A canceled call costs the server as much
+	// as a completed one.
 	Resets int
-	// Offences is how often at once a host may do what no client does: send messages that can't be unpacked, endless
-	// headers, too many pings, begin what it does not end while others wait for the room.
+	// Offences is the burst of protocol violations tolerated from a host. Violations are
+	// undecodable messages, oversized headers, too many pings, and incomplete messages that hold
+	// memory which others need.
 	Offences int
-	// ConnectionRate is how many connections a host may open in a second, ResetRate how many calls it may break off, and
-	// OffenceRate how many offences it is forgiven, in the long run, when ConnectionsPerHost, Resets and Offences are
-	// used up.
+	// ConnectionRate, ResetRate and OffenceRate are the sustained rates, per host and second, of
+	// new connections, canceled calls and violations. They apply once the bursts of
+	// ConnectionsPerHost, Resets and Offences are used up.
 	ConnectionRate, ResetRate, OffenceRate float64
-	// Streams are calls under way, in all. Above it a connection gets no more than StreamsFloor.
+	// Streams limits the concurrent calls on all connections. Above it, each connection may still
+	// have StreamsFloor calls.
 	Streams, StreamsFloor int
-	// PartialBytes is what may be held of messages that have begun and not ended.
+	// PartialBytes limits the total size of partially received messages.
 	PartialBytes int64
-	// MessageBytes is the largest message taken, compressed or not. InflatedBytes is what may be held of compressed ones,
-	// inflated, by all calls together; one host gets no more of it than it leaves free.
+	// MessageBytes is the maximum size of a message, before and after decompression. InflatedBytes
+	// limits the decompressed size of the compressed messages that all calls hold together. One
+	// host gets no more of it than it leaves free.
 	MessageBytes, InflatedBytes int
-	// WriteTimeout is how long a client may take nothing of what is written to its connection.
+	// WriteTimeout is how long a write may stay blocked before the connection is closed.
 	WriteTimeout time.Duration
 }
 
-// Limits that are the same for all.
+// Fixed limits that apply to every Listener.
 const (
-	elementsMin        = 8192    // in any message
-	elementsMax        = 1 << 18 // whatever its size
-	elementBytesMin    = 8       // on the wire, on average, in a message with more than elementsMin
-	frameCostBytes     = 128     // what a DATA frame costs beyond its payload
-	streamsTrackedMax  = 1 << 14 // of one connection, refused ones included; more is no client
+	elementsMin     = 8192    // elements allowed in a message of any size
+	elementsMax     = 1 << 18 // elements allowed in the largest message
+	elementBytesMin = 8       // encoded bytes required per element above elementsMin
+	frameCostBytes  = 128     // memory overhead of one DATA frame
+	// streamsTrackedMax limits the streams tracked per connection, including rejected ones. No
+	// legitimate client opens more.
+	streamsTrackedMax  = 1 << 14
 	ipv6HostPrefixBits = 64
-	hostsKeptMin       = 1024     // of those that are not connected
-	handshakeBytesMax  = 32 << 10 // read of a TLS handshake: some certificates; crypto/tls alone would hold ten times as much
-	headerBlockMax     = 64 << 10 // bytes of a call's headers, packed; servers refuse far shorter ones, but read them all
-	inflatedMin        = 512      // bytes that are made room for at first, at least
-	inflatedStrangeMax = 64 << 10 // of a message to a service without Registrar
-	inflateRatioMax    = 1032     // nothing inflates to more than so many times its size
-	hostShare          = 3        // times what is free: so many connections one host may have
-	goodbyeTimeout     = time.Second
-	complaintInterval  = time.Minute // between two lines of the log about connections that are refused
+	hostsKeptMin       = 1024 // disconnected hosts kept before eviction starts
+	// handshakeBytesMax limits the bytes read during a TLS handshake. It fits a few certificates;
+	// crypto/tls alone would buffer ten times as much.
+	handshakeBytesMax = 32 << 10
+	// headerBlockMax limits the encoded headers of a call, in bytes. Servers reject much smaller
+	// headers, but only after reading all of them.
+	headerBlockMax = 64 << 10
+	inflatedMin    = 512 // minimum initial size of a decompression buffer, in bytes
+	// inflatedUntrackedMax limits the decompressed bytes of a message for a service that was not
+	// registered through Registrar.
+	inflatedUntrackedMax = 64 << 10
+	inflateRatioMax      = 1032 // maximum compression ratio of gzip
+	hostShareFactor      = 3    // a host may hold this many times the free connection slots
+	goAwayTimeout        = time.Second
+	warnInterval         = time.Minute // minimum time between warnings about refused connections
 )

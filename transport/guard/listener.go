@@ -17,87 +17,91 @@ import (
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
-// Config says what a Listener does.
+// Config configures a Listener.
 type Config struct {
 	Limits
-	// Opaque is for another protocol than HTTP/2: connections and writes are bounded, and what is read is its server's affair.
+	// Opaque selects a protocol other than HTTP/2. The Listener then limits only connections and
+	// blocked writes, and the server must limit what it reads.
 	Opaque bool
 	Above  Above
-	// Refusal is what calls above the limit get.
+	// Refusal is the error returned for calls above Limits.Streams.
 	Refusal error
-	// NoRoom is what compressed messages get when there is no room for what they inflate to.
+	// NoRoom is the error returned when decompressing a message would exceed Limits.InflatedBytes.
 	NoRoom   error
 	Counters *Counters
-	// Logger hears of connections that are refused, once in a while. nil = nobody does.
+	// Logger receives rate-limited warnings about refused connections; nil disables logging.
 	Logger *slog.Logger
 }
 
-// Listener is a net.Listener that keeps its clients within Limits.
+// Listener is a net.Listener that enforces Limits on its clients.
 type Listener struct {
 	net.Listener
-	limits   Limits
-	above    Above
-	refusal  error // of a call too many
-	noRoom   error // to inflate a message
-	counters *Counters
-	log      *slog.Logger
-	secure   bool // Credentials have been asked for: frames are within TLS
-	opaque   bool // there are no frames
-	both     bool // clients may come without TLS too
-	streams  atomic.Int64
-	partial  atomic.Int64
-	begun    atomic.Uint64 // messages that were not complete at once: their order
+	limits          Limits
+	above           Above
+	errTooManyCalls error // returned for calls above the stream limit
+	errNoMemory     error // returned when decompression memory is exhausted
+	counters        *Counters
+	log             *slog.Logger
+	usesTLS         bool // Credentials was called, so connections use TLS
+	opaque          bool // the protocol is not HTTP/2, so nothing is parsed
+	allowPlaintext  bool // clients without TLS are accepted too
+	streams         atomic.Int64
+	partialBytes    atomic.Int64
+	messageSeq      atomic.Uint64 // numbers incoming messages, to find the oldest partial one
 
-	mu    sync.Mutex // guards what follows; taken before a conn's
-	conns map[*conn]struct{}
-	hosts map[string]*host
-	taken [sections]int // places
-	// inflatedBytes are held of messages that came compressed.
+	mu        sync.Mutex // guards the fields below; lock it before any conn.mu
+	conns     map[*conn]struct{}
+	hosts     map[string]*hostState
+	usedSlots [slotClassCount]int // occupied connection slots by class
+	// inflatedBytes is the total memory reserved for decompressed messages.
 	inflatedBytes int
-	// newcomers have a place above the limits and have made no call yet that it is for, in the order in which they came.
-	newcomers    []*conn
-	refused      int // connections, since the last complaint
-	complainedAt time.Time
+	// evictable holds the connections in overflow slots that have made no allowed call yet, oldest
+	// first.
+	evictable     []*conn
+	refused       int // connections refused since the last warning
+	lastWarningAt time.Time
 }
 
-// host is what a Listener knows of one.
-type host struct {
-	conns                              int
-	taken                              [sections]int
-	inflated                           int       // bytes
-	connected, extra, resets, offences allowance // extra are connections above the limits
+// hostState holds the resource use and the rate limits of one client host.
+type hostState struct {
+	conns         int
+	usedSlots     [slotClassCount]int
+	inflatedBytes int // bytes reserved for decompressed messages
+	// These rate-limit regular connections, overflow connections, canceled calls and violations.
+	connects, overflowConnects, resets, violations tokenBucket
 }
 
-// allowance is how much of something is left, as of a time. It fills again, up to a burst.
-type allowance struct {
-	left float64
-	at   time.Time
+// tokenBucket is a rate limiter. It had the given number of tokens at the time refilledAt.
+type tokenBucket struct {
+	tokens     float64
+	refilledAt time.Time
 }
 
-// fill adds what time has brought since the last look.
-func (a *allowance) fill(rate float64, burst int, now time.Time) {
-	a.left, a.at = min(float64(burst), a.left+rate*now.Sub(a.at).Seconds()), now
+// refill adds the tokens accrued since the last refill, up to burst.
+func (a *tokenBucket) refill(rate float64, burst int, now time.Time) {
+	a.tokens, a.refilledAt = min(float64(burst), a.tokens+rate*now.Sub(a.refilledAt).Seconds()), now
 }
 
-// spend takes n, and reports whether there was so much. What there was not stays owed, up to a burst.
-func (a *allowance) spend(n int, burst int) bool {
-	a.left = max(a.left-float64(n), -float64(burst))
-	return a.left >= 0
+// spend takes n tokens and reports whether enough were available. A shortfall is kept as a debt of
+// at most burst.
+func (a *tokenBucket) spend(n int, burst int) bool {
+	a.tokens = max(a.tokens-float64(n), -float64(burst))
+	return a.tokens >= 0
 }
 
-// Counters count what was kept out. They only grow.
+// Counters holds monotonic counts of the connections, calls and messages that a Listener rejected.
 type Counters struct {
-	Connections atomic.Uint64 // above the limits: refused, or good for some calls only
-	Calls       atomic.Uint64 // refused: too many
-	Resets      atomic.Uint64 // connections closed because too many calls were broken off
-	Uploads     atomic.Uint64 // connections closed because their unfinished messages took the room of others
+	Connections atomic.Uint64 // connections refused or given only an overflow slot
+	Calls       atomic.Uint64 // calls rejected because of a limit
+	Resets      atomic.Uint64 // connections closed for canceling too many calls
+	Uploads     atomic.Uint64 // connections closed to free the memory of incomplete messages
 	Severed     atomic.Uint64 // connections closed by Sever
-	Inflated    atomic.Uint64 // messages refused: compressed, and too large, or too many, when they are not
-	Offences    atomic.Uint64 // connections closed because their host had committed too many offences
-	Handshakes  atomic.Uint64 // connections closed because their TLS handshake failed, or did not end in time
+	Inflated    atomic.Uint64 // compressed messages rejected for their size or for lack of memory
+	Offences    atomic.Uint64 // connections closed for protocol violations
+	Handshakes  atomic.Uint64 // connections closed because the TLS handshake failed or timed out
 }
 
-// Each calls f for every counter, under names that begin with prefix.
+// Each calls f for every counter, with metric names that start with prefix.
 func (c *Counters) Each(prefix string, f func(name, label, value, help string, v uint64)) {
 	const help = "Connections and calls that this listener rejected or closed to limit memory use."
 	f(prefix+"_shed_total", "what", "connection", help, c.Connections.Load())
@@ -110,24 +114,25 @@ func (c *Counters) Each(prefix string, f func(name, label, value, help string, v
 	f(prefix+"_shed_total", "what", "tls_handshake", help, c.Handshakes.Load())
 }
 
-// Listen puts a guard on l, which it owns from then on.
+// Listen wraps l in a Listener that enforces cfg. The Listener takes ownership of l.
 func Listen(l net.Listener, cfg Config) *Listener {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Listener{Listener: l, limits: cfg.Limits, above: cfg.Above, refusal: cfg.Refusal, noRoom: cfg.NoRoom, opaque: cfg.Opaque, counters: cfg.Counters, log: cfg.Logger,
-		conns: map[*conn]struct{}{}, hosts: map[string]*host{}}
+	return &Listener{Listener: l, limits: cfg.Limits, above: cfg.Above, errTooManyCalls: cfg.Refusal, errNoMemory: cfg.NoRoom, opaque: cfg.Opaque, counters: cfg.Counters, log: cfg.Logger,
+		conns: map[*conn]struct{}{}, hosts: map[string]*hostState{}}
 }
 
-// ServerOptions are what the gRPC server on l needs; with TLS, Credentials too.
+// ServerOptions returns the options that the gRPC server on l must use. A TLS server also needs
+// Credentials.
 func (l *Listener) ServerOptions() []grpc.ServerOption {
 	//lint:ignore SA1019 what is registered in its place is for the whole process, which may have other servers
-	leave := grpc.RPCDecompressor(asItCame{})
-	return []grpc.ServerOption{grpc.InTapHandle(l.tap), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.Buffers()), grpc.MaxRecvMsgSize(l.limits.MessageBytes), leave}
+	passthrough := grpc.RPCDecompressor(passthroughDecompressor{})
+	return []grpc.ServerOption{grpc.InTapHandle(l.tap), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.Buffers()), grpc.MaxRecvMsgSize(l.limits.MessageBytes), passthrough}
 }
 
-// Accept is part of net.Listener. A connection that has no place above the limits either is closed: it would cost memory
-// before it has said who it is.
+// Accept implements net.Listener. It immediately closes a connection that gets neither a regular
+// nor an overflow slot, because the connection would use memory before its client is identified.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -135,30 +140,30 @@ func (l *Listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		g := newConn(c, l, HostOf(c.RemoteAddr()))
-		entered := l.enter(g)
-		if !entered || g.extra.Load() {
+		entered := l.admitConn(g)
+		if !entered || g.inOverflow.Load() {
 			l.counters.Connections.Add(1)
-			l.complain(g)
+			l.logRefusal(g)
 		}
 		if entered {
 			return g, nil
 		}
-		_ = c.Close() // nothing was said on it, and nobody waits for the answer
+		_ = c.Close() // nothing was sent, so a close error does not matter
 	}
 }
 
-func (l *Listener) enter(c *conn) bool {
+func (l *Listener) admitConn(c *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h, now := l.hosts[c.host], time.Now()
 	if h == nil {
-		l.forget(now)
-		full := func(burst int) allowance { return allowance{left: float64(burst), at: now} }
-		h = &host{connected: full(l.limits.ConnectionsPerHost), extra: full(l.above.places()), resets: full(l.limits.Resets), offences: full(l.limits.Offences)}
+		l.evictIdleHosts(now)
+		full := func(burst int) tokenBucket { return tokenBucket{tokens: float64(burst), refilledAt: now} }
+		h = &hostState{connects: full(l.limits.ConnectionsPerHost), overflowConnects: full(l.above.totalSlots()), resets: full(l.limits.Resets), violations: full(l.limits.Offences)}
 		l.hosts[c.host] = h
 	}
-	l.fill(h, now)
-	if h.resets.left < 0 || h.offences.left < 0 || !l.place(c, h) {
+	l.refillBuckets(h, now)
+	if h.resets.tokens < 0 || h.violations.tokens < 0 || !l.assignSlot(c, h) {
 		return false
 	}
 	l.conns[c] = struct{}{}
@@ -166,42 +171,43 @@ func (l *Listener) enter(c *conn) bool {
 	return true
 }
 
-func (l *Listener) fill(h *host, now time.Time) {
-	h.connected.fill(l.limits.ConnectionRate, l.limits.ConnectionsPerHost, now)
-	h.extra.fill(l.limits.ConnectionRate, l.above.places(), now)
-	h.resets.fill(l.limits.ResetRate, l.limits.Resets, now)
-	h.offences.fill(l.limits.OffenceRate, l.limits.Offences, now)
+func (l *Listener) refillBuckets(h *hostState, now time.Time) {
+	h.connects.refill(l.limits.ConnectionRate, l.limits.ConnectionsPerHost, now)
+	h.overflowConnects.refill(l.limits.ConnectionRate, l.above.totalSlots(), now)
+	h.resets.refill(l.limits.ResetRate, l.limits.Resets, now)
+	h.violations.refill(l.limits.OffenceRate, l.limits.Offences, now)
 }
 
-func (l *Listener) left(c *conn) {
+func (l *Listener) removeConn(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.conns, c)
 	h := l.hosts[c.host]
 	h.conns--
-	l.leave(c, h)
+	l.releaseSlot(c, h)
 }
 
-// forget drops hosts that are as good as new, when there are many that are not connected. l.mu is held.
-func (l *Listener) forget(now time.Time) {
+// evictIdleHosts removes the hosts that hold no resources and whose token buckets are full. It runs
+// only when many disconnected hosts have accumulated. l.mu must be held.
+func (l *Listener) evictIdleHosts(now time.Time) {
 	if len(l.hosts) < hostsKeptMin+2*len(l.conns) {
 		return
 	}
 	for name, h := range l.hosts {
-		l.fill(h, now)
-		if h.conns == 0 && h.inflated == 0 && h.connected.left == float64(l.limits.ConnectionsPerHost) && h.extra.left == float64(l.above.places()) &&
-			h.resets.left == float64(l.limits.Resets) && h.offences.left == float64(l.limits.Offences) {
+		l.refillBuckets(h, now)
+		if h.conns == 0 && h.inflatedBytes == 0 && h.connects.tokens == float64(l.limits.ConnectionsPerHost) && h.overflowConnects.tokens == float64(l.above.totalSlots()) &&
+			h.resets.tokens == float64(l.limits.Resets) && h.violations.tokens == float64(l.limits.Offences) {
 			delete(l.hosts, name)
 		}
 	}
 }
 
-// broken takes note of calls that a client has broken off. Too many end the connection, and keep its host out until
-// time has made up for them.
-func (l *Listener) broken(c *conn, calls int) {
+// recordResets charges canceled calls to c's host. If the host exceeds its limit, c is closed and
+// the host's new connections are refused until its token bucket recovers.
+func (l *Listener) recordResets(c *conn, calls int) {
 	l.mu.Lock()
 	h := l.hosts[c.host]
-	l.fill(h, time.Now())
+	l.refillBuckets(h, time.Now())
 	ok := h.resets.spend(calls, l.limits.Resets)
 	l.mu.Unlock()
 	if !ok {
@@ -210,11 +216,12 @@ func (l *Listener) broken(c *conn, calls int) {
 	}
 }
 
-// offended takes note of what a client has done that no client does. Too much of it ends the connection, and keeps its
-// host out until time has made up for it: what is refused costs processor time too.
-func (l *Listener) offended(c *conn, n int) {
+// recordViolations charges n protocol violations to c's host. If the host exceeds its limit, c is
+// closed and the host's new connections are refused until its token bucket recovers. The limit
+// exists because rejecting bad input also costs CPU time.
+func (l *Listener) recordViolations(c *conn, n int) {
 	l.mu.Lock()
-	ok := l.charge(c, n)
+	ok := l.chargeViolations(c, n)
 	l.mu.Unlock()
 	if !ok {
 		l.counters.Offences.Add(1)
@@ -222,56 +229,59 @@ func (l *Listener) offended(c *conn, n int) {
 	}
 }
 
-// charge puts offences down to a host. l.mu is held.
-func (l *Listener) charge(c *conn, n int) (ok bool) {
+// chargeViolations charges n violations to c's host and reports whether the host is still within
+// its limit. l.mu must be held.
+func (l *Listener) chargeViolations(c *conn, n int) (ok bool) {
 	h := l.hosts[c.host]
 	if h == nil {
-		return true // its connection has ended long ago
+		return true // the connection closed earlier and its host was evicted
 	}
-	l.fill(h, time.Now())
-	return h.offences.spend(n, l.limits.Offences)
+	l.refillBuckets(h, time.Now())
+	return h.violations.spend(n, l.limits.Offences)
 }
 
-// relieve closes connections while too much is held of messages that have not ended.
-func (l *Listener) relieve() {
-	if l.partial.Load() <= l.limits.PartialBytes {
+// shedPartialMessages closes the connections with the oldest incomplete messages until the total is
+// within Limits.PartialBytes.
+func (l *Listener) shedPartialMessages() {
+	if l.partialBytes.Load() <= l.limits.PartialBytes {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.partial.Load() > l.limits.PartialBytes {
+	for l.partialBytes.Load() > l.limits.PartialBytes {
 		var victim *conn
 		var first uint64
 		for c := range l.conns {
-			if since := c.oldest(); since > 0 && (victim == nil || since < first) {
+			if since := c.oldestUpload(); since > 0 && (victim == nil || since < first) {
 				victim, first = c, since
 			}
 		}
-		if victim == nil { // what there was has ended meanwhile
+		if victim == nil { // the incomplete messages have finished in the meantime
 			return
 		}
 		l.counters.Uploads.Add(1)
-		l.charge(victim, 1)
+		l.chargeViolations(victim, 1)
 		victim.sever()
 	}
 }
 
-// tap refuses calls above the limit, and those that a connection above the limits is not for; it is a tap.ServerInHandle.
+// tap is a tap.ServerInHandle. It rejects the calls above the stream limit, and the calls that are
+// not allowed on an overflow slot.
 func (l *Listener) tap(ctx context.Context, call *tap.Info) (context.Context, error) {
 	c := connOf(ctx)
-	if c != nil && c.extra.Load() && !l.allows(c, call) {
+	if c != nil && c.inOverflow.Load() && !l.allows(c, call) {
 		l.counters.Calls.Add(1)
 		return nil, l.above.Refusal
 	}
-	if l.streams.Load() <= int64(l.limits.Streams) || c == nil || c.open() <= l.limits.StreamsFloor {
+	if l.streams.Load() <= int64(l.limits.Streams) || c == nil || c.openStreams() <= l.limits.StreamsFloor {
 		return ctx, nil
 	}
 	l.counters.Calls.Add(1)
-	return nil, l.refusal
+	return nil, l.errTooManyCalls
 }
 
-// Sever closes the connection that a call came on, and all other calls on it, which is an offence of its host's. It
-// reports whether the connection is one of a Listener's.
+// Sever closes the connection of the call that ctx belongs to, which ends all calls on it, and
+// counts a violation for the host. It reports whether the connection belongs to a Listener.
 func Sever(ctx context.Context) bool {
 	c := connOf(ctx)
 	if c == nil {
@@ -279,21 +289,23 @@ func Sever(ctx context.Context) bool {
 	}
 	c.listener.counters.Severed.Add(1)
 	c.sever()
-	if !c.listener.opaque { // elsewhere clients may be slow by custom
-		c.listener.offended(c, 1)
+	if !c.listener.opaque { // clients of other protocols may legitimately be slow
+		c.listener.recordViolations(c, 1)
 	}
 	return true
 }
 
-// Offend notes that whoever is at the other end has done what clients do by mistake, and strangers often: shown a wrong password. Too much of
-// it ends the connection, and keeps its host out until time has made up for it.
+// Offend counts a violation for the client of ctx. Use it for mistakes that real clients make
+// rarely and attackers often, such as a wrong password. If the host exceeds its limit, the
+// connection is closed and the host is temporarily blocked.
 func Offend(ctx context.Context) {
 	if c := connOf(ctx); c != nil {
-		c.listener.offended(c, 1)
+		c.listener.recordViolations(c, 1)
 	}
 }
 
-// Host is where a call comes from: calls of one host share what they may hold. Empty = unknown.
+// Host returns the client host of the call that ctx belongs to, or "" if it is unknown. All calls
+// from one host share the per-host limits.
 func Host(ctx context.Context) string {
 	if c := connOf(ctx); c != nil {
 		return c.host
@@ -301,7 +313,8 @@ func Host(ctx context.Context) string {
 	return ""
 }
 
-// Context returns one that leads to a Listener's connection, as that of a call does.
+// Context returns a context that identifies c, a connection from a Listener, as the context of a
+// gRPC call does. It can be passed to Sever, Offend and Host.
 func Context(ctx context.Context, c net.Conn) context.Context {
 	return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 }
@@ -311,14 +324,15 @@ func connOf(ctx context.Context) *conn {
 	if !ok {
 		return nil
 	}
-	a, ok := p.Addr.(*addr)
+	a, ok := p.Addr.(*connAddr)
 	if !ok {
 		return nil
 	}
 	return a.conn
 }
 
-// HostOf names the host of an address. Who has one IPv6 address usually has a whole /64.
+// HostOf returns the host name under which limits are tracked for an address. For IPv6 it is the
+// /64 prefix, because one client usually controls a whole /64.
 func HostOf(a net.Addr) string {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {

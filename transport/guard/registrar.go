@@ -7,39 +7,40 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Registrar registers services with s so that Codec knows whose messages it unpacks. One that can't be unpacked is an
-// offence of the host that sent it: reading and refusing megabytes costs more than sending them.
+// Registrar wraps s so that Codec knows which host sent each message of the registered services. An
+// undecodable message counts as a violation by that host, because reading and rejecting megabytes
+// costs the server more than sending them costs the client.
 func Registrar(s grpc.ServiceRegistrar) grpc.ServiceRegistrar { return registrar{s} }
 
 type registrar struct{ grpc.ServiceRegistrar }
 
-// RegisterService is part of grpc.ServiceRegistrar.
+// RegisterService implements grpc.ServiceRegistrar.
 func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
-	own := *d
-	own.Methods, own.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	wrapped := *d
+	wrapped.Methods, wrapped.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
 	for i, m := range d.Methods {
-		own.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
-			a := &arrival{conn: connOf(ctx)}
+		wrapped.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
+			a := &recvState{conn: connOf(ctx)}
 			defer a.release()
-			return m.Handler(srv, ctx, func(into any) error { return a.came(dec(a.await(into))) }, in)
+			return m.Handler(srv, ctx, func(into any) error { return a.finish(dec(a.prepare(into))) }, in)
 		}
 	}
 	for i, s := range d.Streams {
-		own.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			u := &unpacking{stream, arrival{conn: connOf(stream.Context())}}
-			defer u.arrival.release()
+		wrapped.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
+			u := &guardedStream{stream, recvState{conn: connOf(stream.Context())}}
+			defer u.recv.release()
 			return s.Handler(srv, u)
 		}
 	}
-	r.ServiceRegistrar.RegisterService(&own, impl)
+	r.ServiceRegistrar.RegisterService(&wrapped, impl)
 }
 
-type unpacking struct {
+type guardedStream struct {
 	grpc.ServerStream
-	arrival arrival
+	recv recvState
 }
 
-// RecvMsg is part of grpc.ServerStream.
-func (u *unpacking) RecvMsg(m any) error {
-	return u.arrival.came(u.ServerStream.RecvMsg(u.arrival.await(m)))
+// RecvMsg implements grpc.ServerStream.
+func (u *guardedStream) RecvMsg(m any) error {
+	return u.recv.finish(u.ServerStream.RecvMsg(u.recv.prepare(m)))
 }

@@ -18,36 +18,38 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Credentials are TLS for the server on l, which must be given them: from then on frames are looked for within TLS.
-// config is asked at each handshake; failed hears which host's handshake failed, and why. A host that only connects and
-// goes, as probes of ports do, has not failed.
+// Credentials returns the TLS credentials that the gRPC server on l must use. After this call, l
+// parses frames after decryption. config is called for each handshake, and failed is called with
+// the host and the error of each failed handshake. A client that only connects and disconnects,
+// such as a port probe, does not count as a failure.
 //
-// The server's ConnectionTimeout ends a handshake too; what it may hold until then is bounded.
+// A handshake is limited in size, and in time by the server's ConnectionTimeout.
 func (l *Listener) Credentials(config func() *tls.Config, failed func(host string, err error)) credentials.TransportCredentials {
-	l.secure = true
-	return &opening{l, config, failed}
+	l.usesTLS = true
+	return &serverCredentials{l, config, failed}
 }
 
-// TakePlaintext has the server take clients without TLS as well, for as long as not all of them have changed over.
-func (l *Listener) TakePlaintext() { l.both = true }
+// TakePlaintext makes a TLS server also accept plaintext clients, for use during a migration to
+// TLS.
+func (l *Listener) TakePlaintext() { l.allowPlaintext = true }
 
-type opening struct {
+type serverCredentials struct {
 	listener *Listener
 	config   func() *tls.Config
 	failed   func(host string, err error)
 }
 
 var (
-	errForeign       = errors.New("guard: cannot start the handshake: the connection was accepted by a different listener")
-	errNoHTTP2       = errors.New("the client does not offer HTTP/2 (ALPN h2)")
-	errLongHandshake = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
+	errWrongListener     = errors.New("guard: cannot start the handshake: the connection was accepted by a different listener")
+	errNoHTTP2           = errors.New("the client does not offer HTTP/2 (ALPN h2)")
+	errHandshakeTooLarge = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
 )
 
-// ServerHandshake is part of credentials.TransportCredentials.
-func (o *opening) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	a, ok := raw.RemoteAddr().(*addr) // raw may be wrapped
+// ServerHandshake implements credentials.TransportCredentials.
+func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	a, ok := raw.RemoteAddr().(*connAddr) // raw may be wrapped, so use its address to find conn
 	if !ok || a.conn.listener != o.listener {
-		return nil, nil, errForeign
+		return nil, nil, errWrongListener
 	}
 	t := tls.Server(raw, o.config())
 	err := t.Handshake()
@@ -55,31 +57,32 @@ func (o *opening) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 		err = errNoHTTP2
 	}
 	if err == nil {
-		a.conn.shook()
+		a.conn.markHandshakeDone()
 		info := credentials.TLSInfo{State: t.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
-		return &opened{t, a.conn}, info, nil
+		return &tlsConn{t, a.conn}, info, nil
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		_ = raw.Close() // the other side has
+		_ = raw.Close() // the client has already disconnected
 		return nil, nil, io.EOF
 	}
-	if errors.Is(err, errPlaintext) && o.listener.both {
-		return insecure.NewCredentials().ServerHandshake(&unread{raw, a.conn.early})
+	if errors.Is(err, errPlaintext) && o.listener.allowPlaintext {
+		return insecure.NewCredentials().ServerHandshake(&replayConn{raw, a.conn.replay})
 	}
 	o.listener.counters.Handshakes.Add(1)
-	o.refuse(raw, a.conn, err)
+	o.closeFailed(raw, a.conn, err)
 	return nil, nil, err
 }
 
-// refuse closes a connection of which the handshake has failed. It waits until the client has gone, the handshake's
-// deadline has passed or enough has come: whoever closes a connection with bytes unread resets it, and TLS's alert, or
-// what is said in its place, may be lost.
-func (o *opening) refuse(raw net.Conn, c *conn, err error) {
+// closeFailed closes a connection whose handshake failed. It first drains input until the client
+// disconnects, the handshake deadline passes or a size limit is reached. Closing with unread data
+// would reset the connection, and the client could miss the TLS alert or the plaintext error.
+func (o *serverCredentials) closeFailed(raw net.Conn, c *conn, err error) {
 	if errors.Is(err, errPlaintext) {
-		answerPlaintext(raw, c)
+		rejectPlaintext(raw, c)
 	}
-	_, _ = io.CopyN(io.Discard, raw, handshakeBytesMax) // how it ends does not matter
-	_ = raw.Close()                                     // nor this: it is of no use any more
+	_, _ = io.CopyN(io.Discard, raw, handshakeBytesMax) // any error also ends the draining
+	// The connection is unusable regardless of the error.
+	_ = raw.Close()
 	o.failed(c.host, err)
 }
 
@@ -90,136 +93,140 @@ const (
 	frameSettings          = 0x4
 	flagEndHeaders         = 0x4
 	codeInadequateSecurity = 0xc
-	wantsTLS               = "this address requires TLS, but the client speaks plaintext; configure the client with the cluster's CA certificate"
+	tlsRequiredMessage     = "this address requires TLS, but the client speaks plaintext; configure the client with the cluster's CA certificate"
 )
 
 var errPlaintext = errors.New("the client sent plaintext HTTP/2 to a TLS listener")
 
-// answerPlaintext answers the client's first call, as a gRPC server does, and ends the connection by GOAWAY. Errors show
-// again when what the client still sends is read.
-func answerPlaintext(raw net.Conn, c *conn) {
-	_, _ = raw.Write(frame(frameSettings, 0, 0, nil)) // a server begins with it
+// rejectPlaintext fails the client's first call with a gRPC error and then sends GOAWAY. It ignores
+// I/O errors, which recur when the caller drains the connection.
+func rejectPlaintext(raw net.Conn, c *conn) {
+	_, _ = raw.Write(encodeFrame(frameSettings, 0, 0, nil)) // a server must start with SETTINGS
 	piece := make([]byte, frameHeaderBytes*clientPrefaceBytes)
-	call := c.latest()
-	for err := error(nil); call == 0 && err == nil; call = c.latest() {
+	call := c.lastStreamID()
+	for err := error(nil); call == 0 && err == nil; call = c.lastStreamID() {
 		_, err = raw.Read(piece)
 	}
 	if call > 0 {
-		_, _ = raw.Write(frame(frameHeaders, flagEndHeaders|flagEndStream, call, refusalHeaders()))
+		_, _ = raw.Write(encodeFrame(frameHeaders, flagEndHeaders|flagEndStream, call, refusalHeaders()))
 	}
-	away := binary.BigEndian.AppendUint32(nil, call)
-	away = binary.BigEndian.AppendUint32(away, codeInadequateSecurity)
-	_, _ = raw.Write(frame(frameGoAway, 0, 0, append(away, wantsTLS...)))
+	payload := binary.BigEndian.AppendUint32(nil, call)
+	payload = binary.BigEndian.AppendUint32(payload, codeInadequateSecurity)
+	_, _ = raw.Write(encodeFrame(frameGoAway, 0, 0, append(payload, tlsRequiredMessage...)))
 }
 
-func frame(kind, flags byte, stream uint32, payload []byte) []byte {
+func encodeFrame(kind, flags byte, stream uint32, payload []byte) []byte {
 	b := []byte{0, byte(len(payload) >> 8), byte(len(payload)), kind, flags}
 	return append(binary.BigEndian.AppendUint32(b, stream), payload...)
 }
 
-// refusalHeaders are UNAVAILABLE, with the reason, as a response that has nothing else, in HPACK without its tables.
+// refusalHeaders returns a trailers-only gRPC response with status UNAVAILABLE and
+// tlsRequiredMessage. It is HPACK-encoded without the dynamic table.
 func refusalHeaders() []byte {
 	b := []byte{0x88} // :status 200
-	for _, h := range [][2]string{{"content-type", "application/grpc"}, {"grpc-status", strconv.Itoa(int(codes.Unavailable))}, {"grpc-message", wantsTLS}} {
+	for _, h := range [][2]string{{"content-type", "application/grpc"}, {"grpc-status", strconv.Itoa(int(codes.Unavailable))}, {"grpc-message", tlsRequiredMessage}} {
 		b = append(append(b, 0, byte(len(h[0]))), h[0]...)
-		b = append(append(b, byte(len(h[1]))), h[1]...) // all are shorter than 127
+		// Every length is below 127 and fits in one byte.
+		b = append(append(b, byte(len(h[1]))), h[1]...)
 	}
 	return b
 }
 
-// latest is the newest call on the connection; 0 = none.
-func (c *conn) latest() uint32 {
+// lastStreamID returns the ID of the newest stream on the connection, or 0 if there is none.
+func (c *conn) lastStreamID() uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.newest
+	return c.maxStreamID
 }
 
-// shook says that the handshake is over.
-func (c *conn) shook() {
+// markHandshakeDone records that the TLS handshake has finished, which lifts its size limit.
+func (c *conn) markHandshakeDone() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shaken = -1
+	c.handshakeBytes = -1
 }
 
-// ciphered takes what has been read of TLS records. Until the handshake is over there may be only so much. A connection
-// that begins as HTTP/2 is one without TLS from then on.
-func (c *conn) ciphered(b []byte, err error) (int, error) {
+// inspectTLSRead enforces the handshake size limit on the TLS bytes just read. If they start with
+// the HTTP/2 preface instead, it marks the connection as plaintext and returns errPlaintext.
+func (c *conn) inspectTLSRead(b []byte, err error) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.shaken < 0:
+	case c.handshakeBytes < 0:
 		return len(b), err
-	case c.shaken == 0 && strings.HasPrefix(string(b), clientPreface):
-		c.plain = true
+	case c.handshakeBytes == 0 && strings.HasPrefix(string(b), clientPreface):
+		c.plaintext = true
 		c.in.feed(b)
-		if c.listener.both {
-			c.early = bytes.Clone(b)
+		if c.listener.allowPlaintext {
+			c.replay = bytes.Clone(b)
 		}
 		return 0, errPlaintext
 	}
-	if c.shaken += len(b); c.shaken > handshakeBytesMax {
-		return 0, errLongHandshake
+	if c.handshakeBytes += len(b); c.handshakeBytes > handshakeBytesMax {
+		return 0, errHandshakeTooLarge
 	}
 	return len(b), err
 }
 
-// unread is a connection of which the first bytes have been read, and have to be read again.
-type unread struct {
+// replayConn is a connection whose Read first returns bytes that were already consumed.
+type replayConn struct {
 	net.Conn
-	early []byte
+	replay []byte
 }
 
-// Read is part of net.Conn.
-func (u *unread) Read(b []byte) (int, error) {
-	if len(u.early) == 0 {
+// Read implements net.Conn.
+func (u *replayConn) Read(b []byte) (int, error) {
+	if len(u.replay) == 0 {
 		return u.Conn.Read(b)
 	}
-	n := copy(b, u.early)
-	u.early = u.early[n:]
+	n := copy(b, u.replay)
+	u.replay = u.replay[n:]
 	return n, nil
 }
 
-// opened is a connection after its TLS handshake.
-type opened struct {
+// tlsConn is a connection after its TLS handshake. It passes the decrypted bytes to the guarded
+// conn for inspection.
+type tlsConn struct {
 	*tls.Conn
 	guarded *conn
 }
 
-// Read is part of net.Conn.
-func (o *opened) Read(b []byte) (int, error) {
+// Read implements net.Conn.
+func (o *tlsConn) Read(b []byte) (int, error) {
 	n, err := o.Conn.Read(b)
-	if o.guarded.parting.Load() {
-		return 0, o.guarded.part(o)
+	if o.guarded.evicted.Load() {
+		return 0, o.guarded.sendGoAwayAndClose(o)
 	}
-	return o.guarded.came(b[:n], err)
+	return o.guarded.inspectRead(b[:n], err)
 }
 
-// Write is part of net.Conn.
-func (o *opened) Write(b []byte) (int, error) {
+// Write implements net.Conn.
+func (o *tlsConn) Write(b []byte) (int, error) {
 	n, err := o.Conn.Write(b)
-	o.guarded.went(b[:n])
+	o.guarded.inspectWrite(b[:n])
 	return n, err
 }
 
-// Close is part of net.Conn. It says no TLS goodbye, which would wait for a client that takes nothing; HTTP/2 has its own.
-func (o *opened) Close() error { return o.guarded.Close() }
+// Close implements net.Conn. It sends no TLS close_notify alert, which would block if the client is
+// not reading. HTTP/2 signals shutdown itself.
+func (o *tlsConn) Close() error { return o.guarded.Close() }
 
-// ClientHandshake is part of credentials.TransportCredentials.
-func (o *opening) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// ClientHandshake implements credentials.TransportCredentials.
+func (o *serverCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("guard: cannot perform a client handshake with server-side credentials")
 }
 
-// Info is part of credentials.TransportCredentials.
-func (o *opening) Info() credentials.ProtocolInfo {
+// Info implements credentials.TransportCredentials.
+func (o *serverCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// Clone is part of credentials.TransportCredentials.
-func (o *opening) Clone() credentials.TransportCredentials {
-	return &opening{o.listener, o.config, o.failed}
+// Clone implements credentials.TransportCredentials.
+func (o *serverCredentials) Clone() credentials.TransportCredentials {
+	return &serverCredentials{o.listener, o.config, o.failed}
 }
 
-// OverrideServerName is part of credentials.TransportCredentials.
-func (o *opening) OverrideServerName(string) error {
+// OverrideServerName implements credentials.TransportCredentials.
+func (o *serverCredentials) OverrideServerName(string) error {
 	return errors.New("guard: cannot override the server name of server-side credentials")
 }

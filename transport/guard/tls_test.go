@@ -25,10 +25,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// certs are those of a server and of its clients.
-type certs struct{ server, client *tls.Config }
+// testCerts holds the TLS configs of a test server and its clients.
+type testCerts struct{ server, client *tls.Config }
 
-var newCerts = sync.OnceValues(func() (*certs, error) {
+var newTestCerts = sync.OnceValues(func() (*testCerts, error) {
 	until := time.Now().Add(time.Hour)
 	ca, root, err := issue.NewAuthority(until)
 	if err != nil {
@@ -53,35 +53,36 @@ var newCerts = sync.OnceValues(func() (*certs, error) {
 	server, client := common.Clone(), common.Clone()
 	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, roots
 	client.RootCAs, client.ServerName = roots, "127.0.0.1"
-	return &certs{server, client}, nil
+	return &testCerts{server, client}, nil
 })
 
-const withinTLS = "TestWhatTheGuardDoesItDoesWithinTLS/"
+const tlsSubtestPrefix = "TestLimitsApplyWithTLS/"
 
-// secure makes the server of a test one with TLS, if it runs below that one.
-func (s *server) secure() {
-	s.patience = testTimeout
-	if !strings.HasPrefix(s.t.Name(), withinTLS) && !strings.Contains(s.t.Name(), "Handshake") {
+// configureTLS enables TLS for the server if the test is a subtest of TestLimitsApplyWithTLS or has
+// "Handshake" in its name.
+func (s *testServer) configureTLS() {
+	s.handshakeTimeout = testTimeout
+	if !strings.HasPrefix(s.t.Name(), tlsSubtestPrefix) && !strings.Contains(s.t.Name(), "Handshake") {
 		return
 	}
 	var err error
-	s.certs, err = newCerts()
+	s.certs, err = newTestCerts()
 	s.must(err)
-	if strings.HasSuffix(s.t.Name(), stalls) {
-		s.patience = 50 * time.Millisecond
+	if strings.HasSuffix(s.t.Name(), stallSuffix) {
+		s.handshakeTimeout = 50 * time.Millisecond
 	}
 }
 
-// connect connects from a loopback address, over TLS where the server wants that.
-func (s *server) connect(from string) (net.Conn, error) {
+// connect dials the server from the given loopback address, with TLS if the server uses it.
+func (s *testServer) connect(from string) (net.Conn, error) {
 	conn, err := guardtest.DialTCP(s.ctx, from, s.addr)
 	if err != nil || s.certs == nil {
 		return conn, err
 	}
-	return tls.Client(conn, s.certs.client), nil // which shakes hands with the first write
+	return tls.Client(conn, s.certs.client), nil // the handshake runs on the first write
 }
 
-func (s *server) dialFrom(from string, settings ...http2.Setting) (*guardtest.Client, error) {
+func (s *testServer) dialFrom(from string, settings ...http2.Setting) (*guardtest.Client, error) {
 	conn, err := s.connect(from)
 	if err != nil {
 		return nil, err
@@ -89,8 +90,8 @@ func (s *server) dialFrom(from string, settings ...http2.Setting) (*guardtest.Cl
 	return guardtest.Speak(conn, settings...), nil
 }
 
-// good calls as a real client would, with a message of so many bytes.
-func (s *server) good(n int) error {
+// callEcho sends a message of n bytes through a real gRPC client and checks the echo.
+func (s *testServer) callEcho(n int) error {
 	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
@@ -104,14 +105,14 @@ func (s *server) good(n int) error {
 	return nil
 }
 
-func (s *server) credentials() credentials.TransportCredentials {
+func (s *testServer) credentials() credentials.TransportCredentials {
 	if s.certs == nil {
 		return insecure.NewCredentials()
 	}
 	return credentials.NewTLS(s.certs.client)
 }
 
-func (s *server) failed(host string, err error) {
+func (s *testServer) recordFailure(host string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if host != "127.0.0.1" {
@@ -120,73 +121,74 @@ func (s *server) failed(host string, err error) {
 	s.failures = append(s.failures, err)
 }
 
-func (s *server) failure() error {
+func (s *testServer) failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return errors.Join(s.failures...)
 }
 
-func TestWhatTheGuardDoesItDoesWithinTLS(t *testing.T) {
+func TestLimitsApplyWithTLS(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
-		"oldest upload":  TestTheConnectionThatHasSentItsMessageForLongestMakesRoom,
-		"tiny pieces":    TestAMessageInTinyPiecesCountsForWhatItTakes,
-		"given back":     TestWhatAStreamHeldIsGivenBackHoweverItEnds,
-		"calls":          TestCallsAboveTheLimitAreRefusedButForThoseWithFew,
-		"connections":    TestConnectionsAboveTheLimitsAreClosed,
-		"too often":      TestAHostThatConnectsTooOftenWaits,
-		"resets":         TestAHostThatBreaksOffTooManyCallsIsClosed,
-		"takes nothing":  TestAConnectionThatTakesNothingEnds,
-		"sever":          TestSeverEndsTheConnectionThatACallCameOn,
-		"missing limits": TestLimitsThatAreMissingLetNothingThrough,
-		"offences":       TestAHostThatOffendsTooOftenIsKeptOut,
-		"closed uploads": TestAnUploadThatIsClosedForOthersIsAnOffence,
-		"above":          TestAboveTheLimitOperatorsAndNodesGetThrough,
-		"goodbye":        TestWhoOnlyHoldsAPlaceAboveTheLimitGivesItToTheNextAndIsToldWhy,
-		"compressed":     TestAClientThatCompressesIsAnsweredAsOthersAre,
-		"inflated":       TestWhatMessagesInflateToIsBounded,
+		"oldest upload":  TestPartialLimitClosesOldestConnection,
+		"tiny pieces":    TestPartialLimitCountsFrameOverhead,
+		"given back":     TestPartialBytesReleasedOnStreamEnd,
+		"calls":          TestStreamLimitKeepsPerConnectionFloor,
+		"connections":    TestConnectionLimits,
+		"too often":      TestConnectionRateLimitPerHost,
+		"resets":         TestResetLimitBlocksHost,
+		"takes nothing":  TestWriteTimeoutClosesConnection,
+		"sever":          TestSeverClosesConnectionOfCall,
+		"missing limits": TestZeroLimitsRejectEverything,
+		"offences":       TestViolationLimitBlocksHost,
+		"closed uploads": TestEvictedUploadCountsAsViolation,
+		"above":          TestOverflowAdmitsOperatorsAndNodes,
+		"goodbye":        TestOverflowEvictsIdleConnection,
+		"compressed":     TestCompressedCallsSucceed,
+		"inflated":       TestDecompressedSizeIsLimited,
 	} {
 		t.Run(name, test)
 	}
 }
 
-const stalls = "_stalls"
+const stallSuffix = "_stalls"
 
-func TestAHandshakeThatFailsEndsTheConnectionAndIsCounted(t *testing.T) {
+func TestHandshakeFailureIsCounted(t *testing.T) {
 	hello := clientHello(t)
 	for name, tc := range map[string]struct {
 		send   []byte
 		why    string
 		counts uint64
 	}{
-		"garbage":               {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
-		"no_TLS":                {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
-		"half_a_hello" + stalls: {hello[:len(hello)/2], "i/o timeout", 1},
-		"nothing" + stalls:      {nil, "i/o timeout", 1},
-		"an_endless_hello":      {endlessHello(), "TLS handshake exceeds", 1},
+		"garbage":                    {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
+		"no_TLS":                     {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
+		"half_a_hello" + stallSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
+		"nothing" + stallSuffix:      {nil, "i/o timeout", 1},
+		"an_endless_hello":           {endlessHello(), "TLS handshake exceeds", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := serve(t, loose())
+			s := serve(t, looseLimits())
 			conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
 			s.must(err)
 			defer conn.Close()
-			_, _ = conn.Write(tc.send) // the rest of what is too long it does not take
-			if tc.send != nil && !strings.HasSuffix(name, stalls) {
+			_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
+			if tc.send != nil && !strings.HasSuffix(name, stallSuffix) {
 				testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
 				s.must(conn.Close())
 			} else {
-				_, _ = io.Copy(io.Discard, conn) // until the server closes
+				_, _ = io.Copy(io.Discard, conn) // wait until the server closes the connection
 			}
 			testkit.Eventually(s.t, "the failure is reported", func() bool { return s.failure() != nil })
 			if err := s.failure(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
 				t.Errorf("it failed for %v, counted %d times", err, s.counters.Handshakes.Load())
 			}
-			s.must(s.good(1000))
+			s.must(s.callEcho(1000))
 		})
 	}
 }
 
-// endlessHello is one message in records that are right, as long as crypto/tls takes one.
+// endlessHello returns valid TLS records with a ClientHello of the largest size that crypto/tls
+// accepts.
 func endlessHello() (b []byte) {
 	for range 8 {
 		b = append(b, "\x16\x03\x01\x20\x00"...)
@@ -196,15 +198,15 @@ func endlessHello() (b []byte) {
 	return b
 }
 
-// clientHello is what a TLS client begins with.
+// clientHello returns the first bytes that a real TLS client sends.
 func clientHello(t *testing.T) []byte {
-	c, err := newCerts()
+	c, err := newTestCerts()
 	if err != nil {
 		t.Fatal(err)
 	}
 	near, far := net.Pipe()
 	defer far.Close()
-	go func() { _ = tls.Client(near, c.client).Handshake() }() // ends when the other end is closed
+	go func() { _ = tls.Client(near, c.client).Handshake() }() // returns when far is closed
 	b := make([]byte, 4096)
 	n, err := far.Read(b)
 	if err != nil {
@@ -213,8 +215,8 @@ func clientHello(t *testing.T) []byte {
 	return b[:n]
 }
 
-func TestAClientThatOnlyConnectsHasFailedNoHandshake(t *testing.T) {
-	s := serve(t, loose())
+func TestHandshakeIgnoresPortProbe(t *testing.T) {
+	s := serve(t, looseLimits())
 	conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
 	s.must(err)
 	s.must(conn.Close())
@@ -228,30 +230,30 @@ func TestAClientThatOnlyConnectsHasFailedNoHandshake(t *testing.T) {
 	}
 }
 
-func TestAHandshakeInPlaintextIsToldWhatIsWanted(t *testing.T) {
-	s := serve(t, loose())
-	s.certs = nil // of the client
-	err := s.good(10)
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), wantsTLS) {
+func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
+	s := serve(t, looseLimits())
+	s.certs = nil // makes only the client use plaintext
+	err := s.callEcho(10)
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
 		t.Errorf("the client hears %v", err)
 	}
 	testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.failure(), errPlaintext) })
 }
 
-func TestAHandshakeWithoutCertificateIsRefusedWithAnAlertThatArrives(t *testing.T) {
-	s := serve(t, loose())
+func TestHandshakeAlertReachesClient(t *testing.T) {
+	s := serve(t, looseLimits())
 	bare := s.certs.client.Clone()
 	bare.Certificates = nil
-	s.certs = &certs{client: bare}
-	for range 20 { // a reset would win now and then
-		if err := s.good(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
+	s.certs = &testCerts{client: bare}
+	for range 20 { // repeat, because a TCP reset would only sometimes beat the alert
+		if err := s.callEcho(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
 			t.Fatalf("the client hears %v", err)
 		}
 	}
 }
 
-func TestAHandshakeForSomethingElseThanHTTP2IsRefused(t *testing.T) {
-	s := serve(t, loose())
+func TestHandshakeRequiresHTTP2(t *testing.T) {
+	s := serve(t, looseLimits())
 	other := s.certs.client.Clone()
 	other.NextProtos = nil
 	conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)

@@ -13,45 +13,48 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FrameBytesMax is the largest HTTP/2 frame that a server takes unless it says otherwise.
+// FrameBytesMax is the default maximum size of an HTTP/2 frame.
 const FrameBytesMax = 16 << 10
 
-// Client is one connection. Its methods are safe for concurrent use.
+// Client is a raw HTTP/2 client connection. Its methods are safe for concurrent use.
 type Client struct {
 	net.Conn
 
-	write sync.Mutex // guards what follows
-	fr    *http2.Framer
-	enc   *hpack.Encoder
-	block bytes.Buffer // what enc writes to
-	next  uint32       // id of the next stream
-	ended chan struct{}
+	writeMu    sync.Mutex // guards fr, enc, block and nextID
+	fr         *http2.Framer
+	enc        *hpack.Encoder
+	block      bytes.Buffer // output buffer of enc
+	nextID     uint32       // ID of the next stream
+	readerDone chan struct{}
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards seen and changed
 	seen    Seen
-	changed chan struct{} // closed and replaced at each change
+	changed chan struct{} // closed and replaced whenever seen changes
 }
 
-// Seen is what the server has said.
+// Seen summarizes what the client has received from the server.
 type Seen struct {
-	Ends   map[uint32]string // how streams ended: "RST" and its code, or a grpc-status and its message
-	GoAway string            // its code and debug data
-	Data   int64             // bytes of content
-	Window map[uint32]int64  // what it has added to the windows of streams; 0 is the connection's
-	Acks   int               // of pings
-	// Settings are those that it began with.
+	// Ends holds the outcome of each ended stream: "RST" and the error code, or the grpc-status and
+	// its message.
+	Ends   map[uint32]string
+	GoAway string           // error code and debug data of the GOAWAY frame
+	Data   int64            // total payload bytes of DATA frames
+	Window map[uint32]int64 // sum of window updates by stream ID; 0 is the connection
+	Acks   int              // number of PING acknowledgments
+	// Settings holds the values from the server's SETTINGS frames.
 	Settings map[http2.SettingID]uint32
-	Closed   bool // the connection has ended
+	Closed   bool // true once the connection has ended
 }
 
-// DialTCP connects from a loopback address of the caller's choice: to a server each is a host of its own.
+// DialTCP connects from the given loopback address. A server treats each source address as a
+// separate host.
 func DialTCP(ctx context.Context, from, to string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	return d.DialContext(ctx, "tcp", to)
 }
 
-// Dial connects and sends what an HTTP/2 client begins with. A server that closes the connection at once is seen
-// as Closed.
+// Dial connects and sends the HTTP/2 client preface and settings. If the server closes the
+// connection immediately, Dial still succeeds and Seen.Closed becomes true.
 func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Client, error) {
 	conn, err := DialTCP(ctx, from, to)
 	if err != nil {
@@ -60,65 +63,66 @@ func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Cli
 	return Speak(conn, settings...), nil
 }
 
-// Speak sends what an HTTP/2 client begins with on a connection, which it owns from then on. One that is closed is seen as
-// Closed.
+// Speak takes ownership of conn and sends the HTTP/2 client preface and settings. If conn is
+// closed, Seen.Closed becomes true.
 func Speak(conn net.Conn, settings ...http2.Setting) *Client {
-	c := &Client{Conn: conn, next: 1, ended: make(chan struct{}), changed: make(chan struct{}), fr: http2.NewFramer(conn, conn),
+	c := &Client{Conn: conn, nextID: 1, readerDone: make(chan struct{}), changed: make(chan struct{}), fr: http2.NewFramer(conn, conn),
 		seen: Seen{Ends: map[uint32]string{}, Window: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
 	c.enc = hpack.NewEncoder(&c.block)
-	c.fr.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // the table's size unless SETTINGS say otherwise
+	c.fr.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
 	c.fr.SetReuseFrames()
 	if _, err := conn.Write([]byte(http2.ClientPreface)); err == nil {
-		_ = c.fr.WriteSettings(settings...) // as with the preface: what fails has been closed, and that is seen
+		_ = c.fr.WriteSettings(settings...) // a write error shows up as Seen.Closed
 	}
-	go c.read() // until Close
+	go c.read() // runs until the connection closes
 	return c
 }
 
-// Close ends the connection. It may have ended already.
+// Close closes the connection and waits for its reader. The server may already have closed it.
 func (c *Client) Close() error {
 	err := c.Conn.Close()
-	<-c.ended
+	<-c.readerDone
 	return err
 }
 
 func (c *Client) read() {
-	defer close(c.ended)
+	defer close(c.readerDone)
 	for {
 		f, err := c.fr.ReadFrame()
 		if err != nil {
-			c.note(func(s *Seen) { s.Closed = true })
+			c.updateSeen(func(s *Seen) { s.Closed = true })
 			return
 		}
 		switch f := f.(type) {
 		case *http2.SettingsFrame:
 			if !f.IsAck() {
-				c.note(func(s *Seen) {
-					_ = f.ForeachSetting(func(one http2.Setting) error { s.Settings[one.ID] = one.Val; return nil }) // ours returns none
+				c.updateSeen(func(s *Seen) {
+					// The callback never returns an error.
+					_ = f.ForeachSetting(func(one http2.Setting) error { s.Settings[one.ID] = one.Val; return nil })
 				})
-				_ = c.writing(c.fr.WriteSettingsAck) // a connection that has ended shows in ReadFrame
+				_ = c.withWriteLock(c.fr.WriteSettingsAck) // ReadFrame detects a closed connection
 			}
 		case *http2.PingFrame:
 			if f.IsAck() {
-				c.note(func(s *Seen) { s.Acks++ })
+				c.updateSeen(func(s *Seen) { s.Acks++ })
 				continue
 			}
-			_ = c.writing(func() error { return c.fr.WritePing(true, f.Data) })
+			_ = c.withWriteLock(func() error { return c.fr.WritePing(true, f.Data) })
 		case *http2.WindowUpdateFrame:
-			c.note(func(s *Seen) { s.Window[f.StreamID] += int64(f.Increment) })
+			c.updateSeen(func(s *Seen) { s.Window[f.StreamID] += int64(f.Increment) })
 		case *http2.DataFrame:
-			c.note(func(s *Seen) { s.Data += int64(len(f.Data())) })
+			c.updateSeen(func(s *Seen) { s.Data += int64(len(f.Data())) })
 		case *http2.RSTStreamFrame:
-			c.note(func(s *Seen) { s.end(f.StreamID, "RST "+f.ErrCode.String()) })
+			c.updateSeen(func(s *Seen) { s.recordEnd(f.StreamID, "RST "+f.ErrCode.String()) })
 		case *http2.GoAwayFrame:
-			c.note(func(s *Seen) { s.GoAway = f.ErrCode.String() + " " + string(f.DebugData()) })
+			c.updateSeen(func(s *Seen) { s.GoAway = f.ErrCode.String() + " " + string(f.DebugData()) })
 		case *http2.MetaHeadersFrame:
-			c.trailers(f)
+			c.recordTrailers(f)
 		}
 	}
 }
 
-func (c *Client) trailers(f *http2.MetaHeadersFrame) {
+func (c *Client) recordTrailers(f *http2.MetaHeadersFrame) {
 	code, message := "", ""
 	for _, h := range f.Fields {
 		switch h.Name {
@@ -129,17 +133,17 @@ func (c *Client) trailers(f *http2.MetaHeadersFrame) {
 		}
 	}
 	if code != "" {
-		c.note(func(s *Seen) { s.end(f.StreamID, code+" "+message) })
+		c.updateSeen(func(s *Seen) { s.recordEnd(f.StreamID, code+" "+message) })
 	}
 }
 
-func (s *Seen) end(id uint32, how string) {
-	if _, ok := s.Ends[id]; !ok { // a status may be followed by a reset
+func (s *Seen) recordEnd(id uint32, how string) {
+	if _, ok := s.Ends[id]; !ok { // keep the first outcome, since a reset may follow the status
 		s.Ends[id] = how
 	}
 }
 
-func (c *Client) note(f func(*Seen)) {
+func (c *Client) updateSeen(f func(*Seen)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f(&c.seen)
@@ -147,13 +151,13 @@ func (c *Client) note(f func(*Seen)) {
 	c.changed = make(chan struct{})
 }
 
-func (c *Client) writing(f func() error) error {
-	c.write.Lock()
-	defer c.write.Unlock()
+func (c *Client) withWriteLock(f func() error) error {
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	return f()
 }
 
-// Await waits until cond is true of what the server has said. cond must not keep what it is given.
+// Await waits until cond returns true or ctx ends. cond must not retain its argument.
 func (c *Client) Await(ctx context.Context, cond func(*Seen) bool) error {
 	for {
 		c.mu.Lock()
@@ -170,15 +174,16 @@ func (c *Client) Await(ctx context.Context, cond func(*Seen) bool) error {
 	}
 }
 
-// Open begins a call; more are headers beyond those that gRPC needs. They go out in as many frames as they take.
+// Open starts a call and returns its stream ID. more holds headers to send in addition to those
+// that gRPC requires. Large headers are split across CONTINUATION frames.
 func (c *Client) Open(path string, more ...hpack.HeaderField) (id uint32, err error) {
 	fields := append([]hpack.HeaderField{
 		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: "http"}, {Name: ":path", Value: path}, {Name: ":authority", Value: "hostile"},
 		{Name: "content-type", Value: "application/grpc"}, {Name: "te", Value: "trailers"},
 	}, more...)
-	err = c.writing(func() error {
-		id = c.next
-		c.next += 2
+	err = c.withWriteLock(func() error {
+		id = c.nextID
+		c.nextID += 2
 		c.block.Reset()
 		for _, f := range fields {
 			if err := c.enc.WriteField(f); err != nil {
@@ -196,14 +201,14 @@ func (c *Client) Open(path string, more ...hpack.HeaderField) (id uint32, err er
 	return id, err
 }
 
-// Send sends content on a stream, whatever the windows say; end says that it is the last.
+// Send sends b on a stream and ignores flow control. If end is true, it half-closes the stream.
 func (c *Client) Send(id uint32, b []byte, end bool) error {
 	return c.SendIn(id, b, FrameBytesMax, end)
 }
 
-// SendIn is Send with frames of a size.
+// SendIn is like Send, but splits b into frames of at most frameBytes.
 func (c *Client) SendIn(id uint32, b []byte, frameBytes int, end bool) error {
-	return c.writing(func() error {
+	return c.withWriteLock(func() error {
 		for {
 			part := b[:min(len(b), frameBytes)]
 			b = b[len(part):]
@@ -214,23 +219,23 @@ func (c *Client) SendIn(id uint32, b []byte, frameBytes int, end bool) error {
 	})
 }
 
-// Ping sends a PING.
+// Ping sends a PING frame.
 func (c *Client) Ping() error {
-	return c.writing(func() error { return c.fr.WritePing(false, [8]byte{}) })
+	return c.withWriteLock(func() error { return c.fr.WritePing(false, [8]byte{}) })
 }
 
-// Reset ends a stream at once.
+// Reset cancels a stream with an RST_STREAM frame.
 func (c *Client) Reset(id uint32) error {
-	return c.writing(func() error { return c.fr.WriteRSTStream(id, http2.ErrCodeCancel) })
+	return c.withWriteLock(func() error { return c.fr.WriteRSTStream(id, http2.ErrCodeCancel) })
 }
 
-// Message is m with gRPC's prefix.
+// Message marshals m and prepends the gRPC message prefix.
 func Message(m proto.Message) ([]byte, error) {
 	b, err := proto.Marshal(m)
 	return append(Prefix(false, len(b)), b...), err
 }
 
-// Prefix announces a message of n bytes.
+// Prefix returns the five-byte gRPC prefix for a message of n bytes.
 func Prefix(compressed bool, n int) []byte {
 	p := make([]byte, 5)
 	if compressed {

@@ -1,7 +1,7 @@
-// Package guardtest is a gRPC client that need not behave, for tests only: HTTP/2 frames by hand over one
-// connection. A real client keeps to what the server's SETTINGS and windows say, and so can't show that the
-// server holds out when nobody does.
+// Package guardtest provides a misbehaving gRPC client for tests, which writes raw HTTP/2 frames to
+// one connection. A real client obeys the server's settings and flow-control windows, so it cannot
+// test how the server handles a client that ignores them.
 //
-// It reads all that the server sends, answers SETTINGS and PING, and gives no window back: what it lets the
-// server send is what it said at the start.
+// The client reads everything that the server sends, and acknowledges SETTINGS and PING frames. It
+// sends no window updates, so the server can send only as much as the initial windows allow.
 package guardtest

@@ -1,0 +1,134 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+)
+
+// testService has a unary method and two streaming methods that receive messages. Hold receives one
+// message and keeps it until the client cancels the call.
+var testService = grpc.ServiceDesc{
+	ServiceName: "any.Known",
+	HandlerType: (*any)(nil),
+	Methods: []grpc.MethodDesc{{MethodName: "Call", Handler: func(_ any, _ context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		m := new(wrapperspb.BytesValue)
+		return m, dec(m)
+	}}},
+	Streams: []grpc.StreamDesc{{StreamName: "Stream", ClientStreams: true, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+		for {
+			if err := stream.RecvMsg(new(wrapperspb.BytesValue)); errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+		}
+	}}, {StreamName: "Hold", ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+		err := stream.RecvMsg(new(wrapperspb.BytesValue))
+		if err == nil {
+			<-stream.Context().Done()
+		}
+		return err
+	}}},
+}
+
+// sendAndCheck calls path with a valid message if good is true, and otherwise with an undecodable
+// one. It checks the resulting status.
+func (s *testServer) sendAndCheck(c *guardtest.Client, path string, good bool) {
+	s.t.Helper()
+	id, err := c.Open(path)
+	s.must(err)
+	message, status := []byte{0xff}, "13 " // gRPC status 13 is INTERNAL
+	if good {
+		message, status = nil, "0 "
+	}
+	// Send fails if the server has closed the connection, which Await detects.
+	_ = c.Send(id, append(guardtest.Prefix(false, len(message)), message...), true)
+	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
+		if end, ok := seen.Ends[id]; ok && !strings.HasPrefix(end, status) {
+			s.t.Errorf("%s ended with %q, want %q", path, end, status)
+		}
+		return seen.Closed || seen.Ends[id] != ""
+	}))
+}
+
+func TestViolationLimitBlocksHost(t *testing.T) {
+	t.Parallel()
+	endless := make([]hpack.HeaderField, 700)
+	for i := range endless {
+		// Sensitive keeps HPACK from shrinking the repeated field to an index.
+		endless[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
+	}
+	for name, offend := range map[string]func(*testServer, *guardtest.Client){
+		"no message":              func(s *testServer, c *guardtest.Client) { s.sendAndCheck(c, "/any.Known/Call", false) },
+		"no message, in a stream": func(s *testServer, c *guardtest.Client) { s.sendAndCheck(c, "/any.Known/Stream", false) },
+		"headers without an end": func(s *testServer, c *guardtest.Client) {
+			// The server may close the connection during the write.
+			_, _ = c.Open(method, endless...)
+			s.must(c.Await(s.ctx, isClosed))
+		},
+		"pings": func(s *testServer, c *guardtest.Client) {
+			for range 5 {
+				_ = c.Ping() // the server may already have closed the connection
+			}
+			s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
+				return seen.Closed && strings.HasPrefix(seen.GoAway, "ENHANCE_YOUR_CALM")
+			}))
+		},
+		"what is not taken": func(s *testServer, c *guardtest.Client) {
+			before := len(s.calls())
+			s.sendPartial(c, 1000, 500)
+			testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
+			Sever(s.calls()[before])
+			s.must(c.Await(s.ctx, isClosed))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			limits := looseLimits()
+			limits.Offences, limits.OffenceRate = 3, 1e-9
+			s := serve(t, limits)
+			first := s.dial()
+			for range 3 {
+				offend(s, s.dial())
+			}
+			s.sendAndCheck(first, "/any.Known/Call", true)
+			s.sendAndCheck(s.dial(), "/any.Known/Stream", true) // three violations are tolerated
+			last := s.dial()
+			offend(s, last)
+			s.must(last.Await(s.ctx, isClosed))
+			s.must(s.dial().Await(s.ctx, isClosed))
+			if n := s.counters.Offences.Load(); n == 0 {
+				t.Error("nothing is counted")
+			}
+			s.sendAndCheck(first, "/any.Known/Call", true) // existing connections keep working
+			other, err := s.dialFrom("127.0.0.2")
+			s.must(err)
+			defer other.Close()
+			s.sendAndCheck(other, "/any.Known/Call", true)
+		})
+	}
+}
+
+func TestEvictedUploadCountsAsViolation(t *testing.T) {
+	limits := looseLimits()
+	// Each partial message below is charged 1,061 bytes, so only one fits.
+	limits.PartialBytes, limits.Offences, limits.OffenceRate = 2000, 1, 1e-9
+	s := serve(t, limits)
+	first, second := s.dial(), s.dial()
+	s.sendPartial(first, 4000, 800)
+	s.sendPartial(second, 4000, 800) // evicts the first connection
+	s.must(first.Await(s.ctx, isClosed))
+	third := s.dial()
+	s.sendPartial(third, 4000, 800)
+	s.must(second.Await(s.ctx, isClosed))
+	s.must(s.dial().Await(s.ctx, isClosed))
+}
