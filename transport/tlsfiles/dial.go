@@ -15,9 +15,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Dial returns credentials for connections to servers: those of the files as they are at each handshake, or plaintext
-// for nil Files. accept judges the server's certificate beyond what TLS does; failed hears of handshakes that fail, with
-// the address. Both may be nil.
+// Dial returns gRPC client credentials that use the current certificate files for each handshake.
+// If f is nil, the credentials are plaintext. accept can reject a server certificate that passed
+// TLS verification. failed is called with the address and the error of each failed handshake. Both
+// functions may be nil.
 func (f *Files) Dial(accept func(*x509.Certificate) error, failed func(addr string, err error)) credentials.TransportCredentials {
 	if f == nil {
 		return insecure.NewCredentials()
@@ -28,34 +29,34 @@ func (f *Files) Dial(accept func(*x509.Certificate) error, failed func(addr stri
 	if failed == nil {
 		failed = func(string, error) {}
 	}
-	return &dialing{files: f, accept: accept, failed: failed}
+	return &clientCredentials{files: f, accept: accept, failed: failed}
 }
 
-type dialing struct {
+type clientCredentials struct {
 	files  *Files
 	accept func(*x509.Certificate) error
 	failed func(addr string, err error)
 }
 
-// ClientHandshake is part of credentials.TransportCredentials.
-func (d *dialing) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// The zone of an IPv6 address is this host's affair: no certificate has it.
+// ClientHandshake implements credentials.TransportCredentials.
+func (d *clientCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	// Strip the IPv6 zone, which is local to this host and never appears in a certificate.
 	name, port, err := net.SplitHostPort(authority)
 	if err == nil {
 		name, _, _ = strings.Cut(name, "%")
 		authority = net.JoinHostPort(name, port)
 	}
 	conn, info, err := credentials.NewTLS(d.files.current().client).ClientHandshake(ctx, authority, raw)
-	if err != nil && d.files.cfg.Optional && speaksPlaintext(err) {
-		return plaintext(ctx, raw)
+	if err != nil && d.files.cfg.Optional && serverIsPlaintext(err) {
+		return redialPlaintext(ctx, raw)
 	}
 	if err != nil {
-		err = explain(err)
+		err = explainHandshakeError(err)
 		d.failed(authority, err)
 		return nil, nil, err
 	}
-	if shown, ok := info.(credentials.TLSInfo); ok {
-		err = d.accept(shown.State.PeerCertificates[0])
+	if tlsInfo, ok := info.(credentials.TLSInfo); ok {
+		err = d.accept(tlsInfo.State.PeerCertificates[0])
 	}
 	if err != nil {
 		d.failed(authority, err)
@@ -64,16 +65,17 @@ func (d *dialing) ClientHandshake(ctx context.Context, authority string, raw net
 	return conn, info, nil
 }
 
-// speaksPlaintext says whether a handshake has failed because there is no TLS on the other side. A server without it closes the
-// connection, or is heard before it does.
-func speaksPlaintext(err error) bool {
-	var garbage tls.RecordHeaderError
-	return errors.As(err, &garbage) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+// serverIsPlaintext reports whether a handshake error indicates a server without TLS. Such a server
+// closes the connection, or first sends data that is not a TLS record.
+func serverIsPlaintext(err error) bool {
+	var headerErr tls.RecordHeaderError
+	return errors.As(err, &headerErr) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// plaintext connects once more to where a handshake has failed, and leaves it out.
-func plaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	_ = raw.Close() // it is of no use any more
+// redialPlaintext closes raw, whose TLS handshake failed, and connects to the same address without
+// TLS.
+func redialPlaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	_ = raw.Close() // the connection is unusable regardless of the error
 	again, err := new(net.Dialer).DialContext(ctx, raw.RemoteAddr().Network(), raw.RemoteAddr().String())
 	if err != nil {
 		return nil, nil, err
@@ -81,31 +83,31 @@ func plaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInf
 	return insecure.NewCredentials().ClientHandshake(ctx, "", again)
 }
 
-// explain says what Go's words for it mean.
-func explain(err error) error {
-	var garbage tls.RecordHeaderError
-	if errors.As(err, &garbage) {
+// explainHandshakeError adds a hint to the error that crypto/tls returns for a server without TLS.
+func explainHandshakeError(err error) error {
+	var headerErr tls.RecordHeaderError
+	if errors.As(err, &headerErr) {
 		return fmt.Errorf("the server does not use TLS on this address: %w", err)
 	}
 	return err
 }
 
-// ServerHandshake is part of credentials.TransportCredentials.
-func (d *dialing) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// ServerHandshake implements credentials.TransportCredentials.
+func (d *clientCredentials) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("tlsfiles: cannot perform a server handshake with client-side credentials")
 }
 
-// Info is part of credentials.TransportCredentials.
-func (d *dialing) Info() credentials.ProtocolInfo {
+// Info implements credentials.TransportCredentials.
+func (d *clientCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// Clone is part of credentials.TransportCredentials.
-func (d *dialing) Clone() credentials.TransportCredentials {
-	return &dialing{d.files, d.accept, d.failed}
+// Clone implements credentials.TransportCredentials.
+func (d *clientCredentials) Clone() credentials.TransportCredentials {
+	return &clientCredentials{d.files, d.accept, d.failed}
 }
 
-// OverrideServerName is part of credentials.TransportCredentials.
-func (d *dialing) OverrideServerName(string) error {
+// OverrideServerName implements credentials.TransportCredentials.
+func (d *clientCredentials) OverrideServerName(string) error {
 	return errors.New("tlsfiles: the server name is taken from the address and cannot be overridden")
 }

@@ -1,22 +1,23 @@
-// Package tlsfiles reads the certificates that a node shows, and those that it trusts, from PEM files, and makes of
-// them what TLS needs on either side of a connection. It does not make certificates (mrctl cert does), and knows no
-// addresses and no Raft.
+// Package tlsfiles loads a node's certificate, private key and trusted CAs from PEM files, and
+// builds the TLS configuration for both sides of a connection. It does not create certificates
+// (mrctl cert does) and knows nothing about addresses or Raft.
 //
-// Files are looked at again at each handshake: three calls of stat while nothing has changed. A new pair that can't be
-// used leaves the one before in use, and is a line in the log and a count, once for each change. Connections that are
-// open keep what they began with.
+// The files are checked for changes at each handshake, which costs three stat calls if nothing has
+// changed. If the new files are invalid, the previous certificates stay in use, and the failure is
+// logged and counted once per change. Open connections keep their certificates.
 //
-//	Load -> Files.Server: the config of one handshake served
-//	        Files.Dial:   gRPC credentials for connections to others, plaintext for nil Files
+//	Load -> Files.Server: the tls.Config for one server handshake
+//	        Files.Dial: gRPC client credentials; plaintext for a nil Files
 //
-// # Certificates of nodes
+// # Node certificates
 //
-// A certificate with URI SANs of the form multiraftd://node/ID speaks for these nodes only; one without any of the
-// scheme speaks for every node. An ID is a number in decimal, from 1, without leading zeros. A certificate with another
-// URI of that scheme speaks for nobody: it wants to be bound, and nobody knows to what.
+// A certificate with URI SANs of the form multiraftd://node/ID is valid only for those node IDs. A
+// certificate without a URI of that scheme is valid for every node. An ID is a positive decimal
+// number without leading zeros. A certificate with any other multiraftd URI is valid for no node,
+// because it was meant to be restricted and the intended node is unknown.
 //
-// With Config.Mutual the other side must hold a certificate for servers as well as for clients, so that one for clients
-// which the same CA has signed is no node's.
+// With Config.Mutual, the peer's certificate must allow both server and client authentication. A
+// client certificate from the same CA therefore cannot be used as a node certificate.
 //
-// It starts no goroutine.
+// The package starts no goroutine.
 package tlsfiles

@@ -13,82 +13,90 @@ import (
 )
 
 const (
-	fileBytesMax      = 1 << 20
-	complaintInterval = time.Second // between two warnings about handshakes
-	retryInterval     = time.Second // between two attempts with files that could not be used
-	alpn              = "h2"        // HTTP/2: gRPC speaks nothing else
+	fileBytesMax  = 1 << 20
+	warnInterval  = time.Second // minimum time between warnings about failed handshakes
+	retryInterval = time.Second // minimum time between attempts to reload invalid files
+	alpn          = "h2"        // gRPC requires HTTP/2
 )
 
-// Paths name PEM files. The zero value is no TLS.
+// Paths holds the paths of PEM files. The zero value disables TLS.
 type Paths struct {
-	// Cert holds the certificate that is shown, and after it those that lead from it to one that others trust; Key its
-	// private key.
+	// Cert is the file with the certificate to present, followed by any intermediate certificates.
+	// Key is the file with its private key.
 	Cert, Key string
-	// CA holds the certificates that the other side's must be signed by. Where it is empty, clients need none, and
-	// servers one that the system trusts.
+	// CA is the file with the CA certificates that verify the other side. If it is empty, clients
+	// need no certificate, and servers are verified against the system's CAs.
 	CA string
 }
 
-// Set says that any file is named.
+// Set reports whether any path is set.
 func (p Paths) Set() bool { return p != Paths{} }
 
-// Config says which files, and what for.
+// Config specifies the certificate files and how they are used.
 type Config struct {
 	Paths
-	// Name is what the settings begin with, as faults name them: "peer-tls" for --peer-tls-cert.
+	// Name is the flag prefix used in error messages, such as "peer-tls" for --peer-tls-cert.
 	Name string
-	// Mutual means that both sides are nodes: CA is required, and what it has signed for clients only is refused.
+	// Mutual means that both sides are nodes. CA is then required, and certificates that allow only
+	// client authentication are rejected.
 	Mutual bool
-	// Optional has plaintext taken and spoken as well, for as long as not all others have changed over to TLS.
+	// Optional also allows plaintext connections in both directions, for use during a migration to
+	// TLS.
 	Optional bool
-	// Lenient says, at each handshake, whether clients may come without a certificate though there is a CA for them: they log in otherwise.
-	// One that they show is verified. nil = never.
+	// Lenient is called for each handshake. It reports whether clients may omit their certificate
+	// although CA is set, because they can authenticate in another way. A certificate that a client
+	// presents is still verified. If Lenient is nil, a certificate is always required when CA is
+	// set.
 	Lenient func() bool
-	// Logger hears of new files, and of handshakes that fail. nil = nobody does.
+	// Logger logs reloads and failed handshakes; nil disables logging.
 	Logger *slog.Logger
-	// Counters count. nil = not.
+	// Counters receives the reload counts. It may be nil.
 	Counters *Counters
 }
 
-// Counters count what became of files that changed. They only grow.
+// Counters holds monotonic counts of the successful and failed reloads of changed files.
 type Counters struct{ Reloads, ReloadFailures atomic.Uint64 }
 
-// Each calls f for every counter; address says which of a node's it is about.
+// Each calls f for every counter. address is the label value that identifies the node's listener.
 func (c *Counters) Each(address string, f func(name, label, value, help string, v uint64)) {
 	f("tls_reloads_total", "address", address, "Successful reloads of changed TLS certificate files.", c.Reloads.Load())
 	f("tls_reload_failures_total", "address", address, "Failed reloads of changed TLS certificate files. The previous certificates stay in use.", c.ReloadFailures.Load())
 }
 
-// Files are certificates as the files have them now. It is safe for concurrent use.
+// Files holds the loaded certificates and reloads them when their files change. It is safe for
+// concurrent use.
 type Files struct {
 	cfg Config
 
-	mu   sync.Mutex // guards what follows
-	seen [3]stamp
-	use  *material
-	node uint64 // that certificates must speak for; 0 = any
-	// fault is why the files as seen can't be used; empty = they are in use. It may pass without a change that shows: modes,
-	// and time.
-	fault   string
+	mu     sync.Mutex // guards the fields below
+	stamps [3]fileStamp
+	active *loadedCerts
+	node   uint64 // node ID that reloaded certificates must be valid for; 0 means any
+	// loadErr describes why the current files are invalid, and is empty if they are in use. The
+	// load is retried even if the files look unchanged, because permissions may be fixed or a
+	// certificate may become valid.
+	loadErr string
 	triedAt time.Time
 
-	complained   string // the last complaint, so that one who tries again and again is one line
-	complainedAt time.Time
+	lastWarning   string // last handshake warning, kept to suppress repeats
+	lastWarningAt time.Time
 }
 
-// stamp tells a file from what it was before; nil = it is missing, or none is named. Size and time are not enough: two
-// certificates are often of one length, and made within a tick of the system's clock.
-type stamp struct{ os.FileInfo }
+// fileStamp detects changes to a file. Its FileInfo is nil if the file is missing or not
+// configured. It also compares file identity, because two certificates often have the same size and
+// are written within one clock tick.
+type fileStamp struct{ os.FileInfo }
 
-func (s stamp) same(o stamp) bool {
+func (s fileStamp) same(o fileStamp) bool {
 	if s.FileInfo == nil || o.FileInfo == nil {
 		return s.FileInfo == o.FileInfo
 	}
 	return os.SameFile(s.FileInfo, o.FileInfo) && s.Size() == o.Size() && s.ModTime().Equal(o.ModTime())
 }
 
-// Load reads the files. It reports every fault, each beginning with the setting that it is about; then there are no
-// Files. Without any file named there are none either: plaintext.
+// Load reads the files. If they are invalid, it returns nil and one message per problem, each
+// starting with the flag concerned. If no path is set, it returns a nil Files, which means
+// plaintext.
 func Load(cfg Config) (*Files, []string) {
 	if !cfg.Set() {
 		return nil, nil
@@ -99,16 +107,16 @@ func Load(cfg Config) (*Files, []string) {
 	if cfg.Counters == nil {
 		cfg.Counters = new(Counters)
 	}
-	f := &Files{cfg: cfg, seen: cfg.stamps()}
-	var faults []string
-	f.use, faults = cfg.read()
-	if len(faults) > 0 {
-		return nil, faults
+	f := &Files{cfg: cfg, stamps: cfg.statFiles()}
+	var errs []string
+	f.active, errs = cfg.read()
+	if len(errs) > 0 {
+		return nil, errs
 	}
 	return f, nil
 }
 
-// Server returns the configuration of one handshake to be served.
+// Server returns the TLS configuration for one server handshake.
 func (f *Files) Server() *tls.Config {
 	cfg := f.current().server
 	if f.cfg.Lenient == nil || cfg.ClientAuth == tls.NoClientCert || !f.cfg.Lenient() {
@@ -119,7 +127,7 @@ func (f *Files) Server() *tls.Config {
 	return cfg
 }
 
-// Expires is when the certificate in use ends, in seconds since 1970; 0 for nil Files.
+// Expires returns the expiry time of the current certificate in Unix seconds, or 0 if f is nil.
 func (f *Files) Expires() int64 {
 	if f == nil {
 		return 0
@@ -127,68 +135,71 @@ func (f *Files) Expires() int64 {
 	return f.current().pair.Leaf.NotAfter.Unix()
 }
 
-// current looks whether the files have changed.
-func (f *Files) current() *material {
+// current returns the certificates in use, after reloading them if the files have changed.
+func (f *Files) current() *loadedCerts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	seen := f.cfg.stamps() // before they are read: what changes meanwhile is seen next time
-	changed, now := !slices.EqualFunc(seen[:], f.seen[:], stamp.same), time.Now()
-	if !changed && (f.fault == "" || now.Sub(f.triedAt) < retryInterval) {
-		return f.use
+	seen := f.cfg.statFiles() // stat before reading, so that a concurrent change is seen next time
+	changed, now := !slices.EqualFunc(seen[:], f.stamps[:], fileStamp.same), time.Now()
+	if !changed && (f.loadErr == "" || now.Sub(f.triedAt) < retryInterval) {
+		return f.active
 	}
-	f.seen, f.triedAt = seen, now
-	next, faults := f.cfg.read()
-	if len(faults) == 0 && f.node != 0 {
-		if err := f.cfg.speaksFor(next, f.node); err != nil {
-			faults = []string{err.Error()}
+	f.stamps, f.triedAt = seen, now
+	next, errs := f.cfg.read()
+	if len(errs) == 0 && f.node != 0 {
+		if err := f.cfg.checkNodeID(next, f.node); err != nil {
+			errs = []string{err.Error()}
 		}
 	}
-	before := f.fault
-	if f.fault = strings.Join(faults, "; "); f.fault != "" {
-		if changed || f.fault != before {
+	before := f.loadErr
+	if f.loadErr = strings.Join(errs, "; "); f.loadErr != "" {
+		if changed || f.loadErr != before {
 			f.cfg.Counters.ReloadFailures.Add(1)
-			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", faults)
+			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", errs)
 		}
-		return f.use
+		return f.active
 	}
-	f.use = next
+	f.active = next
 	f.cfg.Counters.Reloads.Add(1)
 	f.cfg.Logger.Info("reloaded TLS certificate files", "cert", f.cfg.Cert, "serial", next.pair.Leaf.SerialNumber.Text(16), "until", next.pair.Leaf.NotAfter)
-	return f.use
+	return f.active
 }
 
-func (c *Config) stamps() (all [3]stamp) {
+func (c *Config) statFiles() (all [3]fileStamp) {
 	for i, name := range []string{c.Cert, c.Key, c.CA} {
 		if name == "" {
 			continue
 		}
-		if info, err := os.Stat(name); err == nil { // else reading says why
-			all[i] = stamp{info}
+		// On failure, reading the file reports the error.
+		if info, err := os.Stat(name); err == nil {
+			all[i] = fileStamp{info}
 		}
 	}
 	return all
 }
 
-// Complain logs that a handshake failed, with whom and why: at debug when it is the same as the last or comes soon after
-// it.
+// Complain logs a failed handshake with the remote address who as a warning. It uses debug level if
+// the failure repeats the last warning or follows it within a second.
 func (f *Files) Complain(who string, err error) {
 	text, log, now := who+err.Error(), f.cfg.Logger.Debug, time.Now()
 	f.mu.Lock()
-	if text != f.complained && now.Sub(f.complainedAt) >= complaintInterval {
-		f.complained, f.complainedAt, log = text, now, f.cfg.Logger.Warn
+	if text != f.lastWarning && now.Sub(f.lastWarningAt) >= warnInterval {
+		f.lastWarning, f.lastWarningAt, log = text, now, f.cfg.Logger.Warn
 	}
 	f.mu.Unlock()
 	log("TLS handshake failed", "settings", "--"+f.cfg.Name+"-*", "with", who, "err", err)
 }
 
-// ForClient returns what a client that is no node needs to reach servers: p.CA, or the system's CAs; a certificate, if
-// p.Cert and p.Key name one; and the name that the servers' certificates must have, where that is not the one dialled. It
-// reports every fault as Load does; without any file and name there is no TLS: nil.
+// ForClient returns the TLS configuration for a client that is not a node. It trusts p.CA, or the
+// system's CAs if that is empty, and presents a certificate if p.Cert and p.Key are set.
+// serverName, if set, replaces the dialed host name when the server's certificate is verified.
+// Problems are reported as in Load. If no path and no name is set, ForClient returns nil, which
+// means plaintext.
 func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	if !p.Set() && serverName == "" {
 		return nil, nil
 	}
-	c, f := Config{Paths: p}, &faults{name: "tls"}
+	c, f := Config{Paths: p}, &problems{flagPrefix: "tls"}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: serverName}
 	if p.CA != "" {
 		cfg.RootCAs = c.readRoots(f)
@@ -200,16 +211,16 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	case p.Key == "":
 		f.missing("key", "a certificate was given without its private key")
 	default:
-		m := new(material)
-		if chain := c.readPair(m, f); len(f.all) == 0 {
-			if c.valid(chain[0], f) && !usable(chain[0], x509.ExtKeyUsageClientAuth) {
+		m := new(loadedCerts)
+		if chain := c.readPair(m, f); len(f.messages) == 0 {
+			if c.checkValidity(chain[0], f) && !allowsUsage(chain[0], x509.ExtKeyUsageClientAuth) {
 				f.add("cert", p.Cert, "the certificate is not valid for client authentication; its extended key usage must include clientAuth")
 			}
 		}
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.pair, nil }
 	}
-	if len(f.all) > 0 {
-		return nil, f.all
+	if len(f.messages) > 0 {
+		return nil, f.messages
 	}
 	return cfg, nil
 }

@@ -21,16 +21,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// desk makes certificates in a directory.
-type desk struct {
+// certDir is a test CA that writes its certificates to a temporary directory.
+type certDir struct {
 	*issue.Authority
 	t   *testing.T
 	dir string
 }
 
-func newDesk(t *testing.T) *desk {
+func newCertDir(t *testing.T) *certDir {
 	t.Helper()
-	d := &desk{t: t, dir: t.TempDir()}
+	d := &certDir{t: t, dir: t.TempDir()}
 	var p issue.Pair
 	var err error
 	d.Authority, p, err = issue.NewAuthority(time.Now().Add(time.Hour))
@@ -38,9 +38,9 @@ func newDesk(t *testing.T) *desk {
 	return d
 }
 
-func (d *desk) file(name string) string { return filepath.Join(d.dir, name) }
+func (d *certDir) file(name string) string { return filepath.Join(d.dir, name) }
 
-func (d *desk) write(name string, p issue.Pair, err error) {
+func (d *certDir) write(name string, p issue.Pair, err error) {
 	d.t.Helper()
 	if err == nil {
 		err = p.Write(d.file(name+".crt"), d.file(name+".key"))
@@ -50,17 +50,17 @@ func (d *desk) write(name string, p issue.Pair, err error) {
 	}
 }
 
-func (d *desk) node(name string, id uint64, until time.Time) {
+func (d *certDir) issueNode(name string, id uint64, until time.Time) {
 	d.t.Helper()
 	p, err := d.Node(id, []string{"localhost", "127.0.0.1"}, until)
 	d.write(name, p, err)
 }
 
-func (d *desk) paths(name string) tlsfiles.Paths {
+func (d *certDir) paths(name string) tlsfiles.Paths {
 	return tlsfiles.Paths{Cert: d.file(name + ".crt"), Key: d.file(name + ".key"), CA: d.file("ca.crt")}
 }
 
-func (d *desk) put(name, content string) string {
+func (d *certDir) writeFile(name, content string) string {
 	d.t.Helper()
 	if err := os.WriteFile(d.file(name), []byte(content), 0o600); err != nil {
 		d.t.Fatal(err)
@@ -68,15 +68,15 @@ func (d *desk) put(name, content string) string {
 	return d.file(name)
 }
 
-func TestWhatCannotBeUsedIsNamedWithItsSettingAndFile(t *testing.T) {
-	d, other := newDesk(t), newDesk(t)
-	d.node("good", 1, d.Until())
-	d.node("old", 1, time.Now().Add(-time.Hour))
-	other.node("foreign", 1, other.Until())
+func TestLoadErrorsNameFlagAndFile(t *testing.T) {
+	d, other := newCertDir(t), newCertDir(t)
+	d.issueNode("good", 1, d.Until())
+	d.issueNode("old", 1, time.Now().Add(-time.Hour))
+	other.issueNode("foreign", 1, other.Until())
 	p, err := d.Client("somebody", d.Until())
 	d.write("client", p, err)
-	garbage := d.put("garbage.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
-	large := d.put("large.pem", strings.Repeat("x", 1<<20+1))
+	garbage := d.writeFile("garbage.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
+	large := d.writeFile("large.pem", strings.Repeat("x", 1<<20+1))
 	change := func(f func(*tlsfiles.Paths)) tlsfiles.Paths {
 		p := d.paths("good")
 		f(&p)
@@ -116,9 +116,9 @@ func TestWhatCannotBeUsedIsNamedWithItsSettingAndFile(t *testing.T) {
 	}
 }
 
-func TestACAIsOptionalWhereNotBothSidesAreNodes(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
+func TestLoadRequiresCAOnlyIfMutual(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
 	p := d.paths("n")
 	p.CA = ""
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "client-tls"})
@@ -127,11 +127,11 @@ func TestACAIsOptionalWhereNotBothSidesAreNodes(t *testing.T) {
 	}
 }
 
-func TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
-	d.node("next", 2, d.Until())
-	d.node("third", 3, d.Until())
+func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
+	d.issueNode("next", 2, d.Until())
+	d.issueNode("third", 3, d.Until())
 	log, counters := new(bytes.Buffer), new(tlsfiles.Counters)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if len(faults) > 0 {
@@ -161,12 +161,12 @@ func TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot(t *testing.T) {
 		t.Error("what has not changed is made anew")
 	}
 	wants(1, 0, 0)
-	move("next.crt", "n.crt") // between the two the pair does not match
+	move("next.crt", "n.crt") // the certificate and key do not match until both are moved
 	wants(1, 0, 1)
-	wants(1, 0, 1) // once for a change
+	wants(1, 0, 1) // a failure is counted only once per change
 	move("next.key", "n.key")
 	wants(2, 1, 1)
-	d.put("n.crt", "")
+	d.writeFile("n.crt", "")
 	wants(2, 1, 2)
 	if err := os.Remove(d.file("n.crt")); err != nil {
 		t.Fatal(err)
@@ -190,11 +190,11 @@ func TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot(t *testing.T) {
 	}
 }
 
-func TestFilesThatCouldNotBeUsedAreTriedAgainEachSecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // for its clock
-		d, counters := newDesk(t), new(tlsfiles.Counters)
-		d.node("n", 1, d.Until())
-		d.node("next", 2, d.Until())
+func TestReloadRetriesEverySecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // synctest provides a fake clock
+		d, counters := newCertDir(t), new(tlsfiles.Counters)
+		d.issueNode("n", 1, d.Until())
+		d.issueNode("next", 2, d.Until())
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters})
 		next, err := os.ReadFile(d.file("next.crt"))
 		if err = errors.Join(err, os.Rename(d.file("next.key"), d.file("n.key"))); err != nil || len(faults) > 0 {
@@ -206,15 +206,16 @@ func TestFilesThatCouldNotBeUsedAreTriedAgainEachSecond(t *testing.T) {
 				t.Errorf("%v; %d failures, want 1", err, counters.ReloadFailures.Load())
 			}
 		}
-		info, err := os.Stat(d.put("n.crt", strings.Repeat("x", len(next))))
+		info, err := os.Stat(d.writeFile("n.crt", strings.Repeat("x", len(next))))
 		if err != nil {
 			t.Fatal(err)
 		}
 		wants(1)
 		<-time.After(time.Second)
-		wants(1) // the same fault is told once
-		// What passes by itself shows as little as this: a mode that is put right, a certificate that becomes valid.
-		if err := os.Chtimes(d.put("n.crt", string(next)), info.ModTime(), info.ModTime()); err != nil {
+		wants(1) // the retry does not count the same failure again
+		// Repair the file without changing its size or modification time. This mimics fixes that
+		// stat does not show, such as corrected permissions or a certificate that becomes valid.
+		if err := os.Chtimes(d.writeFile("n.crt", string(next)), info.ModTime(), info.ModTime()); err != nil {
 			t.Fatal(err)
 		}
 		wants(1)
@@ -223,10 +224,10 @@ func TestFilesThatCouldNotBeUsedAreTriedAgainEachSecond(t *testing.T) {
 	})
 }
 
-func TestANodeThatRunsTakesNoOtherNodesCertificate(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
-	d.node("other", 2, d.Until())
+func TestReloadRejectsCertOfOtherNode(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
+	d.issueNode("other", 2, d.Until())
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true})
 	if len(faults) > 0 {
 		t.Fatal(faults)
@@ -244,7 +245,7 @@ func TestANodeThatRunsTakesNoOtherNodesCertificate(t *testing.T) {
 	}
 }
 
-func TestACertificateIsBoundToTheNodesThatItsURIsName(t *testing.T) {
+func TestCheckNodeMatchesURISANs(t *testing.T) {
 	for uri, bound := range map[string]bool{
 		"multiraftd://node/7": true, "MULTIRAFTD://node/7": true, "spiffe://x/y": false,
 	} {
@@ -275,8 +276,8 @@ func TestACertificateIsBoundToTheNodesThatItsURIsName(t *testing.T) {
 	}
 }
 
-func TestClientsNeedAsLittleAsServersAllow(t *testing.T) {
-	d := newDesk(t)
+func TestForClientValidatesPaths(t *testing.T) {
+	d := newCertDir(t)
 	p, err := d.Client("somebody", d.Until())
 	d.write("c", p, err)
 	all := d.paths("c")
@@ -303,9 +304,9 @@ func TestClientsNeedAsLittleAsServersAllow(t *testing.T) {
 	}
 }
 
-func TestComplaintsAreOneLineASecond(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
+func TestHandshakeWarningsAreRateLimited(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
 	log := new(bytes.Buffer)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if len(faults) > 0 {

@@ -14,20 +14,21 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// ErrOtherNode says that a certificate does not speak for the node that its holder says it is.
+// ErrOtherNode means that a certificate is not valid for the node ID that its holder claims.
 var ErrOtherNode = errors.New("certificate is bound to another node")
 
 const nodeScheme, nodeHost = "multiraftd", "node"
 
-// NodeURI is what binds a certificate to a node, as a URI among its subject alternative names.
+// NodeURI returns the URI subject alternative name that binds a certificate to a node ID.
 func NodeURI(node uint64) *url.URL {
 	return &url.URL{Scheme: nodeScheme, Host: nodeHost, Path: "/" + strconv.FormatUint(node, 10)}
 }
 
-// NodeIDs returns the nodes that a certificate is bound to; none means that it speaks for all.
+// NodeIDs returns the node IDs that a certificate is bound to. A certificate with none is valid for
+// every node.
 func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	for _, u := range c.URIs {
-		if u.Scheme != nodeScheme { // url.Parse has lowered it
+		if u.Scheme != nodeScheme { // url.Parse lowercases the scheme
 			continue
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
@@ -39,7 +40,8 @@ func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	return ids, nil
 }
 
-// CheckNode says whether a certificate speaks for a node; nil, as in plaintext, does.
+// CheckNode returns an error unless c is valid for node. A nil certificate, as on a plaintext
+// connection, is accepted.
 func CheckNode(c *x509.Certificate, node uint64) error {
 	if c == nil {
 		return nil
@@ -51,7 +53,7 @@ func CheckNode(c *x509.Certificate, node uint64) error {
 	return err
 }
 
-// CertOf returns the certificate of whoever makes a call; nil = none was shown.
+// CertOf returns the certificate of the gRPC peer in ctx, or nil if the peer presented none.
 func CertOf(ctx context.Context) *x509.Certificate {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -64,8 +66,9 @@ func CertOf(ctx context.Context) *x509.Certificate {
 	return info.State.PeerCertificates[0]
 }
 
-// Own says whether the certificate in use speaks for a node, the one that shows it: from now on no other is taken into
-// use. nil Files do.
+// Own sets the ID of the local node, and returns an error unless the current certificate is valid
+// for it. Later reloads reject certificates that are not valid for that ID. If f is nil, Own
+// returns nil.
 func (f *Files) Own(node uint64) error {
 	if f == nil {
 		return nil
@@ -73,14 +76,15 @@ func (f *Files) Own(node uint64) error {
 	f.mu.Lock()
 	f.node = node
 	f.mu.Unlock()
-	return f.cfg.speaksFor(f.current(), node)
+	return f.cfg.checkNodeID(f.current(), node)
 }
 
-// Optional says whether plaintext is taken and spoken too. nil Files have nothing else.
+// Optional reports whether plaintext connections are allowed in addition to TLS. It returns false
+// if f is nil.
 func (f *Files) Optional() bool { return f != nil && f.cfg.Optional }
 
-// Proves says whether the certificate in use tells others that its holder is a node, and no other one. nil Files don't, nor does one that
-// others can't verify.
+// Proves reports whether the current certificate is explicitly bound to node, so that it proves the
+// node's identity to others. It returns false if f is nil or has no CA to verify certificates with.
 func (f *Files) Proves(node uint64) bool {
 	if f == nil || f.cfg.CA == "" {
 		return false
@@ -89,7 +93,7 @@ func (f *Files) Proves(node uint64) bool {
 	return err == nil && slices.Contains(ids, node)
 }
 
-func (c *Config) speaksFor(m *material, node uint64) error {
+func (c *Config) checkNodeID(m *loadedCerts, node uint64) error {
 	if err := CheckNode(m.pair.Leaf, node); err != nil {
 		return fmt.Errorf("--%s-cert %s: %w", c.Name, c.Cert, err)
 	}

@@ -14,24 +14,25 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// asText returns text without the byte-order mark, and in UTF-8, with which editors and Windows save it. A mark hides the
-// first block of PEM from Go, and that is all there is, or worse, the certificate before those that lead to the CA.
-func asText(b []byte) ([]byte, error) {
+// toUTF8 removes a byte-order mark and converts UTF-16, as some editors and Windows tools write it,
+// to UTF-8. A byte-order mark would make encoding/pem skip the first block, which is either the
+// only one or the leaf certificate of a chain.
+func toUTF8(b []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
 	return text, err
 }
 
-// blocks returns the blocks of PEM in text.
-func blocks(b []byte) (all []*pem.Block) {
+// pemBlocks returns all PEM blocks in b.
+func pemBlocks(b []byte) (all []*pem.Block) {
 	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
 		all = append(all, block)
 	}
 	return all
 }
 
-// parse returns the certificates in PEM; at least one.
-func parse(b []byte) (certs []*x509.Certificate, err error) {
-	for _, block := range blocks(b) {
+// parseCerts returns the certificates in the PEM data b, or an error if there is none.
+func parseCerts(b []byte) (certs []*x509.Certificate, err error) {
+	for _, block := range pemBlocks(b) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
@@ -42,20 +43,21 @@ func parse(b []byte) (certs []*x509.Certificate, err error) {
 		certs = append(certs, c)
 	}
 	if len(certs) == 0 {
-		return nil, fmt.Errorf("the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----", instead(b))
+		return nil, fmt.Errorf("the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----", describeContent(b))
 	}
 	return certs, nil
 }
 
-// instead says what a file has in place of what was wanted, where that can be told.
-func instead(b []byte) string {
-	if all := blocks(b); len(all) > 0 {
+// describeContent returns a suffix for an error message that describes what b contains instead of
+// the expected block. It returns "" if it does not recognize the content.
+func describeContent(b []byte) string {
+	if all := pemBlocks(b); len(all) > 0 {
 		return "; found a PEM block of type " + all[0].Type
 	}
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
 		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
-	case len(b) > 0 && b[0] == 0x30: // an ASN.1 sequence
+	case len(b) > 0 && b[0] == 0x30: // 0x30 starts an ASN.1 sequence
 		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 or openssl pkcs12)"
 	}
 	return ""
@@ -66,9 +68,9 @@ var (
 	errSSHKey    = errors.New("the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
 )
 
-// checkKey finds a private key in PEM that can be used without a passphrase.
+// checkKey returns an error unless b contains a PEM private key that needs no passphrase.
 func checkKey(b []byte) error {
-	for _, block := range blocks(b) {
+	for _, block := range pemBlocks(b) {
 		switch {
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			continue
@@ -79,7 +81,7 @@ func checkKey(b []byte) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----", instead(b))
+	return fmt.Errorf("the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----", describeContent(b))
 }
 
 // ReadPair reads a certificate and its private key.

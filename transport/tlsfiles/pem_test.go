@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-func (d *desk) read(name string) []byte {
+func (d *certDir) read(name string) []byte {
 	d.t.Helper()
 	b, err := os.ReadFile(d.file(name))
 	if err != nil {
@@ -22,8 +22,8 @@ func (d *desk) read(name string) []byte {
 	return b
 }
 
-// savings are ways in which editors and Windows write text again.
-var savings = map[string]func(string) string{
+// textEncodings holds the ways in which editors and Windows tools re-encode a text file.
+var textEncodings = map[string]func(string) string{
 	"with a byte-order mark": func(s string) string { return "\xef\xbb\xbf" + s },
 	"with CR LF":             func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
 	"in UTF-16": func(s string) string {
@@ -35,12 +35,13 @@ var savings = map[string]func(string) string{
 	},
 }
 
-func TestPEMIsReadAsEditorsAndWindowsSaveIt(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
-	chain := string(d.read("n.crt")) + string(d.read("ca.crt")) // a mark must not hide the first of them
-	for how, save := range savings {
-		p := tlsfiles.Paths{Cert: d.put("saved.crt", save(chain)), Key: d.put("saved.key", save(string(d.read("n.key")))), CA: d.put("saved-ca.crt", save(string(d.read("ca.crt"))))}
+func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
+	// A byte-order mark must not hide the first certificate of the chain.
+	chain := string(d.read("n.crt")) + string(d.read("ca.crt"))
+	for how, save := range textEncodings {
+		p := tlsfiles.Paths{Cert: d.writeFile("saved.crt", save(chain)), Key: d.writeFile("saved.key", save(string(d.read("n.key")))), CA: d.writeFile("saved-ca.crt", save(string(d.read("ca.crt"))))}
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "peer-tls", Mutual: true})
 		if len(faults) > 0 {
 			t.Errorf("%s: %q", how, faults)
@@ -52,9 +53,9 @@ func TestPEMIsReadAsEditorsAndWindowsSaveIt(t *testing.T) {
 	}
 }
 
-func TestAKeyThatCannotBeUsedIsCalledWhatItIs(t *testing.T) {
-	d := newDesk(t)
-	d.node("n", 1, d.Until())
+func TestLoadExplainsUnusableKey(t *testing.T) {
+	d := newCertDir(t)
+	d.issueNode("n", 1, d.Until())
 	block, _ := pem.Decode(d.read("n.key"))
 	//lint:ignore SA1019 openssl still writes such keys
 	legacy, err := x509.EncryptPEMBlock(rand.Reader, "EC PRIVATE KEY", block.Bytes, []byte("secret"), x509.PEMCipherAES256)
@@ -74,7 +75,7 @@ func TestAKeyThatCannotBeUsedIsCalledWhatItIs(t *testing.T) {
 		"empty":             {"", "the file contains no private key; expected a PEM block"},
 	} {
 		p := d.paths("n")
-		p.Key = d.put("other.key", tt.key)
+		p.Key = d.writeFile("other.key", tt.key)
 		_, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "client-tls"})
 		if len(faults) != 1 || !strings.HasPrefix(faults[0], "--client-tls-key "+p.Key+": "+tt.want) {
 			t.Errorf("%s: %q, want %q", name, faults, tt.want)
@@ -82,7 +83,7 @@ func TestAKeyThatCannotBeUsedIsCalledWhatItIs(t *testing.T) {
 	}
 }
 
-// FuzzPEM: whatever is in the files, there is a pair or a reason.
+// FuzzPEM checks that ReadPair never panics, and never succeeds on a file without a private key.
 func FuzzPEM(f *testing.F) {
 	for _, s := range []string{"", "\xef\xbb\xbf-----BEGIN CERTIFICATE-----\n", "-----BEGIN PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\n\n-----END PRIVATE KEY-----\n", "\xff\xfe-\x00", "0\x82"} {
 		f.Add([]byte(s))

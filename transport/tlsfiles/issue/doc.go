@@ -1,6 +1,6 @@
-// Package issue makes the certificates of a cluster of one's own: a CA, and what it signs for nodes and clients. Keys
-// are ECDSA on P-256, all files PEM. It is for who has no CA yet: it keeps no list of what it has signed, and takes
-// nothing back. It never overwrites a file.
+// Package issue creates a private CA for a cluster and signs node and client certificates with it.
+// Keys are ECDSA P-256, and all files are PEM. It is meant for users who have no CA yet: it keeps
+// no record of issued certificates and cannot revoke them. It never overwrites a file.
 //
-// It starts no goroutine.
+// The package starts no goroutine.
 package issue

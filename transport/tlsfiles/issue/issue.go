@@ -22,29 +22,29 @@ import (
 const (
 	organization = "multiraftd"
 	serialBits   = 127
-	// clockSkew is how far the clocks of who looks at a new certificate may be behind.
+	// clockSkew backdates new certificates, so that hosts with a slow clock accept them.
 	clockSkew = time.Hour
 )
 
 // Pair is a certificate and its private key, in PEM.
 type Pair struct{ Cert, Key []byte }
 
-// Authority is a CA.
+// Authority is a certificate authority (CA).
 type Authority struct {
 	cert *x509.Certificate
 	key  any
 }
 
-// NewAuthority makes a CA that is valid until a time.
+// NewAuthority creates a CA that is valid until the given time.
 func NewAuthority(until time.Time) (*Authority, Pair, error) {
-	t := template("multiraftd CA", until)
+	t := newTemplate("multiraftd CA", until)
 	t.IsCA, t.BasicConstraintsValid, t.MaxPathLenZero = true, true, true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	p, cert, key, err := sign(t, nil)
 	return &Authority{cert, key}, p, err
 }
 
-// OpenAuthority reads a CA from its files.
+// OpenAuthority loads a CA from its certificate and key files.
 func OpenAuthority(cert, key string) (*Authority, error) {
 	pair, err := tlsfiles.ReadPair(cert, key)
 	if err != nil {
@@ -56,13 +56,13 @@ func OpenAuthority(cert, key string) (*Authority, error) {
 	return &Authority{pair.Leaf, pair.PrivateKey}, nil
 }
 
-// Until is when the CA ends.
+// Until returns the expiry time of the CA certificate.
 func (a *Authority) Until() time.Time { return a.cert.NotAfter }
 
-// Node makes a certificate for a node that others reach by these names and IP addresses, for server and client in one.
-// It is bound to the node with that id; 0 = to none.
+// Node issues a certificate for a node with the given host names and IP addresses. It allows both
+// server and client authentication. It is bound to node ID id, or unbound if id is 0.
 func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, error) {
-	t := template("multiraftd node", until)
+	t := newTemplate("multiraftd node", until)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	if id > 0 {
 		t.Subject.CommonName = fmt.Sprintf("multiraftd node %d", id)
@@ -84,9 +84,9 @@ func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, erro
 	return a.sign(t)
 }
 
-// Client makes a certificate for a client, which is no node's.
+// Client issues a certificate that allows only client authentication, so a node cannot use it.
 func (a *Authority) Client(name string, until time.Time) (Pair, error) {
-	t := template(name, until)
+	t := newTemplate(name, until)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	return a.sign(t)
 }
@@ -99,10 +99,10 @@ func (a *Authority) sign(t *x509.Certificate) (Pair, error) {
 	return p, err
 }
 
-func template(name string, until time.Time) *x509.Certificate {
-	until = until.Truncate(time.Second) // as certificates have it
+func newTemplate(name string, until time.Time) *x509.Certificate {
+	until = until.Truncate(time.Second) // certificates store whole seconds
 	from := time.Now()
-	if until.Before(from) { // tests want some that have expired
+	if until.Before(from) { // tests create expired certificates
 		from = until
 	}
 	return &x509.Certificate{
@@ -111,7 +111,8 @@ func template(name string, until time.Time) *x509.Certificate {
 	}
 }
 
-// sign makes a key and a certificate for it, signed by a; nil = by itself.
+// sign generates a key and a certificate from template t, signed by a. If a is nil, the certificate
+// is self-signed.
 func sign(t *x509.Certificate, a *Authority) (p Pair, cert *x509.Certificate, key *ecdsa.PrivateKey, err error) {
 	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return p, nil, nil, err
@@ -142,18 +143,19 @@ const (
 	certMode = 0o644
 )
 
-// Write writes the two files, which must not exist: either both are there then, or neither.
+// Write creates the certificate and key files, which must not exist. On failure, it leaves neither
+// new file behind.
 func (p Pair) Write(cert, key string) error {
-	if err := create(key, p.Key, keyMode); err != nil {
+	if err := createExclusive(key, p.Key, keyMode); err != nil {
 		return err
 	}
-	if err := create(cert, p.Cert, certMode); err != nil {
+	if err := createExclusive(cert, p.Cert, certMode); err != nil {
 		return errors.Join(err, os.Remove(key))
 	}
 	return nil
 }
 
-func create(name string, content []byte, mode os.FileMode) error {
+func createExclusive(name string, content []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, os.ErrExist) {
 		return fmt.Errorf("%s already exists and will not be overwritten; move the file or choose another directory", name)

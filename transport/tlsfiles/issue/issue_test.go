@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-func TestNothingIsOverwritten(t *testing.T) {
+func TestWriteNeverOverwrites(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "a.crt"), filepath.Join(dir, "a.key")
 	_, p, err := issue.NewAuthority(time.Now().Add(time.Hour))
@@ -31,7 +31,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, gone := range []string{"", key} { // with both there, and with the certificate alone
+	for _, gone := range []string{"", key} { // first both files exist, then only the certificate
 		if gone != "" {
 			if err := os.Remove(gone); err != nil {
 				t.Fatal(err)
@@ -46,7 +46,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeSignedIsRefused(t *testing.T) {
+func TestAuthorityRejectsInvalidRequests(t *testing.T) {
 	dir := t.TempDir()
 	ca, p, err := issue.NewAuthority(time.Now().Add(time.Hour))
 	if err != nil {

@@ -11,29 +11,29 @@ import (
 	"time"
 )
 
-// material is what one reading of the files came to.
-type material struct {
+// loadedCerts holds the key pair and the TLS configurations built from one read of the files.
+type loadedCerts struct {
 	pair           tls.Certificate
 	server, client *tls.Config
 }
 
-// faults are what is wrong with settings, each beginning with its name.
-type faults struct {
-	name string
-	all  []string
+// problems collects error messages, each starting with the flag concerned.
+type problems struct {
+	flagPrefix string
+	messages   []string
 }
 
-func (f *faults) add(setting, file, format string, args ...any) {
-	f.all = append(f.all, fmt.Sprintf("--%s-%s %s: ", f.name, setting, file)+fmt.Sprintf(format, args...))
+func (f *problems) add(setting, file, format string, args ...any) {
+	f.messages = append(f.messages, fmt.Sprintf("--%s-%s %s: ", f.flagPrefix, setting, file)+fmt.Sprintf(format, args...))
 }
 
-func (f *faults) missing(setting, why string) {
-	f.all = append(f.all, fmt.Sprintf("--%s-%s is missing: %s", f.name, setting, why))
+func (f *problems) missing(setting, why string) {
+	f.messages = append(f.messages, fmt.Sprintf("--%s-%s is missing: %s", f.flagPrefix, setting, why))
 }
 
-// read reads the files anew.
-func (c *Config) read() (*material, []string) {
-	f := &faults{name: c.Name}
+// read loads and validates the files, and returns either the result or the error messages.
+func (c *Config) read() (*loadedCerts, []string) {
+	f := &problems{flagPrefix: c.Name}
 	switch {
 	case c.Cert == "" && c.Key == "":
 		f.missing("cert", "TLS requires a certificate and a private key in addition to the CA")
@@ -45,32 +45,32 @@ func (c *Config) read() (*material, []string) {
 	if c.CA == "" && c.Mutual {
 		f.missing("ca", "a CA certificate is required so that nodes can verify each other's certificates")
 	}
-	if len(f.all) > 0 {
-		return nil, f.all
+	if len(f.messages) > 0 {
+		return nil, f.messages
 	}
-	m := new(material)
+	m := new(loadedCerts)
 	var roots *x509.CertPool
 	if c.CA != "" {
 		roots = c.readRoots(f)
 	}
 	chain := c.readPair(m, f)
-	if len(f.all) == 0 {
-		c.check(chain, roots, f)
+	if len(f.messages) == 0 {
+		c.checkChain(chain, roots, f)
 	}
-	if len(f.all) > 0 {
-		return nil, f.all
+	if len(f.messages) > 0 {
+		return nil, f.messages
 	}
-	c.configure(m, roots)
+	c.buildTLSConfigs(m, roots)
 	return m, nil
 }
 
-func (c *Config) readRoots(f *faults) *x509.CertPool {
+func (c *Config) readRoots(f *problems) *x509.CertPool {
 	pem, err := readFile(c.CA)
 	if err != nil {
 		f.add("ca", c.CA, "%v", err)
 		return nil
 	}
-	certs, err := parse(pem)
+	certs, err := parseCerts(pem)
 	if err != nil {
 		f.add("ca", c.CA, "%v", err)
 		return nil
@@ -82,12 +82,12 @@ func (c *Config) readRoots(f *faults) *x509.CertPool {
 	return pool
 }
 
-// readPair reads certificate and key, and returns the certificates of the former.
-func (c *Config) readPair(m *material, f *faults) []*x509.Certificate {
+// readPair loads the certificate and key into m, and returns the certificate chain.
+func (c *Config) readPair(m *loadedCerts, f *problems) []*x509.Certificate {
 	cert, err := readFile(c.Cert)
 	var chain []*x509.Certificate
 	if err == nil {
-		chain, err = parse(cert)
+		chain, err = parseCerts(cert)
 	}
 	if err != nil {
 		f.add("cert", c.Cert, "%v", err)
@@ -108,20 +108,20 @@ func (c *Config) readPair(m *material, f *faults) []*x509.Certificate {
 	return chain
 }
 
-// check judges the certificate as the others will.
-func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *faults) {
+// checkChain validates the node's own certificate as its peers and clients will.
+func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *problems) {
 	leaf := chain[0]
 	bad := func(format string, args ...any) { f.add("cert", c.Cert, format, args...) }
-	if !c.valid(leaf, f) {
+	if !c.checkValidity(leaf, f) {
 		return
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
 		bad("the certificate has no subject alternative name; add the host name or IP address used to connect to this node")
 	}
-	if !usable(leaf, x509.ExtKeyUsageServerAuth) {
+	if !allowsUsage(leaf, x509.ExtKeyUsageServerAuth) {
 		bad("the certificate is not valid for server authentication; its extended key usage must include serverAuth")
 	}
-	if roots != nil && !usable(leaf, x509.ExtKeyUsageClientAuth) {
+	if roots != nil && !allowsUsage(leaf, x509.ExtKeyUsageClientAuth) {
 		bad("the certificate is not valid for client authentication, which nodes need to connect to each other")
 	}
 	if _, err := NodeIDs(leaf); err != nil {
@@ -130,13 +130,14 @@ func (c *Config) check(chain []*x509.Certificate, roots *x509.CertPool, f *fault
 	if roots == nil {
 		return
 	}
-	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: pool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: newCertPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
 		bad("the certificate does not chain to a CA in --%s-ca (file %s): %v", c.Name, c.CA, err)
 	}
 }
 
-// valid says whether now is within a certificate's time.
-func (c *Config) valid(leaf *x509.Certificate, f *faults) bool {
+// checkValidity reports whether the certificate is within its validity period, and adds a problem
+// to f if it is not.
+func (c *Config) checkValidity(leaf *x509.Certificate, f *problems) bool {
 	switch now := time.Now(); {
 	case now.After(leaf.NotAfter):
 		f.add("cert", c.Cert, "the certificate expired at %s", leaf.NotAfter.Format(time.RFC3339))
@@ -148,17 +149,18 @@ func (c *Config) valid(leaf *x509.Certificate, f *faults) bool {
 	return false
 }
 
-func (c *Config) configure(m *material, roots *x509.CertPool) {
+func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	m.server = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.pair}, NextProtos: []string{alpn},
-		SessionTicketsDisabled: true, // each connection is judged by the files as they are
+		SessionTicketsDisabled: true, // verify every connection against the current files
 	}
 	if roots != nil {
 		m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, roots
 	}
 	m.client = &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpn},
-		// Whatever CAs the server names: it shall say that it does not trust this one, not that there is none.
+		// Send the certificate regardless of the CAs that the server lists, so that the server
+		// reports an untrusted certificate instead of a missing one.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.pair, nil },
 	}
 	if c.Mutual {
@@ -166,23 +168,24 @@ func (c *Config) configure(m *material, roots *x509.CertPool) {
 	}
 }
 
-// verifyNode refuses certificates that are no node's: those lack the usage that the handshake itself does not ask for.
+// verifyNode returns a check that rejects certificates which are not node certificates. usage is
+// the extended key usage that the TLS handshake does not check on this side.
 func verifyNode(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error {
-		if !usable(s.PeerCertificates[0], usage) {
-			return errNoNode
+		if !allowsUsage(s.PeerCertificates[0], usage) {
+			return errNotNodeCert
 		}
 		return nil
 	}
 }
 
-var errNoNode = errors.New("not a node certificate: a peer's certificate must allow both serverAuth and clientAuth in its extended key usage")
+var errNotNodeCert = errors.New("not a node certificate: a peer's certificate must allow both serverAuth and clientAuth in its extended key usage")
 
-func usable(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+func allowsUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-func pool(certs []*x509.Certificate) *x509.CertPool {
+func newCertPool(certs []*x509.Certificate) *x509.CertPool {
 	p := x509.NewCertPool()
 	for _, c := range certs {
 		p.AddCert(c)
@@ -190,31 +193,32 @@ func pool(certs []*x509.Certificate) *x509.CertPool {
 	return p
 }
 
-// readFile reads a plain file: what is none might never end.
+// readFile reads a regular file as UTF-8. It rejects pipes and devices, whose reads might never
+// end.
 func readFile(name string) ([]byte, error) {
 	info, err := os.Stat(name)
 	if err != nil {
-		return nil, reason(err)
+		return nil, withoutPath(err)
 	}
 	if !info.Mode().IsRegular() {
 		return nil, errors.New("not a regular file")
 	}
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, reason(err)
+		return nil, withoutPath(err)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
 	if err := errors.Join(err, f.Close()); err != nil {
-		return nil, reason(err)
+		return nil, withoutPath(err)
 	}
 	if len(b) > fileBytesMax {
 		return nil, fmt.Errorf("the file is larger than %d bytes; expected a PEM file", fileBytesMax)
 	}
-	return asText(b)
+	return toUTF8(b)
 }
 
-// reason is an error without the file's name, which stands before it already.
-func reason(err error) error {
+// withoutPath strips the file name from err, because the caller's message already includes it.
+func withoutPath(err error) error {
 	var at *os.PathError
 	if errors.As(err, &at) {
 		return at.Err
