@@ -1,3 +1,3 @@
-// Package packing is gRPC's protobuf codec, and the memory for messages on their way, for who sends and receives large ones: nodes,
-// their clients and the tools.
+// Package packing provides a gRPC protobuf codec and a buffer pool that are tuned for large
+// messages. Nodes, clients and tools all use them.
 package packing

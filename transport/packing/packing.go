@@ -13,25 +13,27 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// buffers are for packed messages, by the power of two that they fit into. gRPC's own have no size between 32 KiB and 1 MiB, and
-// are cleared before each use: a third of a producer's work for batches of 100 KiB. Ours are written over from end to end.
-type buffers [bufferBitsMax + 1]sync.Pool
+// bufferPool pools buffers for encoded messages, in power-of-two size classes. gRPC's own pool has
+// no size between 32 KiB and 1 MiB and zeroes each buffer before use, which takes a third of a
+// producer's CPU time for batches of 100 KiB. These buffers are not zeroed, because they are
+// completely overwritten.
+type bufferPool [bufferBitsMax + 1]sync.Pool
 
-// bufferBitsMax is that of the largest one which is kept.
+// bufferBitsMax is the base-2 logarithm of the largest pooled buffer size (16 MiB).
 const bufferBitsMax = 24
 
-var packed buffers
+var pool bufferPool
 
-// Buffers are those, for all messages: what is in one from before is not cleared.
-func Buffers() mem.BufferPool { return &packed }
+// Buffers returns the process-wide buffer pool. Its buffers are not zeroed and may hold old data.
+func Buffers() mem.BufferPool { return &pool }
 
-// DialOptions have a connection use both.
+// DialOptions returns the options that make a client connection use Buffers and Codec.
 func DialOptions() []grpc.DialOption {
-	return []grpc.DialOption{experimental.WithBufferPool(&packed), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec()))}
+	return []grpc.DialOption{experimental.WithBufferPool(&pool), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec()))}
 }
 
-// Get is part of mem.BufferPool.
-func (b *buffers) Get(length int) *[]byte {
+// Get implements mem.BufferPool.
+func (b *bufferPool) Get(length int) *[]byte {
 	n := bits.Len(uint(max(length, 1) - 1))
 	if n > bufferBitsMax {
 		buf := make([]byte, length)
@@ -46,21 +48,21 @@ func (b *buffers) Get(length int) *[]byte {
 	return buf
 }
 
-// Put is part of mem.BufferPool.
-func (b *buffers) Put(buf *[]byte) {
+// Put implements mem.BufferPool.
+func (b *bufferPool) Put(buf *[]byte) {
 	if n := bits.Len(uint(cap(*buf))) - 1; n >= 0 && n <= bufferBitsMax && cap(*buf) == 1<<n {
 		b[n].Put(buf)
 	}
 }
 
-// Codec is gRPC's protobuf codec with buffers that fit.
+// Codec returns gRPC's protobuf codec, changed to marshal into buffers from Buffers.
 func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }
 
 type codec struct{ encoding.CodecV2 }
 
-// Marshal is part of encoding.CodecV2.
+// Marshal implements encoding.CodecV2.
 func (p codec) Marshal(v any) (mem.BufferSlice, error) {
-	if packed, ok := v.(mem.BufferSlice); ok { // by who sends it
+	if packed, ok := v.(mem.BufferSlice); ok { // the caller has already encoded the message
 		return packed, nil
 	}
 	m, ok := v.(proto.Message)
@@ -71,14 +73,14 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	if mem.IsBelowBufferPoolingThreshold(size) {
 		return p.CodecV2.Marshal(v)
 	}
-	buf := packed.Get(size)
+	buf := pool.Get(size)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buf)[:0], m)
-	if err == nil && len(b) != size { // what was in the buffer before would be sent
+	if err == nil && len(b) != size { // otherwise old data in the buffer could be sent
 		err = fmt.Errorf("packing: %T was modified during encoding: expected %d bytes, wrote %d", v, size, len(b))
 	}
 	if err != nil {
-		packed.Put(buf)
+		pool.Put(buf)
 		return nil, err
 	}
-	return mem.BufferSlice{mem.NewBuffer(buf, &packed)}, nil
+	return mem.BufferSlice{mem.NewBuffer(buf, &pool)}, nil
 }

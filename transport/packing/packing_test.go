@@ -10,22 +10,24 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-func TestABufferFitsAndOneThatIsTooLargeIsNotKept(t *testing.T) {
+func TestBufferPoolSizeClasses(t *testing.T) {
 	for _, c := range []struct{ length, capacity int }{{0, 1}, {1, 1}, {4096, 4096}, {4097, 8192}, {1 << bufferBitsMax, 1 << bufferBitsMax}, {1<<bufferBitsMax + 1, 0}} {
-		b := packed.Get(c.length)
+		b := pool.Get(c.length)
 		if len(*b) != c.length || c.capacity != 0 && cap(*b) != c.capacity {
 			t.Errorf("%d bytes: got %d of %d", c.length, len(*b), cap(*b))
 		}
-		packed.Put(b)
+		pool.Put(b)
 	}
 	foreign := make([]byte, 3000)
-	packed.Put(&foreign) // it has no power of two: whoever got it would find it too small
-	if b := packed.Get(4096); len(*b) != 4096 {
+	// The pool must discard this buffer, whose capacity is not a power of two and is too small for
+	// the next Get.
+	pool.Put(&foreign)
+	if b := pool.Get(4096); len(*b) != 4096 {
 		t.Errorf("%d bytes", len(*b))
 	}
 }
 
-func TestAMessageIsPackedAsGRPCDoesWhateverWasInTheBufferBefore(t *testing.T) {
+func TestCodecMarshalsIntoReusedBuffers(t *testing.T) {
 	for _, size := range []int{10, 5000, 100_000, 100} {
 		m := &raftv1.AppendEntriesRequest{Entries: []*raftv1.LogEntry{{Data: bytes.Repeat([]byte{byte(size)}, size)}}}
 		want, err := proto.Marshal(m)
@@ -41,5 +43,5 @@ func TestAMessageIsPackedAsGRPCDoesWhateverWasInTheBufferBefore(t *testing.T) {
 	if _, err := Codec().Marshal(17); err == nil {
 		t.Error("a number is packed")
 	}
-	var _ mem.BufferPool = &packed
+	var _ mem.BufferPool = &pool
 }
