@@ -8,16 +8,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// flowing is a Receiver that says how many envelopes each frame had.
-type flowing chan int
+// envelopeCounter is a Receiver that sends the number of envelopes in each frame to its channel.
+type envelopeCounter chan int
 
-func (c flowing) Frame(_ uint64, f *raftv1.Frame) { c <- len(f.GetEnvelopes()) }
+func (c envelopeCounter) Frame(_ uint64, f *raftv1.Frame) { c <- len(f.GetEnvelopes()) }
 
-func (c flowing) Lost(uint64, []uint64) {}
+func (c envelopeCounter) Lost(uint64, []uint64) {}
 
-func (c flowing) Gone(uint64) {}
+func (c envelopeCounter) Gone(uint64) {}
 
-// connectedPair returns two connected transports on loopback; node 2's frames go to the receiver.
+// connectedPair returns two transports that are connected over loopback, one for each receiver.
 func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 	b.Helper()
 	for i := range pair {
@@ -46,7 +46,7 @@ func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 }
 
 func BenchmarkOutboxAddAndTake(b *testing.B) {
-	o := upOutbox(Limits{})
+	o := connectedOutbox(Limits{})
 	e := message(typeAppend, 1, 1, 128)
 	b.ReportAllocs()
 	for i := range b.N {
@@ -60,11 +60,11 @@ func BenchmarkOutboxAddAndTake(b *testing.B) {
 // BenchmarkStreamOf1KiB keeps at most 4,096 envelopes of 1 KiB in flight between two transports.
 func BenchmarkStreamOf1KiB(b *testing.B) { benchmarkStream(b, 4096, 1<<10) }
 
-// BenchmarkStreamOf64KiB has entries as large as producers with full batches make them.
+// BenchmarkStreamOf64KiB uses entries of the size that producers with full batches create.
 func BenchmarkStreamOf64KiB(b *testing.B) { benchmarkStream(b, 64, 64<<10) }
 
 func benchmarkStream(b *testing.B, window, size int) {
-	sink := make(flowing, window)
+	sink := make(envelopeCounter, window)
 	nodes := connectedPair(b, [2]Receiver{sink, sink})
 	data := make([]byte, size)
 	b.SetBytes(int64(len(data)))
@@ -85,21 +85,21 @@ func benchmarkStream(b *testing.B, window, size int) {
 	b.ReportMetric(float64(b.N)/float64(nodes[0].Counters().FramesSent.Load()), "envelopes/frame")
 }
 
-// echo answers each frame with one envelope.
-type echo struct {
+// echoReceiver responds to each frame with one envelope.
+type echoReceiver struct {
 	to *Transport
 	e  *raftv1.Envelope
 }
 
-func (r *echo) Frame(uint64, *raftv1.Frame) { r.to.Send(1, r.e) }
+func (r *echoReceiver) Frame(uint64, *raftv1.Frame) { r.to.Send(1, r.e) }
 
-func (r *echo) Lost(uint64, []uint64) {}
+func (r *echoReceiver) Lost(uint64, []uint64) {}
 
-func (r *echo) Gone(uint64) {}
+func (r *echoReceiver) Gone(uint64) {}
 
-// BenchmarkRoundTrip is one envelope there and one back.
+// BenchmarkRoundTrip measures the time to send one envelope and receive one in response.
 func BenchmarkRoundTrip(b *testing.B) {
-	sink, mirror := make(flowing, 1), &echo{e: message(typeAppendResponse, 1, 1, 0)}
+	sink, mirror := make(envelopeCounter, 1), &echoReceiver{e: message(typeAppendResponse, 1, 1, 0)}
 	nodes := connectedPair(b, [2]Receiver{sink, mirror})
 	mirror.to = nodes[1]
 	e := message(typeAppend, 1, 1, 128)

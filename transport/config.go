@@ -14,134 +14,149 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Identity is who this node is, from one start of its process to the next.
+// Identity identifies one incarnation of a node: one run of its process on one data directory.
 type Identity struct {
 	// Cluster is the cluster's UUID, as text.
 	Cluster string
-	// StoreID is the UUID of this node's store.
+	// StoreID is the UUID of this node's store (its data directory).
 	StoreID string
-	// Node is the node's id.
+	// Node is the node ID.
 	Node uint64
-	// Start is this start on that store, with the id that was drawn for it.
+	// Start holds the start number and the random boot ID of this run.
 	Start lineage.Start
-	// Version is the latest version of the cluster that this build knows.
+	// Version is the latest cluster version that this build supports.
 	Version uint32
-	// Recovery is the number of the latest recovery of the cluster from a minority of its disks that the store has been through; 0 = none.
+	// Recovery is the number of the latest disaster recovery that the store took part in, or 0 if
+	// there was none.
 	Recovery uint64
 }
 
-// Receiver takes what arrives. It is called from the transport's goroutines and must return soon: while it
-// holds a frame, that peer's window fills. Frames of one node come one at a time and in order, but for those
-// that hold only controls, which may come beside another.
+// Receiver handles incoming frames and connection events. Its methods are called from the
+// transport's goroutines and must return quickly, because the peer's flow-control window fills
+// while Frame runs. Frames from one node are delivered one at a time and in order, except that a
+// frame with only control messages may be delivered concurrently with another frame.
 type Receiver interface {
-	// Frame hands over a frame of node from, which belongs to the receiver from then on. The frame's header
-	// has been checked; what is in its envelopes has not.
+	// Frame delivers a frame sent by node from. The receiver owns the frame afterwards. The frame's
+	// header has been validated, but the contents of its envelopes have not.
 	Frame(from uint64, f *raftv1.Frame)
-	// Lost names groups of which an APPEND envelope for node was, or may have been, lost: each group once
-	// per lost connection, and once per burst of drops from a full queue (rule 21).
+	// Lost reports the Raft groups for which an APPEND envelope to node was, or may have been,
+	// lost. A group is reported once per lost connection and once per burst of drops from a full
+	// queue (invariant 21).
 	Lost(node uint64, groups []uint64)
-	// Gone says that node's process has ended: an Exchange with it broke, and its address refuses
-	// connections. It comes once per lost Exchange, and may be wrong (a listener that was closed first).
+	// Gone reports that the process of node has exited: its Exchange stream broke and its address
+	// refuses connections. Gone is called once per lost stream. It can be a false alarm if the node
+	// has only closed its listener.
 	Gone(node uint64)
 }
 
-// RPC answers the canonical RPCs. Their headers have been checked as far as nodes go (cluster, sender,
-// incarnation, this side's existence); groups and replicas have not.
+// RPC handles the RPCs of the Raft paper. The transport has validated the node-level header fields
+// (cluster, sender and incarnation) and that this node has started. The handler must validate the
+// group and replica IDs.
 type RPC interface {
 	AppendEntries(context.Context, *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error)
 	RequestVote(context.Context, *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error)
-	// InstallSnapshot takes one request of a stream. Without an answer and an error the next one may come.
+	// InstallSnapshot handles one request of a snapshot stream. It returns a nil response and a nil
+	// error to ask for the next request.
 	InstallSnapshot(context.Context, *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
-// Registered is what is registered about a node: its latest start, without those before, and its store, "" for unknown.
+// Registered is a node's record in the cluster metadata: its latest start, without the earlier boot
+// IDs, and its store ID, which is empty if unknown.
 type Registered struct {
 	Start   lineage.Start
 	StoreID string
 }
 
-// KnownFunc says what is registered about a node. It must not block.
+// KnownFunc looks up a node in the cluster metadata. It must not block.
 type KnownFunc func(node uint64) (r Registered, ok bool)
 
-// Config is what a Transport needs before the node knows who it is.
+// Config holds the settings that a Transport needs before the node has an Identity.
 type Config struct {
-	// Listener is the peer address. Required; the transport closes it. Reflection is served if it is loopback.
+	// Listener listens on the peer address. It is required, and the transport closes it. gRPC
+	// reflection is enabled if it is a loopback address.
 	Listener net.Listener
-	// Probe answers the Probe RPC, at any time. Required.
+	// Probe returns the response to the Probe RPC. It is required and may be called before Start.
 	Probe func() *raftv1.ProbeResponse
-	// Known is asked at each handshake. Default: nothing is known but what this process has seen.
+	// Known is called to validate each handshake. By default, a handshake is only compared with the
+	// earlier handshakes that this process has seen.
 	Known KnownFunc
-	// OldDisk is called when a node to which this one has connected says that the cluster was recovered without the disk here: this node
-	// must stop, and never start again on it. It must not wait. Default: nobody hears of it.
+	// OldDisk is called when a peer that this node dialed reports that a disaster recovery excluded
+	// this node's data directory. This node must then stop and never start on that directory again.
+	// OldDisk must not block. By default the report is ignored.
 	OldDisk func(node uint64)
-	// TLS has the certificates for connections from and to peers. nil = plaintext.
+	// TLS holds the certificates for inbound and outbound peer connections; nil means plaintext.
 	TLS *tlsfiles.Files
 	// Dial opens a connection to a peer. Default: TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Rand returns a number in [0, n), for the jitter of the back-off. Default: math/rand.
+	// Rand returns a random number in [0, n) for backoff jitter. Default: math/rand.
 	Rand func(n uint64) uint64
-	// Logger hears of connections and refusals. Default: none.
+	// Logger logs connection events and rejected handshakes. By default nothing is logged.
 	Logger *slog.Logger
-	// EnvelopeBytesMax bounds one envelope, in bytes; default 16 MiB. An entry above it never replicates:
-	// keep it above the largest entry and above MaxSizePerMsg, with room for overhead (rule 2). It also
-	// decides the largest gRPC message taken: FrameBytesMax.
+	// EnvelopeBytesMax is the maximum size of one envelope (Raft message); the default is 16 MiB. A
+	// larger entry can never be replicated, so the limit must exceed both the largest entry and
+	// Raft's MaxSizePerMsg, plus overhead (invariant 2). It also determines FrameBytesMax, the
+	// largest gRPC message accepted.
 	EnvelopeBytesMax int
-	// QueueBytesMax bounds what waits for one peer, in bytes; default 64 MiB. Above it appends are dropped
-	// and reported. More rides out longer stalls; less bounds memory.
+	// QueueBytesMax limits the bytes queued for one peer; the default is 64 MiB. Appends above the
+	// limit are dropped and reported as lost. A larger queue survives longer stalls but uses more
+	// memory.
 	QueueBytesMax int
-	// PartialBytesMax bounds messages that have begun and not ended, from all connections, in bytes, and as well what compressed
-	// ones inflate to; default 128 MiB. It must hold the largest frame.
+	// PartialBytesMax limits the total size of partially received messages across all connections;
+	// the default is 128 MiB. It also caps the total decompressed size of compressed messages. It
+	// must be at least FrameBytesMax.
 	PartialBytesMax int
-	// SnapshotsMax is how many snapshots are sent at once, and how many received; default 4. More fill many
-	// replicas sooner, and hold more memory and disk.
+	// SnapshotsMax limits the concurrent snapshot transfers in each direction; the default is 4. A
+	// higher limit catches up many replicas sooner but uses more memory and disk space.
 	SnapshotsMax int
-	// SnapshotBytesPerSecond bounds all snapshots sent together, and all received; default 64 MiB. More fills
-	// replicas sooner, and leaves less of disk and network to everything else.
+	// SnapshotBytesPerSecond limits the combined rate of all snapshot transfers in each direction;
+	// the default is 64 MiB. A higher rate catches up replicas sooner but leaves less disk and
+	// network bandwidth for other work.
 	SnapshotBytesPerSecond int
-	// SnapshotStallTimeout ends a stream of a snapshot on which nothing moves, on both sides; default 30 s. After a sixth of it
-	// the snapshot is given up if another one needs its place.
+	// SnapshotStallTimeout is how long a snapshot stream may make no progress before either side
+	// ends it; the default is 30 s. After a sixth of this time, the sender cancels the transfer if
+	// a snapshot for another node needs its slot.
 	SnapshotStallTimeout time.Duration
-	// HandshakeTimeout bounds a handshake, on both sides; default 5 s.
+	// HandshakeTimeout limits the duration of a handshake on both sides; the default is 5 s.
 	HandshakeTimeout time.Duration
 }
 
-// FrameBytesMax is the largest frame that this configuration sends or takes, in bytes.
+// FrameBytesMax returns the size of the largest frame that this configuration sends or accepts.
 func (c *Config) FrameBytesMax() int {
 	return c.EnvelopeBytesMax + frameFillBytesMax + bulkEnvelopeBytesMin + frameOverheadBytes
 }
 
-// Validate reports all faults at once.
+// Validate returns an error that lists every invalid field, or nil if there is none.
 func (c *Config) Validate() error {
-	var faults []error
+	var errs []error
 	if c.Listener == nil {
-		faults = append(faults, errors.New("field Listener is required"))
+		errs = append(errs, errors.New("field Listener is required"))
 	}
 	if c.Probe == nil {
-		faults = append(faults, errors.New("field Probe is required"))
+		errs = append(errs, errors.New("field Probe is required"))
 	}
 	if c.EnvelopeBytesMax < bulkEnvelopeBytesMin || c.EnvelopeBytesMax > math.MaxInt32/2 {
-		faults = append(faults, fmt.Errorf("field EnvelopeBytesMax is %d, but must be between %d and %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
+		errs = append(errs, fmt.Errorf("field EnvelopeBytesMax is %d, but must be between %d and %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
 	}
 	if c.QueueBytesMax < c.EnvelopeBytesMax {
-		faults = append(faults, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
+		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
 	if c.PartialBytesMax < c.FrameBytesMax() {
-		faults = append(faults, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialBytesMax, c.FrameBytesMax()))
+		errs = append(errs, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialBytesMax, c.FrameBytesMax()))
 	}
 	if c.SnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
-		faults = append(faults, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.SnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
+		errs = append(errs, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.SnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
 	if c.HandshakeTimeout <= 0 {
-		faults = append(faults, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
+		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
 	}
-	if len(faults) == 0 {
+	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrConfig, errors.Join(faults...))
+	return fmt.Errorf("%w: %w", ErrConfig, errors.Join(errs...))
 }
 
 func (c *Config) limits() Limits {
-	return Limits{EnvelopeBytesMax: c.EnvelopeBytesMax, QueueBytesMax: c.QueueBytesMax, ReserveBytesMax: c.QueueBytesMax / queueReserveShare}
+	return Limits{EnvelopeBytesMax: c.EnvelopeBytesMax, QueueBytesMax: c.QueueBytesMax, ReserveBytesMax: c.QueueBytesMax / queueReserveDivisor}
 }
 
 func (id *Identity) header() *raftv1.Header {
@@ -152,7 +167,7 @@ func (id *Identity) handshake(to uint64) *raftv1.Handshake {
 	return &raftv1.Handshake{Header: id.header(), StoreId: id.StoreID, ToNode: to, EarlierBootIds: id.Start.Earlier, Version: id.Version}
 }
 
-// validate: the zero Identity refuses.
+// validate returns an error if a required field is missing or malformed.
 func (id *Identity) validate() error {
 	if id.Cluster == "" || id.StoreID == "" || id.Node == 0 || id.Start.Number == 0 || len(id.Start.ID) != bootIDBytes || !id.Start.Valid() {
 		return fmt.Errorf("%w: the Identity fields Cluster, StoreID, Node and Start are required; Start must be valid and have an ID of %d bytes", ErrConfig, bootIDBytes)

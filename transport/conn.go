@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// countedConn counts bytes on the wire.
+// countedConn counts the bytes read from and written to a connection.
 type countedConn struct {
 	net.Conn
 	counters *Counters
@@ -24,7 +24,7 @@ func (c *countedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// countedListener counts the bytes of what it accepts.
+// countedListener wraps each accepted connection in a countedConn.
 type countedListener struct {
 	net.Listener
 	counters *Counters
@@ -38,7 +38,7 @@ func (l *countedListener) Accept() (net.Conn, error) {
 	return &countedConn{conn, l.counters}, nil
 }
 
-// countedDial wraps dial so that its connections are counted.
+// countedDial returns a dial function that wraps each connection in a countedConn.
 func countedDial(dial func(context.Context, string) (net.Conn, error), c *Counters) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, addr)
@@ -49,15 +49,15 @@ func countedDial(dial func(context.Context, string) (net.Conn, error), c *Counte
 	}
 }
 
-// gate is a one-way switch that many may wait for.
-type gate struct {
+// latch is a one-time signal that many goroutines can wait for. It may be closed more than once.
+type latch struct {
 	done   chan struct{}
 	closed atomic.Bool
 }
 
-func newGate() *gate { return &gate{done: make(chan struct{})} }
+func newLatch() *latch { return &latch{done: make(chan struct{})} }
 
-func (g *gate) close() {
+func (g *latch) close() {
 	if g.closed.CompareAndSwap(false, true) {
 		close(g.done)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Counters counts what a Transport or an Inproc network has done. They only grow. Heartbeats are not in the
-// envelope counts, but for drops.
+// Counters holds the monotonic counters of a Transport or an Inproc network. The envelope counters
+// exclude heartbeats, except for the counters of dropped envelopes.
 type Counters struct {
 	FramesSent, FramesReceived         atomic.Uint64
 	EnvelopesSent, EnvelopesReceived   atomic.Uint64
@@ -22,19 +22,22 @@ type Counters struct {
 	Connects, ConnectionsLost          atomic.Uint64
 	ConnectFailures                    atomic.Uint64
 	RPCs                               atomic.Uint64
-	// SnapshotsSent counts those begun, SnapshotsBroken those of them that ended without an answer.
+	// SnapshotsSent counts the transfers started, and SnapshotsBroken the transfers that ended
+	// without a response.
 	SnapshotsSent, SnapshotsBroken, SnapshotsRefused atomic.Uint64
 	SnapshotStreamsResumed                           atomic.Uint64
 	SnapshotChunksSent, SnapshotChunksReceived       atomic.Uint64
 	SnapshotChunksSpoilt, SnapshotChunksLost         atomic.Uint64
-	// Faults of an Inproc network: frames lost, doubled, and caught by a cut.
+	// These count the faults that an Inproc network injected: frames that were dropped, duplicated,
+	// in flight during a Cut, reordered or delayed.
 	FramesLost, FramesDoubled, FramesCut, FramesOvertaken, FramesLate atomic.Uint64
 
 	FrameEnvelopes measure.Counts
-	// Shed is what was kept out to bound memory.
+	// Shed counts the connections and calls that the listener rejected or closed to limit memory
+	// use.
 	Shed guard.Counters
 
-	envelopesDropped, controlsDropped, reportsDropped [fates]atomic.Uint64
+	envelopesDropped, controlsDropped, reportsDropped [fateCount]atomic.Uint64
 	refused                                           [len(refusals)]atomic.Uint64
 }
 
@@ -43,7 +46,7 @@ type namedCounter struct {
 	value      *atomic.Uint64
 }
 
-func (c *Counters) plain() []namedCounter {
+func (c *Counters) unlabeled() []namedCounter {
 	return []namedCounter{
 		{"transport_frames_sent_total", "Frames (batches of messages) sent to peers.", &c.FramesSent},
 		{"transport_frames_received_total", "Frames (batches of messages) received from peers.", &c.FramesReceived},
@@ -73,8 +76,8 @@ func (c *Counters) plain() []namedCounter {
 	}
 }
 
-// inproc are the faults of an Inproc network: no real one has them.
-func (c *Counters) inproc() []namedCounter {
+// inprocFaults returns the counters of injected faults, which only an Inproc network increments.
+func (c *Counters) inprocFaults() []namedCounter {
 	return []namedCounter{
 		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
 		{"transport_inproc_chunks_lost_total", "Snapshot chunks and their responses that were lost when the in-process test network interrupted a transfer.", &c.SnapshotChunksLost},
@@ -86,25 +89,25 @@ func (c *Counters) inproc() []namedCounter {
 	}
 }
 
-// EachFault calls f for the faults that an Inproc network has committed on purpose.
+// EachFault calls f for each counter of the faults that an Inproc network injects.
 func (c *Counters) EachFault(f func(name, label, value, help string, v uint64)) {
-	for _, n := range c.inproc() {
+	for _, n := range c.inprocFaults() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
 }
 
-// Each calls f for every counter; label and value are "" for one without label.
+// Each calls f for every counter. For a counter without a label, label and value are empty.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	for _, n := range c.plain() {
+	for _, n := range c.unlabeled() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
-	for fate := NotConnected; fate < fates; fate++ {
+	for fate := NotConnected; fate < fateCount; fate++ {
 		f("transport_envelopes_dropped_total", "reason", fate.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[fate].Load())
 	}
-	for fate := NotConnected; fate < fates; fate++ {
+	for fate := NotConnected; fate < fateCount; fate++ {
 		f("transport_controls_dropped_total", "reason", fate.String(), "Control messages (non-Raft messages between nodes) that this node dropped instead of sending.", c.controlsDropped[fate].Load())
 	}
-	for fate := NotConnected; fate < fates; fate++ {
+	for fate := NotConnected; fate < fateCount; fate++ {
 		f("transport_reports_dropped_total", "reason", fate.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.reportsDropped[fate].Load())
 	}
 	for i := range refusals {
@@ -118,24 +121,24 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 	f("transport_frame_envelopes", "", "", "Number of Raft messages in each batch sent to a peer, excluding heartbeats. Only batches with at least one such message are measured.", c.FrameEnvelopes.Read())
 }
 
-// EnvelopesDropped returns how many envelopes and heartbeats met the fate.
+// EnvelopesDropped returns the number of envelopes and heartbeats dropped for reason f.
 func (c *Counters) EnvelopesDropped(f Fate) uint64 { return c.envelopesDropped[f].Load() }
 
-// Refused returns how many handshakes, frames and unary calls were refused with err.
+// Refused returns the number of handshakes, frames and unary calls rejected with err.
 func (c *Counters) Refused(err error) uint64 {
-	if i := refusalOf(err); i >= 0 {
+	if i := refusalIndex(err); i >= 0 {
 		return c.refused[i].Load()
 	}
 	return 0
 }
 
-func (c *Counters) refuse(err error) {
-	if i := refusalOf(err); i >= 0 {
+func (c *Counters) countRefusal(err error) {
+	if i := refusalIndex(err); i >= 0 {
 		c.refused[i].Add(1)
 	}
 }
 
-func (c *Counters) envelope(f Fate) {
+func (c *Counters) countEnvelope(f Fate) {
 	switch {
 	case f.Dropped():
 		c.envelopesDropped[f].Add(1)
@@ -144,7 +147,7 @@ func (c *Counters) envelope(f Fate) {
 	}
 }
 
-func (c *Counters) control(f Fate) {
+func (c *Counters) countControl(f Fate) {
 	switch {
 	case f.Dropped():
 		c.controlsDropped[f].Add(1)
@@ -153,7 +156,7 @@ func (c *Counters) control(f Fate) {
 	}
 }
 
-func (c *Counters) report(f Fate) {
+func (c *Counters) countReport(f Fate) {
 	switch {
 	case f.Dropped():
 		c.reportsDropped[f].Add(1)
@@ -162,12 +165,12 @@ func (c *Counters) report(f Fate) {
 	}
 }
 
-func (c *Counters) failed(envelopes, controls int) {
+func (c *Counters) countDisconnectDrops(envelopes, controls int) {
 	c.envelopesDropped[ConnectionLost].Add(uint64(envelopes))
 	c.controlsDropped[ConnectionLost].Add(uint64(controls))
 }
 
-func (c *Counters) sent(f *raftv1.Frame) {
+func (c *Counters) countSent(f *raftv1.Frame) {
 	c.FramesSent.Add(1)
 	c.EnvelopesSent.Add(uint64(len(f.GetEnvelopes())))
 	if n := len(f.GetEnvelopes()); n > 0 {
@@ -180,7 +183,7 @@ func (c *Counters) sent(f *raftv1.Frame) {
 	}
 }
 
-func (c *Counters) received(f *raftv1.Frame) {
+func (c *Counters) countReceived(f *raftv1.Frame) {
 	c.FramesReceived.Add(1)
 	c.EnvelopesReceived.Add(uint64(len(f.GetEnvelopes())))
 	c.HeartbeatsReceived.Add(uint64(len(f.GetHeartbeats())))

@@ -1,61 +1,82 @@
-// Package transport carries the peer protocol: one connection per direction and pair of nodes, on which the
-// Raft messages of all groups travel in coalesced frames, and the receiving side of it.
+// Package transport implements the peer protocol between nodes. Each pair of nodes uses one
+// connection per direction, which carries the Raft messages of all groups, batched into frames.
 //
-// It knows envelopes, not Raft. It does not judge what is in an envelope (raftcore does), does not know
-// which groups exist (router does), does not retry and does not promise: a frame may be lost with its
-// connection, and what does not fit is dropped, counted by reason, and for appends reported (rule 21).
+// An envelope is one Raft message with its group and replica IDs. A frame is a batch of envelopes,
+// heartbeats, control messages (non-Raft messages about a group) and at most one node status
+// report.
 //
-// # Who sends what on which stream
+// The transport does not validate the contents of envelopes (raftcore does) and does not know which
+// groups exist (router does). It does not retry or guarantee delivery: a frame may be lost with its
+// connection, and a message that does not fit in the queue is dropped and counted by reason. Lost
+// appends are reported to the Receiver (invariant 21). Invariant numbers refer to
+// docs/invariants.md.
 //
-// Each node opens one Exchange to each peer and sends its frames in the requests. The serving side answers
-// with its handshake, and afterwards only with controls, and only while its own Exchange to that node is
-// not connected. So between two nodes there are two streams, each with one writer of frames, and neither
-// has to decide who dials.
+// # Streams
 //
-//	Send -> queue (Outbox) -> peer.run: connect, handshake, [drain -> one frame -> stream.Send]*, lost -> back off
-//	Exchange -> inbound.serve: handshake -> inbound.read: [frame -> Receiver.Frame]*
+// Each node opens one Exchange stream to each peer and sends its frames as the requests. The server
+// responds with its handshake. After that it sends only control messages, and only while its own
+// stream to that node is disconnected. Two nodes therefore have two streams, each with one writer
+// of frames, and need not agree on which of them dials.
 //
-// The first envelope after a flush wakes the sender once, which lets those run first that are ready to; what arrives while it
-// marshals and writes goes into the next frame. An envelope costs one lock, no goroutine and no timer. Only what SendLater is given
-// waits, for laterDelay at most: news of a commit, which the next append of the group has too.
+//	Send -> queue (Outbox) -> peer.run: connect, handshake, send frames; back off on failure
+//	Exchange -> inbound.serve: handshake -> inbound.read: pass each frame to Receiver.Frame
 //
-// # What is pure
+// The first envelope after a flush wakes the sender goroutine, which yields once so that other
+// runnable goroutines can add their envelopes. Envelopes that arrive while it marshals and writes
+// go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer. Only
+// SendLater delays a message, by at most deferredSendDelay. It is used for commit index updates,
+// which the group's next append carries anyway.
 //
-// Outbox, with fifo, latest and losses, decides what is folded, dropped, sent next and reported. It has no
-// lock, goroutine, clock or randomness. queue puts a lock around it for Transport, and Inproc, the faulty
-// network inside one process, uses it under its own: both networks drop and fold alike.
+// # Queueing
+//
+// Outbox, built on fifo, coalescingQueue and lossTracker, decides which messages are coalesced,
+// dropped, sent next and reported as lost. It has no lock, goroutine, clock or randomness.
+// Transport wraps it in sendQueue, which adds a lock. Inproc, the in-process network with fault
+// injection, uses it under its own lock. Both networks therefore drop and coalesce in the same way.
 //
 // # Goroutines
 //
-//	Listen                  Transport.serve, until Close; and gRPC's own, per connection and call
-//	SetPeers and Start      peer.run per peer, until SetPeers drops it or Close
-//	an Exchange to a peer   peer.readAnswers, until it ends
-//	SendSnapshot            one, until the snapshot has ended or Close
-//	a snapshot served       receiveChunks, ends soon after the call
-//	an Exchange served      awaitHandshake's reader, then inbound.read, until it ends
+//	Started by           Goroutine                            Runs until
+//	Listen               Transport.serve, and gRPC's own      Close
+//	SetPeers, Start      peer.run, one per peer               SetPeers removes the peer, or Close
+//	outbound Exchange    peer.readResponses                   the stream ends
+//	inbound Exchange     handshake reader, then inbound.read  the stream ends
+//	SendSnapshot         outgoingSnapshot.run                 the transfer ends, or Close
+//	inbound snapshot     receiveChunks                        shortly after the call returns
 //
 // Close waits for all of them.
 //
 // # Identity
 //
-// incarnations holds rule 19. A handshake is refused for another cluster, another node, another store than
-// the one registered or seen, a start number lower than registered or seen, and a start that does not
-// come from the one registered or seen, as that of a copied store (package lineage). Both sides check. Every frame's header must equal its handshake's. A node's newer Exchange ends
-// the older one, and hands over no frame before that has handed over its last. A unary call is checked
-// alike, but not remembered; it is ABORTED while another incarnation holds an Exchange (rule 20). In plaintext all
-// of this is a claim, only as good as the network.
+// An incarnation is one run of a node's process. incarnationTracker enforces invariant 19 on both
+// sides of a stream. It rejects a handshake that has:
 //
-// With Config.TLS both sides verify the other's certificate, and one that is bound to nodes (tlsfiles.NodeIDs) speaks for
-// these only: who dials a node wants it to speak for that one, and the serving side wants it to speak for the sender of
-// each handshake, unary call and snapshot. One that is bound to none speaks for all.
+//   - a different cluster ID or the wrong node ID;
+//   - a store ID other than the one in the cluster metadata or in an earlier handshake;
+//   - a lower start number than the metadata or an earlier handshake;
+//   - a start that does not descend from the known one, which indicates a copied data directory
+//     (see package lineage).
 //
-// A node whose address is not known here and that metadata do not name is a stranger, perhaps one that joins. Few strangers
-// are served at once, and what was seen of them is forgotten when they go: whatever they say, the others get in. Package guard
-// bounds what connections may cost.
+// The header of every frame must equal the header of the handshake. A node's new stream ends its
+// old one, and delivers no frame until the old one has delivered its last. A unary call is
+// validated in the same way but is not recorded. It fails with ABORTED while another incarnation of
+// the node has a stream open (invariant 20). Without TLS, these identities are unauthenticated and
+// only as trustworthy as the network.
+//
+// With Config.TLS, each side verifies the other's certificate. A certificate that is bound to node
+// IDs (tlsfiles.NodeIDs) is valid only for those nodes, and an unbound certificate is valid for
+// every node. The client requires a certificate that is valid for the node it dialed. The server
+// requires one that is valid for the sender of each handshake, unary call and snapshot.
+//
+// An unknown peer is a node that has no address here and is not in the cluster metadata, such as a
+// node that is joining. Only a few unknown peers may be connected at a time, and their incarnations
+// are discarded when they disconnect, so they cannot lock out other nodes. Package guard limits the
+// resources that connections use.
 //
 // # Snapshots
 //
-// A snapshot goes to a peer through InstallSnapshot, on a connection of its own. Its content comes from a
-// SnapshotSource and goes to RPC.InstallSnapshot, chunk by chunk; a stream that breaks is followed by another one
-// that goes on where the receiver is (course). Rate and number are bounded for the node, in each direction.
+// A snapshot is sent through InstallSnapshot on a dedicated connection. Its chunks are read from a
+// SnapshotSource and delivered to RPC.InstallSnapshot. If a stream breaks, a new stream resumes at
+// the receiver's offset (see snapshotTransfer). Each node limits the rate and the number of
+// transfers in each direction.
 package transport

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Refusals of a handshake or of a unary RPC's header (rules 19 and 20).
+// Errors that reject a handshake or the header of a unary RPC (invariants 19 and 20).
 var (
 	ErrMalformed      = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster   = errors.New("peer belongs to a different cluster")
@@ -23,7 +23,7 @@ var (
 	ErrLaterRecovery  = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
 )
 
-// Ends of an Exchange.
+// Errors that end an Exchange stream.
 var (
 	ErrSuperseded       = errors.New("the peer replaced this connection with a newer one")
 	ErrHandshakeTimeout = errors.New("peer handshake timed out")
@@ -31,7 +31,7 @@ var (
 	ErrPeerEnded        = errors.New("peer closed the stream")
 )
 
-// Ends of a snapshot's sending or receiving.
+// Errors that end a snapshot transfer.
 var (
 	ErrUnknownNode      = errors.New("peer address is unknown")
 	ErrTooManySnapshots = errors.New("too many concurrent snapshot transfers")
@@ -39,23 +39,23 @@ var (
 	ErrSnapshotPosition = errors.New("cannot resume the snapshot transfer")
 )
 
-// States of a Transport.
+// Errors returned before Start and after Close.
 var (
 	ErrNotStarted = errors.New("node belongs to no cluster yet")
 	ErrClosed     = errors.New("transport is closed")
 )
 
-// ErrConfig says that a Config was refused; the text names every fault.
+// ErrConfig is wrapped by the error for an invalid Config, which lists every invalid field.
 var ErrConfig = errors.New("invalid transport configuration")
 
-// refusal is how one error shows outside: its gRPC code, and its label in the counters.
+// refusal maps an error to its gRPC status code and its metric label.
 type refusal struct {
 	err    error
 	code   codes.Code
 	reason string
 }
 
-// refusals is the one switch from errors to codes; the first that matches wins.
+// refusals is the only mapping from this package's errors to gRPC codes. The first match wins.
 var refusals = [...]refusal{
 	{ErrMalformed, codes.InvalidArgument, "malformed"},
 	{ErrWrongCluster, codes.FailedPrecondition, "wrong_cluster"},
@@ -78,8 +78,8 @@ var refusals = [...]refusal{
 	{ErrClosed, codes.Unavailable, "closed"},
 }
 
-// refusalOf returns the position of err in refusals, or -1.
-func refusalOf(err error) int {
+// refusalIndex returns the index of err in refusals, or -1.
+func refusalIndex(err error) int {
 	for i := range refusals {
 		if errors.Is(err, refusals[i].err) {
 			return i
@@ -88,12 +88,13 @@ func refusalOf(err error) int {
 	return -1
 }
 
-// toStatus turns err into what a caller over gRPC sees. Errors that carry a status already pass.
+// toStatus converts an error listed in refusals to a gRPC status. It returns other errors
+// unchanged.
 func toStatus(err error) error {
 	if err == nil {
 		return nil
 	}
-	if i := refusalOf(err); i >= 0 {
+	if i := refusalIndex(err); i >= 0 {
 		return status.Error(refusals[i].code, err.Error())
 	}
 	return err

@@ -1,6 +1,7 @@
 package transport
 
-// fifo is a queue. Every item keeps its number, counted from the first one ever pushed.
+// fifo is a first-in, first-out queue. Each item has a fixed sequence number, counted from the
+// first item ever pushed.
 type fifo[T any] struct {
 	items  []T
 	head   int
@@ -9,16 +10,16 @@ type fifo[T any] struct {
 
 func (q *fifo[T]) len() int { return len(q.items) - q.head }
 
-// push appends v and returns its number.
+// push appends v and returns its sequence number.
 func (q *fifo[T]) push(v T) uint64 {
 	q.items = append(q.items, v)
 	return q.popped + uint64(q.len()) - 1
 }
 
-// at returns the item with the number, which must be waiting.
+// at returns the item with the given sequence number, which must still be in the queue.
 func (q *fifo[T]) at(number uint64) *T { return &q.items[q.head+int(number-q.popped)] }
 
-// front returns the oldest item of a queue that is not empty.
+// front returns the oldest item. The queue must not be empty.
 func (q *fifo[T]) front() *T { return &q.items[q.head] }
 
 func (q *fifo[T]) pop() T {
@@ -31,7 +32,8 @@ func (q *fifo[T]) pop() T {
 	return v
 }
 
-// compact gives memory back: all of it after a burst, the passed half of a queue that never runs empty.
+// compact limits memory use. It frees the slice when the queue is empty after a large burst, and
+// reuses the popped half of a queue that never becomes empty.
 func (q *fifo[T]) compact() {
 	switch {
 	case q.len() == 0 && cap(q.items) > fifoKeepItemsMax:
@@ -45,41 +47,42 @@ func (q *fifo[T]) compact() {
 	}
 }
 
-// latest is a queue in which a new value takes the place of the waiting one with the same key.
-type latest[K comparable, V any] struct {
-	queue   fifo[keyed[K, V]]
-	numbers map[K]uint64
+// coalescingQueue is a FIFO queue in which a new value replaces the queued value with the same key.
+type coalescingQueue[K comparable, V any] struct {
+	queue    fifo[keyValue[K, V]]
+	seqByKey map[K]uint64
 }
 
-type keyed[K comparable, V any] struct {
+type keyValue[K comparable, V any] struct {
 	key   K
 	value V
 }
 
-func (q *latest[K, V]) len() int { return q.queue.len() }
+func (q *coalescingQueue[K, V]) len() int { return q.queue.len() }
 
-func (q *latest[K, V]) has(key K) bool {
-	_, ok := q.numbers[key]
+func (q *coalescingQueue[K, V]) has(key K) bool {
+	_, ok := q.seqByKey[key]
 	return ok
 }
 
-// put stores v and returns the waiting value that it replaced, if any.
-func (q *latest[K, V]) put(key K, v V) (old V, replaced bool) {
-	if number, ok := q.numbers[key]; ok {
+// put stores v and returns the queued value that it replaced, if any.
+func (q *coalescingQueue[K, V]) put(key K, v V) (old V, replaced bool) {
+	if number, ok := q.seqByKey[key]; ok {
 		item := q.queue.at(number)
 		old, item.value = item.value, v
 		return old, true
 	}
-	if q.numbers == nil {
-		q.numbers = make(map[K]uint64)
+	if q.seqByKey == nil {
+		q.seqByKey = make(map[K]uint64)
 	}
-	q.numbers[key] = q.queue.push(keyed[K, V]{key, v})
+	q.seqByKey[key] = q.queue.push(keyValue[K, V]{key, v})
 	return old, false
 }
 
-// pop deletes the key alone: clearing a map that was large once would cost its whole size each frame.
-func (q *latest[K, V]) pop() V {
+// pop removes and returns the oldest value. It deletes keys one by one, because clearing a map that
+// was once large would cost its full capacity for every frame.
+func (q *coalescingQueue[K, V]) pop() V {
 	item := q.queue.pop()
-	delete(q.numbers, item.key)
+	delete(q.seqByKey, item.key)
 	return item.value
 }

@@ -10,7 +10,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-func marshalled(t testing.TB, m proto.Message) []byte {
+func mustMarshal(t testing.TB, m proto.Message) []byte {
 	t.Helper()
 	b, err := proto.Marshal(m)
 	if err != nil {
@@ -19,15 +19,15 @@ func marshalled(t testing.TB, m proto.Message) []byte {
 	return b
 }
 
-func opening(h *raftv1.Handshake) *raftv1.ExchangeRequest {
+func handshakeRequest(h *raftv1.Handshake) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: h}}
 }
 
-func carrying(f *raftv1.Frame) *raftv1.ExchangeRequest {
+func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}
 }
 
-// sampleFrame has everything that a frame can have.
+// sampleFrame returns a frame with a header, heartbeats, envelopes, controls and trace contexts.
 func sampleFrame() *raftv1.Frame {
 	e, from := message(typeAppend, 7, 9, 20), identity(2, 5, "b")
 	e.Snapshot = &raftv1.SnapshotMetadata{Index: 3, Term: 2, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}}}
@@ -40,17 +40,18 @@ func sampleFrame() *raftv1.Frame {
 	}
 }
 
-// FuzzExchange: whatever opens an Exchange and comes next is admitted or refused with a reason that has a code,
-// in a short sentence; what is admitted is remembered as it was and admitted again.
+// FuzzExchange checks that any first two messages of a stream are either accepted or rejected with
+// a short error that maps to a gRPC code. An accepted handshake must be recorded unchanged and
+// accepted a second time.
 func FuzzExchange(f *testing.F) {
-	good := hello(identity(2, 5, "b"), nil)
-	f.Add(marshalled(f, opening(good)), marshalled(f, carrying(sampleFrame())))
-	f.Add(marshalled(f, opening(hello(identity(3, 9, "b"), nil))), marshalled(f, opening(good)))
+	good := handshakeFrom(identity(2, 5, "b"), nil)
+	f.Add(mustMarshal(f, handshakeRequest(good)), mustMarshal(f, frameRequest(sampleFrame())))
+	f.Add(mustMarshal(f, handshakeRequest(handshakeFrom(identity(3, 9, "b"), nil))), mustMarshal(f, handshakeRequest(good)))
 	for _, c := range refusedHandshakes {
-		f.Add(marshalled(f, opening(c.h)), []byte{})
+		f.Add(mustMarshal(f, handshakeRequest(c.h)), []byte{})
 	}
 	f.Fuzz(func(t *testing.T, first, next []byte) {
-		s := newIncarnations(identity(1, 1, "a"), knowNode3, expectNode2)
+		s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
 		if err := s.admit(good); err != nil {
 			t.Fatal(err)
 		}
@@ -62,13 +63,13 @@ func FuzzExchange(f *testing.F) {
 			h, frame := opened.GetHandshake(), followed.GetFrame()
 			x := &inbound{header: h.GetHeader()}
 			wantRefusal(t, x.checkFrame(frame))
-			new(Counters).received(frame)
+			new(Counters).countReceived(frame)
 			wantRefusal(t, s.checkHeader(frame.GetHeader()))
 			err := s.admit(h)
 			if wantRefusal(t, err); err != nil {
 				return
 			}
-			if seen := s.seen[h.GetHeader().GetFromNode()]; !seen.same(h.GetHeader()) || seen.store != h.GetStoreId() {
+			if seen := s.seen[h.GetHeader().GetFromNode()]; !seen.matches(h.GetHeader()) || seen.store != h.GetStoreId() {
 				t.Errorf("%v is remembered as %+v", h, seen)
 			}
 			if err := s.admit(h); err != nil {
@@ -83,23 +84,24 @@ const refusalBytesMax = 512
 
 func wantRefusal(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && (refusalOf(err) < 0 || len(err.Error()) > refusalBytesMax) {
+	if err != nil && (refusalIndex(err) < 0 || len(err.Error()) > refusalBytesMax) {
 		t.Errorf("refused with %d bytes: %.100v", len(err.Error()), err)
 	}
 }
 
-// FuzzOutbox: whatever is sent, frames are no larger than what was accounted for, hold each group's envelopes
-// in their order, unchanged but for folding, and leave an empty Outbox.
+// FuzzOutbox checks that, for any input, frames are no larger than their estimated size, each
+// group's envelopes leave in order and unchanged (except coalesced heartbeats), and the Outbox ends
+// up empty.
 func FuzzOutbox(f *testing.F) {
-	f.Add(marshalled(f, sampleFrame()), uint16(1000))
-	f.Add(marshalled(f, sampleFrame()), uint16(0))
-	f.Add(marshalled(f, &raftv1.Frame{Envelopes: []*raftv1.Envelope{message(typeAppend, 7, 1, 5000), message(typeAppend, 7, 2, 9000), {}}}), uint16(1))
+	f.Add(mustMarshal(f, sampleFrame()), uint16(1000))
+	f.Add(mustMarshal(f, sampleFrame()), uint16(0))
+	f.Add(mustMarshal(f, &raftv1.Frame{Envelopes: []*raftv1.Envelope{message(typeAppend, 7, 1, 5000), message(typeAppend, 7, 2, 9000), {}}}), uint16(1))
 	f.Fuzz(func(t *testing.T, data []byte, fill uint16) {
 		var sent raftv1.Frame
 		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &sent) != nil {
 			return
 		}
-		o := upOutbox(Limits{EnvelopeBytesMax: 8 << 10, QueueBytesMax: 16 << 10})
+		o := connectedOutbox(Limits{EnvelopeBytesMax: 8 << 10, QueueBytesMax: 16 << 10})
 		byGroup := map[uint64][]*raftv1.Envelope{}
 		for _, e := range sent.GetEnvelopes() {
 			if got, most := frameBytes(e), envelopeSize(e); got > most {
@@ -139,7 +141,7 @@ func FuzzOutbox(f *testing.F) {
 	})
 }
 
-// frameBytes is what e takes in a frame.
+// frameBytes returns the encoded size of e within a frame.
 func frameBytes(e *raftv1.Envelope) int {
 	return protowire.SizeTag(3) + protowire.SizeBytes(proto.Size(e))
 }

@@ -11,18 +11,21 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// incarnations remembers, per node, the highest incarnation that has shaken hands, and judges by it and by
-// what is registered (rule 19).
+// incarnationTracker records the latest incarnation of each node that has completed a handshake. It
+// validates new handshakes against that record and the cluster metadata (invariant 19).
 //
-// A unary call is judged but not remembered: a conformance client that calls itself node 2 once must not
-// lock the real node 2 out.
+// A unary call is validated but not recorded, so that a conformance test client that claims to be
+// node 2 does not lock out the real node 2.
 //
-// A node that is neither registered nor expected is a stranger: it may be about to join. Strangers are remembered
-// while they are connected, and only so many of them; so they lock nobody out.
-type incarnations struct {
-	self     Identity
-	known    KnownFunc
-	expected func(node uint64) bool // its address is known: it is a peer, whatever metadata say yet
+// A node that is not in the metadata and has no known address is an unknown peer, which may be
+// about to join. A limited number of unknown peers are recorded, and only while they are connected,
+// so they cannot lock out other nodes.
+type incarnationTracker struct {
+	self  Identity
+	known KnownFunc
+	// hasAddress reports whether the node's address is known. Such a node is a peer even if it is
+	// not in the metadata yet.
+	hasAddress func(node uint64) bool
 
 	mu   sync.Mutex
 	seen map[uint64]incarnation
@@ -33,18 +36,19 @@ type incarnation struct {
 	store string
 }
 
-func newIncarnations(self Identity, known KnownFunc, expected func(uint64) bool) *incarnations {
-	return &incarnations{self: self, known: known, expected: expected, seen: make(map[uint64]incarnation)}
+func newIncarnationTracker(self Identity, known KnownFunc, expected func(uint64) bool) *incarnationTracker {
+	return &incarnationTracker{self: self, known: known, hasAddress: expected, seen: make(map[uint64]incarnation)}
 }
 
-func (s *incarnations) stranger(node uint64) bool {
+func (s *incarnationTracker) isUnknown(node uint64) bool {
 	_, registered := s.known(node)
-	return !registered && !s.expected(node)
+	return !registered && !s.hasAddress(node)
 }
 
-// forget drops what is remembered of a stranger. Of the others it is what rule 19 rests on.
-func (s *incarnations) forget(node uint64) {
-	if !s.stranger(node) {
+// evictIfUnknown discards the recorded incarnation of an unknown peer. The records of other nodes
+// must stay, because they are needed to detect an outdated data directory (invariant 19).
+func (s *incarnationTracker) evictIfUnknown(node uint64) {
+	if !s.isUnknown(node) {
 		return
 	}
 	s.mu.Lock()
@@ -52,12 +56,12 @@ func (s *incarnations) forget(node uint64) {
 	delete(s.seen, node)
 }
 
-// admit judges a handshake and remembers it.
-func (s *incarnations) admit(h *raftv1.Handshake) error {
+// admit validates a handshake and records its incarnation.
+func (s *incarnationTracker) admit(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
 	}
-	node, claim := h.GetHeader().GetFromNode(), claimOf(h.GetHeader(), h.GetStoreId())
+	node, claim := h.GetHeader().GetFromNode(), claimedIncarnation(h.GetHeader(), h.GetStoreId())
 	claim.start.Earlier = h.GetEarlierBootIds()
 	registered, err := s.checkRegistered(node, claim)
 	if err != nil {
@@ -66,26 +70,27 @@ func (s *incarnations) admit(h *raftv1.Handshake) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen, ok := s.seen[node]
-	if !ok && len(s.seen) >= nodesSeenMax && s.stranger(node) {
-		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, nodesSeenMax)
+	if !ok && len(s.seen) >= trackedNodesMax && s.isUnknown(node) {
+		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, trackedNodesMax)
 	}
-	// Metadata outranks memory: a store that is registered displaces one that merely came first, and so does a start.
-	if ok && registered != theStart && !(registered == theStore && seen.store != claim.store) {
+	// The metadata takes precedence over earlier handshakes: a registered store or start replaces
+	// one that only connected first.
+	if ok && registered != registeredStart && !(registered == registeredStore && seen.store != claim.store) {
 		if err := checkSeen(node, seen, claim); err != nil {
 			return err
 		}
 	}
-	claim.start.Earlier = nil // only of use to judge with
+	claim.start.Earlier = nil // only needed for validation
 	s.seen[node] = claim
 	return nil
 }
 
-// checkHeader judges the header of a unary call.
-func (s *incarnations) checkHeader(h *raftv1.Header) error {
+// checkHeader validates the header of a unary call.
+func (s *incarnationTracker) checkHeader(h *raftv1.Header) error {
 	if err := s.checkSender(h); err != nil {
 		return err
 	}
-	node, claim := h.GetFromNode(), claimOf(h, "")
+	node, claim := h.GetFromNode(), claimedIncarnation(h, "")
 	registered, err := s.checkRegistered(node, claim)
 	if err != nil {
 		return err
@@ -93,13 +98,13 @@ func (s *incarnations) checkHeader(h *raftv1.Header) error {
 	s.mu.Lock()
 	seen, ok := s.seen[node]
 	s.mu.Unlock()
-	if !ok || registered == theStart {
+	if !ok || registered == registeredStart {
 		return nil
 	}
 	return checkSeen(node, seen, claim)
 }
 
-func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
+func (s *incarnationTracker) checkHandshake(h *raftv1.Handshake) error {
 	if err := s.checkSender(h.GetHeader()); err != nil {
 		return err
 	}
@@ -118,7 +123,7 @@ func (s *incarnations) checkHandshake(h *raftv1.Handshake) error {
 	return nil
 }
 
-func (s *incarnations) checkSender(h *raftv1.Header) error {
+func (s *incarnationTracker) checkSender(h *raftv1.Header) error {
 	switch {
 	case h == nil:
 		return fmt.Errorf("%w: the header that identifies the sending node is missing", ErrMalformed)
@@ -136,8 +141,8 @@ func (s *incarnations) checkSender(h *raftv1.Header) error {
 	return s.self.checkRecovery(h.GetFromNode(), h.GetRecovery())
 }
 
-// checkRecovery refuses a node that has been through another recovery than this one (rule 36): one of the two has a disk that is no part
-// of the cluster any more.
+// checkRecovery rejects a node whose recovery number differs from this node's. One of the two has a
+// data directory that a disaster recovery excluded from the cluster (invariant 36).
 func (id *Identity) checkRecovery(node, recovery uint64) error {
 	switch {
 	case recovery < id.Recovery:
@@ -148,36 +153,38 @@ func (id *Identity) checkRecovery(node, recovery uint64) error {
 	return nil
 }
 
-// registration says how much of a claim is registered.
+// registration describes how much of a claimed incarnation matches the cluster metadata.
 type registration int
 
 const (
-	nothing  registration = iota
-	theStore              // the store, and an earlier start on it, or none
-	theStart              // the store, and this very start
+	registeredNothing registration = iota
+	registeredStore                // the store matches; the registered start, if any, is older
+	registeredStart                // both the store and the start match
 )
 
-// checkRegistered reports how much of the claim is registered.
-func (s *incarnations) checkRegistered(node uint64, claim incarnation) (registration, error) {
+// checkRegistered validates a claimed incarnation against the cluster metadata, and returns how
+// much of it matches.
+func (s *incarnationTracker) checkRegistered(node uint64, claim incarnation) (registration, error) {
 	r, ok := s.known(node)
 	switch {
 	case !ok:
-		return nothing, nil
+		return registeredNothing, nil
 	case r.StoreID != "" && claim.store != "" && claim.store != r.StoreID:
-		return nothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.store)
+		return registeredNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.store)
 	case claim.start.Number < r.Start.Number:
-		return nothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
+		return registeredNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
 	case claim.store != "" && !claim.start.Follows(r.Start), claim.start.ForkedFrom(r.Start):
-		return nothing, copied(node, r.Start, claim.start)
+		return registeredNothing, copiedStoreError(node, r.Start, claim.start)
 	case r.StoreID == "":
-		return nothing, nil
-	case len(r.Start.ID) > 0 && claim.start.Number == r.Start.Number: // with the same id, or it would be a copy
-		return theStart, nil
+		return registeredNothing, nil
+	// The boot IDs are equal here, because a different one was rejected above as a copy.
+	case len(r.Start.ID) > 0 && claim.start.Number == r.Start.Number:
+		return registeredStart, nil
 	}
-	return theStore, nil
+	return registeredStore, nil
 }
 
-func copied(node uint64, known, claim lineage.Start) error {
+func copiedStoreError(node uint64, known, claim lineage.Start) error {
 	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedStore, node, known.Number, claim.Number)
 }
 
@@ -188,16 +195,16 @@ func checkSeen(node uint64, seen, claim incarnation) error {
 	case claim.start.Number < seen.start.Number:
 		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):
-		return copied(node, seen.start, claim.start)
+		return copiedStoreError(node, seen.start, claim.start)
 	}
 	return nil
 }
 
-func claimOf(h *raftv1.Header, store string) incarnation {
+func claimedIncarnation(h *raftv1.Header, store string) incarnation {
 	return incarnation{lineage.Start{Number: h.GetStartNumber(), ID: h.GetBootId()}, store}
 }
 
-func (i incarnation) same(h *raftv1.Header) bool {
+func (i incarnation) matches(h *raftv1.Header) bool {
 	return i.start.Number == h.GetStartNumber() && bytes.Equal(i.start.ID, h.GetBootId())
 }
 

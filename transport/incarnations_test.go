@@ -12,8 +12,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// hello is a handshake of the identity to node 1, changed by edit.
-func hello(id Identity, edit func(*raftv1.Handshake)) *raftv1.Handshake {
+// handshakeFrom returns the handshake that id sends to node 1, modified by edit if it is not nil.
+func handshakeFrom(id Identity, edit func(*raftv1.Handshake)) *raftv1.Handshake {
 	h := id.handshake(1)
 	if edit != nil {
 		edit(h)
@@ -21,8 +21,9 @@ func hello(id Identity, edit func(*raftv1.Handshake)) *raftv1.Handshake {
 	return h
 }
 
-// refusedHandshakes are judged after node 2 has shaken hands as start 5, boot "b", store-2, and with node 3
-// registered as start 8, store-3.
+// refusedHandshakes lists handshakes that must be rejected, given that node 2 has connected with
+// start number 5, boot ID "b" and store-2, and node 3 is registered with start number 8 and
+// store-3.
 var refusedHandshakes = []struct {
 	name string
 	h    *raftv1.Handshake
@@ -30,50 +31,50 @@ var refusedHandshakes = []struct {
 }{
 	{"no handshake", nil, ErrMalformed},
 	{"no header", &raftv1.Handshake{StoreId: "s", ToNode: 1}, ErrMalformed},
-	{"another cluster", hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
-	{"a later recovery", hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLaterRecovery},
-	{"no node", hello(identity(0, 5, "b"), nil), ErrMalformed},
-	{"this very node", hello(identity(1, 5, "b"), nil), ErrWrongNode},
-	{"meant for another node", hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
-	{"no start number", hello(identity(2, 0, "b"), nil), ErrMalformed},
-	{"short boot id", hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformed},
-	{"no store", hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformed},
-	{"a store id of many bytes", hello(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformed},
-	{"many bytes of unknown fields", hello(identity(2, 6, "c"), func(h *raftv1.Handshake) {
+	{"another cluster", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
+	{"a later recovery", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLaterRecovery},
+	{"no node", handshakeFrom(identity(0, 5, "b"), nil), ErrMalformed},
+	{"this very node", handshakeFrom(identity(1, 5, "b"), nil), ErrWrongNode},
+	{"meant for another node", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
+	{"no start number", handshakeFrom(identity(2, 0, "b"), nil), ErrMalformed},
+	{"short boot id", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformed},
+	{"no store", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformed},
+	{"a store id of many bytes", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformed},
+	{"many bytes of unknown fields", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) {
 		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType), make([]byte, handshakeBytesMax)))
 	}), ErrMalformed},
-	{"another store than seen", hello(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than seen", hello(identity(2, 4, "a"), nil), ErrOldIncarnation},
-	{"equal start with another boot id", hello(identity(2, 5, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one seen", after(hello(identity(2, 6, "c"), nil), "x"), ErrCopiedStore},
-	{"two starts later", after(hello(identity(2, 7, "d"), nil), "c", "x"), ErrCopiedStore},
-	{"an earlier boot id that is short", hello(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
-	{"many earlier boot ids", hello(identity(2, 99, "c"), func(h *raftv1.Handshake) {
+	{"another store than seen", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
+	{"lower start than seen", handshakeFrom(identity(2, 4, "a"), nil), ErrOldIncarnation},
+	{"equal start with another boot id", handshakeFrom(identity(2, 5, "c"), nil), ErrCopiedStore},
+	{"a later start that does not come from the one seen", withEarlierBoots(handshakeFrom(identity(2, 6, "c"), nil), "x"), ErrCopiedStore},
+	{"two starts later", withEarlierBoots(handshakeFrom(identity(2, 7, "d"), nil), "c", "x"), ErrCopiedStore},
+	{"an earlier boot id that is short", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
+	{"many earlier boot ids", handshakeFrom(identity(2, 99, "c"), func(h *raftv1.Handshake) {
 		h.EarlierBootIds = slices.Repeat([][]byte{h.GetHeader().GetBootId()}, lineage.EarlierMax+1)
 	}), ErrMalformed},
-	{"the start registered with another boot id", hello(identity(3, 8, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one registered", after(hello(identity(3, 10, "d"), nil), "c", "x"), ErrCopiedStore},
-	{"another store than registered", hello(identity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than registered", hello(identity(3, 7, "b"), nil), ErrOldIncarnation},
+	{"the start registered with another boot id", handshakeFrom(identity(3, 8, "c"), nil), ErrCopiedStore},
+	{"a later start that does not come from the one registered", withEarlierBoots(handshakeFrom(identity(3, 10, "d"), nil), "c", "x"), ErrCopiedStore},
+	{"another store than registered", handshakeFrom(identity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
+	{"lower start than registered", handshakeFrom(identity(3, 7, "b"), nil), ErrOldIncarnation},
 }
 
-func knowNode3(node uint64) (Registered, bool) {
+func node3Registered(node uint64) (Registered, bool) {
 	return Registered{identity(3, 8, "b").Start, "store-3"}, node == 3
 }
 
-// after is a handshake after starts with these boot ids, the latest first.
-func after(h *raftv1.Handshake, boots ...string) *raftv1.Handshake {
+// withEarlierBoots adds the boot IDs of earlier starts to h, the latest first.
+func withEarlierBoots(h *raftv1.Handshake, boots ...string) *raftv1.Handshake {
 	for _, boot := range boots {
 		h.EarlierBootIds = append(h.EarlierBootIds, identity(0, 0, boot).Start.ID)
 	}
 	return h
 }
 
-func expectNode2(node uint64) bool { return node == 2 }
+func node2HasAddress(node uint64) bool { return node == 2 }
 
-func TestHandshakesAreJudgedByMemoryAndRegistry(t *testing.T) {
-	s := newIncarnations(identity(1, 1, "a"), knowNode3, expectNode2)
-	if err := s.admit(hello(identity(2, 5, "b"), nil)); err != nil {
+func TestHandshakeValidation(t *testing.T) {
+	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
+	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range refusedHandshakes {
@@ -84,24 +85,25 @@ func TestHandshakesAreJudgedByMemoryAndRegistry(t *testing.T) {
 		})
 	}
 	for _, h := range []*raftv1.Handshake{
-		hello(identity(2, 5, "b"), nil), after(hello(identity(2, 6, "c"), nil), "b", "a"), hello(identity(3, 8, "b"), nil),
-		after(hello(identity(3, 10, "d"), nil), "c", "b"),
-		hello(identity(2, 7, "x"), nil), // which says nothing of where it comes from
+		handshakeFrom(identity(2, 5, "b"), nil), withEarlierBoots(handshakeFrom(identity(2, 6, "c"), nil), "b", "a"), handshakeFrom(identity(3, 8, "b"), nil),
+		withEarlierBoots(handshakeFrom(identity(3, 10, "d"), nil), "c", "b"),
+		handshakeFrom(identity(2, 7, "x"), nil), // lists no earlier boot IDs
 	} {
 		if err := s.admit(h); err != nil {
 			t.Errorf("%v: %v", h, err)
 		}
 	}
-	if err := s.admit(hello(identity(2, 5, "b"), nil)); !errors.Is(err, ErrOldIncarnation) {
+	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); !errors.Is(err, ErrOldIncarnation) {
 		t.Errorf("after start 7, start 5 got %v", err)
 	}
 }
 
-func TestAStartThatIsRegisteredIsBelievedWhateverCameBeforeIt(t *testing.T) {
-	real := after(hello(identity(2, 8, "e"), nil), "d", "c", "b")
+func TestHandshakePrefersRegisteredStart(t *testing.T) {
+	real := withEarlierBoots(handshakeFrom(identity(2, 8, "e"), nil), "d", "c", "b")
 	known := Registered{identity(2, 5, "b").Start, "store-2"}
-	s := newIncarnations(identity(1, 1, "a"), func(uint64) (Registered, bool) { return known, true }, expectNode2)
-	if err := s.admit(after(hello(identity(2, 7, "x"), nil), "c", "b")); err != nil { // by somebody who has heard of the others
+	s := newIncarnationTracker(identity(1, 1, "a"), func(uint64) (Registered, bool) { return known, true }, node2HasAddress)
+	// This is an impostor that knows the real node's earlier boot IDs.
+	if err := s.admit(withEarlierBoots(handshakeFrom(identity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.admit(real); !errors.Is(err, ErrCopiedStore) {
@@ -114,7 +116,7 @@ func TestAStartThatIsRegisteredIsBelievedWhateverCameBeforeIt(t *testing.T) {
 	if err := errors.Join(s.checkHeader(identityHeader(2, 8, "e")), s.admit(real)); err != nil {
 		t.Errorf("when it is registered: %v", err)
 	}
-	if err := s.admit(hello(identity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
+	if err := s.admit(handshakeFrom(identity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
 		t.Errorf("a start that says nothing of the one registered: %v", err)
 	}
 }
@@ -124,14 +126,14 @@ func identityHeader(node, start uint64, boot string) *raftv1.Header {
 	return id.header()
 }
 
-func TestARegisteredStoreDisplacesOneThatMerelyCameFirst(t *testing.T) {
+func TestHandshakePrefersRegisteredStore(t *testing.T) {
 	registered := false
-	s := newIncarnations(identity(1, 1, "a"), func(uint64) (Registered, bool) { return Registered{lineage.Start{Number: 1}, "store-2"}, registered }, expectNode2)
-	impostor := hello(identity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
+	s := newIncarnationTracker(identity(1, 1, "a"), func(uint64) (Registered, bool) { return Registered{lineage.Start{Number: 1}, "store-2"}, registered }, node2HasAddress)
+	impostor := handshakeFrom(identity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
 	if err := s.admit(impostor); err != nil {
 		t.Fatal(err)
 	}
-	real := hello(identity(2, 3, "b"), nil)
+	real := handshakeFrom(identity(2, 3, "b"), nil)
 	if err := s.admit(real); !errors.Is(err, ErrWrongStore) {
 		t.Fatalf("before registration: %v", err)
 	}
@@ -144,13 +146,13 @@ func TestARegisteredStoreDisplacesOneThatMerelyCameFirst(t *testing.T) {
 	}
 }
 
-func TestUnaryHeadersAreJudgedButNotRemembered(t *testing.T) {
-	s := newIncarnations(identity(1, 1, "a"), knowNode3, expectNode2)
+func TestUnaryHeaderIsValidatedNotRecorded(t *testing.T) {
+	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
 	header := identityHeader
 	if err := s.checkHeader(header(2, 50, "x")); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admit(hello(identity(2, 5, "b"), nil)); err != nil {
+	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); err != nil {
 		t.Fatalf("a unary call locked the node out: %v", err)
 	}
 	for _, c := range []struct {
@@ -170,32 +172,32 @@ func TestUnaryHeadersAreJudgedButNotRemembered(t *testing.T) {
 	}
 }
 
-func TestTheNumberOfRememberedStrangersIsBoundedAndLocksNobodyElseOut(t *testing.T) {
-	s := newIncarnations(identity(1, 1, "a"), knowNode3, expectNode2)
-	for node := uint64(100); node < 100+nodesSeenMax; node++ {
-		if err := s.admit(hello(identity(node, 1, "b"), nil)); err != nil {
+func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
+	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
+	for node := uint64(100); node < 100+trackedNodesMax; node++ {
+		if err := s.admit(handshakeFrom(identity(node, 1, "b"), nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.admit(hello(identity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
+	if err := s.admit(handshakeFrom(identity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
 		t.Fatalf("got %v", err)
 	}
-	for _, h := range []*raftv1.Handshake{hello(identity(100, 2, "c"), nil), hello(identity(2, 1, "b"), nil), hello(identity(3, 8, "b"), nil)} {
+	for _, h := range []*raftv1.Handshake{handshakeFrom(identity(100, 2, "c"), nil), handshakeFrom(identity(2, 1, "b"), nil), handshakeFrom(identity(3, 8, "b"), nil)} {
 		if err := s.admit(h); err != nil {
 			t.Errorf("node %d: %v", h.GetHeader().GetFromNode(), err)
 		}
 	}
 	for node := uint64(100); node < 110; node++ {
-		s.forget(node)
+		s.evictIfUnknown(node)
 	}
-	s.forget(2)
-	s.forget(3)
+	s.evictIfUnknown(2)
+	s.evictIfUnknown(3)
 	for h, want := range map[*raftv1.Handshake]error{
-		hello(identity(99, 1, "b"), nil):  nil,
-		hello(identity(100, 1, "b"), nil): nil, // no longer known to have come as start 2
-		hello(identity(2, 0, "b"), nil):   ErrMalformed,
-		hello(identity(2, 1, "x"), nil):   ErrCopiedStore,
-		hello(identity(3, 8, "x"), nil):   ErrCopiedStore,
+		handshakeFrom(identity(99, 1, "b"), nil):  nil,
+		handshakeFrom(identity(100, 1, "b"), nil): nil, // its start number 2 was evicted
+		handshakeFrom(identity(2, 0, "b"), nil):   ErrMalformed,
+		handshakeFrom(identity(2, 1, "x"), nil):   ErrCopiedStore,
+		handshakeFrom(identity(3, 8, "x"), nil):   ErrCopiedStore,
 	} {
 		if err := s.admit(h); !errors.Is(err, want) {
 			t.Errorf("node %d: got %v, want %v", h.GetHeader().GetFromNode(), err, want)
@@ -203,12 +205,12 @@ func TestTheNumberOfRememberedStrangersIsBoundedAndLocksNobodyElseOut(t *testing
 	}
 }
 
-func TestANodeFromBeforeARecoveryIsRefusedWhateverItSays(t *testing.T) {
+func TestHandshakeRejectsRecoveryMismatch(t *testing.T) {
 	after := identity(1, 1, "a")
 	after.Recovery = 7
-	s := newIncarnations(after, knowNode3, expectNode2)
+	s := newIncarnationTracker(after, node3Registered, node2HasAddress)
 	for recovery, want := range map[uint64]error{0: ErrOldDisk, 6: ErrOldDisk, 7: nil, 8: ErrLaterRecovery} {
-		h := hello(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
+		h := handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
 		if err := s.admit(h); !errors.Is(err, want) {
 			t.Errorf("a handshake after recovery %d: %v", recovery, err)
 		}

@@ -12,31 +12,36 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// Faults of an Inproc network, per frame. The zero value is a perfect network.
+// Faults configures the faults that an Inproc network injects. The zero value injects none.
 type Faults struct {
-	// LossPerMille and DuplicatePerMille are chances in 1000. A lost frame is lost silently.
+	// LossPerMille and DuplicatePerMille are the chances in 1000 that a frame is dropped or
+	// duplicated. The sender is not notified of a dropped frame.
 	LossPerMille, DuplicatePerMille uint64
-	// A frame takes DelayMin to DelayMax, evenly spread.
+	// The latency of a frame is uniformly distributed between DelayMin and DelayMax.
 	DelayMin, DelayMax time.Duration
-	// ChunkLossPerMille breaks the stream of a snapshot with a chunk or its answer; ChunkSpoilPerMille flips a bit of
-	// a chunk's data. Both are chances in 1000 for each.
+	// ChunkLossPerMille is the chance in 1000 that a snapshot chunk or its response is lost, which
+	// breaks the stream. ChunkSpoilPerMille is the chance in 1000 that a bit in a chunk is flipped.
 	ChunkLossPerMille, ChunkSpoilPerMille uint64
-	// LatePerMille is the chance in 1000 that a frame takes up to LateMax instead.
+	// LatePerMille is the chance in 1000 that a frame's latency is up to LateMax instead of
+	// DelayMax.
 	LatePerMille uint64
-	// LateCopyPerMille is the same for the second copy of a doubled frame.
+	// LateCopyPerMille is like LatePerMille, for the second copy of a duplicated frame.
 	LateCopyPerMille uint64
 	LateMax          time.Duration
-	// Pause lies between what is sent and the frame that takes it: so long does what a busy line is given wait, and add up.
+	// Pause is the delay between queueing a message and flushing the queue. It simulates a busy
+	// link, on which messages accumulate into larger frames.
 	Pause time.Duration
-	// Reorder lets a frame with a shorter delay overtake; without it a pair's frames keep their order.
+	// Reorder lets a frame with a shorter delay overtake earlier frames. Otherwise the frames from
+	// one node to another arrive in order.
 	Reorder bool
 }
 
-// Inproc is a network inside one process, with faults. It starts no goroutine and knows no clock: schedule
-// runs f after a delay, never during the call, and rand returns a number in [0, n). With a single-threaded
-// schedule and a seeded rand all that happens is determined; with time.AfterFunc it serves real nodes.
+// Inproc is an in-process network with fault injection. It starts no goroutine and reads no clock.
+// Instead, it uses two functions: schedule must run f after a delay and never synchronously, and
+// rand must return a number in [0, n). With a single-threaded scheduler and a seeded rand the
+// network is deterministic. With time.AfterFunc it can connect real nodes.
 //
-// Every frame is marshalled and unmarshalled on the way, so that nodes share no memory.
+// Every frame is marshaled and unmarshaled in transit, so that nodes share no memory.
 type Inproc struct {
 	schedule func(delay time.Duration, f func())
 	rand     func(n uint64) uint64
@@ -45,91 +50,96 @@ type Inproc struct {
 	mu     sync.Mutex
 	faults Faults
 	limits Limits
-	// snapshotsMax is how many snapshots a node sends at once.
+	// snapshotsMax limits the snapshots that each node sends concurrently.
 	snapshotsMax int
 	links        map[uint64]*InprocLink
-	pipes        map[pair]*pipe
-	cuts         map[pair]bool
-	slow         map[pair]time.Duration
-	// snapshots are those under way, in the order in which they were begun.
+	pipes        map[nodePair]*inprocPipe
+	cuts         map[nodePair]bool
+	extraDelay   map[nodePair]time.Duration
+	// snapshots holds the transfers in progress, oldest first.
 	snapshots []*inprocSnapshot
 }
 
-type pair struct{ from, to uint64 }
+type nodePair struct{ from, to uint64 }
 
-// InprocLink is one node's end of an Inproc network: what Transport is to a real one.
+// InprocLink is one node's endpoint in an Inproc network. It is the counterpart of Transport.
 type InprocLink struct {
-	net      *Inproc
-	identity Identity
-	receiver Receiver
-	chunks   ChunkReceiver // nil = none
+	net           *Inproc
+	identity      Identity
+	receiver      Receiver
+	chunkReceiver ChunkReceiver // nil if the node does not accept snapshots
 }
 
-// pipe is what one incarnation of a node sends to another node. It outlives connections, to remember whom
-// it has told of a loss.
-// Invariant: flushing says that a flush is scheduled; there is never more than one.
-type pipe struct {
-	pair     pair
+// inprocPipe is the outgoing queue from one incarnation of a node to another node. It outlives
+// individual connections so that it remembers which losses it has reported.
+//
+// Invariant: flushing is true while a flush is scheduled, and at most one flush is scheduled.
+type inprocPipe struct {
+	nodes    nodePair
 	from     *InprocLink
 	out      *Outbox
-	conn     *inprocConn // nil while there is none
+	conn     *inprocConn // nil while disconnected
 	flushing bool
 }
 
-// inprocConn carries a pipe's frames to one incarnation of the other node.
+// inprocConn carries the frames of an inprocPipe to one incarnation of the destination node.
 type inprocConn struct {
-	to   *InprocLink
-	dead bool
-	// ordered holds frames that keep their order: each has one arrival scheduled, and whichever comes first
-	// takes the first.
+	to     *InprocLink
+	closed bool
+	// ordered holds the frames in flight when reordering is off. Each frame has one delivery
+	// scheduled, and whichever delivery fires next takes the oldest frame.
 	ordered  fifo[[]byte]
-	onTheWay int
-	// sent numbers the frames; latest is the highest number that has arrived.
-	sent, latest uint64
-	// arrived waits for the receiver. Invariant: one goroutine at a time hands over, and delivering says so.
+	inFlight int
+	// sentSeq is the sequence number of the last frame sent, and arrivedSeq the highest sequence
+	// number that has arrived.
+	sentSeq, arrivedSeq uint64
+	// arrived holds the frames waiting to be passed to the Receiver. Only one goroutine at a time
+	// passes them on, and delivering is true while it does.
 	arrived    fifo[[]byte]
 	delivering bool
 }
 
-// NewInproc returns a perfect network without nodes.
+// NewInproc returns a network with no nodes and no faults.
 func NewInproc(schedule func(delay time.Duration, f func()), rand func(n uint64) uint64) *Inproc {
-	return &Inproc{schedule: schedule, rand: rand, limits: Limits{}.withDefaults(), snapshotsMax: snapshotsMax, links: make(map[uint64]*InprocLink), pipes: make(map[pair]*pipe), cuts: make(map[pair]bool)}
+	return &Inproc{schedule: schedule, rand: rand, limits: Limits{}.withDefaults(), snapshotsMax: snapshotsMax, links: make(map[uint64]*InprocLink), pipes: make(map[nodePair]*inprocPipe), cuts: make(map[nodePair]bool)}
 }
 
-// SetFaults replaces the faults, for frames sent from now on, and ends Slow.
+// SetFaults sets the faults for the frames sent from now on, and clears all delays set by Slow.
 func (n *Inproc) SetFaults(f Faults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.faults, n.slow = f, nil
+	n.faults, n.extraDelay = f, nil
 }
 
-// SetLimits replaces the limits of what waits for each peer, for nodes that are attached from now on, and how many snapshots
-// a node sends at once; zero = the defaults of Config.
+// SetLimits sets the per-peer queue limits for the nodes attached from now on, and the number of
+// snapshots that a node may send concurrently. Zero values select the defaults of Config.
 func (n *Inproc) SetLimits(l Limits, snapshots int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.limits, n.snapshotsMax = l.withDefaults(), cmp.Or(snapshots, snapshotsMax)
 }
 
-// Slow lets frames from one node to the other take up to so much longer, from now on; 0 ends it.
+// Slow adds a random delay of up to most to each later frame from one node to the other. A value of
+// 0 removes the delay.
 func (n *Inproc) Slow(from, to uint64, most time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.slow == nil {
-		n.slow = make(map[pair]time.Duration)
+	if n.extraDelay == nil {
+		n.extraDelay = make(map[nodePair]time.Duration)
 	}
-	n.slow[pair{from, to}] = most
+	n.extraDelay[nodePair{from, to}] = most
 }
 
 // Counters returns the network's counters.
 func (n *Inproc) Counters() *Counters { return &n.counters }
 
-// Attach adds a node. An older incarnation of it is detached, and what it had on the way is lost.
+// Attach adds a node to the network. An older incarnation of the node is detached, and its frames
+// in flight are lost.
 func (n *Inproc) Attach(id Identity, r Receiver) *InprocLink {
 	l := &InprocLink{net: n, identity: id, receiver: r}
 	n.mu.Lock()
 	n.links[id.Node] = l
-	broken := n.breakPipes(func(p *pipe) bool { return p.pair.from == id.Node || p.pair.to == id.Node })
+	broken := n.breakPipes(func(p *inprocPipe) bool { return p.nodes.from == id.Node || p.nodes.to == id.Node })
 	streams := n.breakSnapshots()
 	n.mu.Unlock()
 	n.scheduleFlushes(broken)
@@ -137,59 +147,60 @@ func (n *Inproc) Attach(id Identity, r Receiver) *InprocLink {
 	return l
 }
 
-// Cut ends the connection from one node to the other, in this direction only: what is on the way is lost,
-// and what is sent is dropped and reported, until Heal.
+// Cut breaks the connection from one node to the other, in that direction only. Frames in flight
+// are lost. Until Heal is called, new messages are dropped and appends are reported as lost.
 func (n *Inproc) Cut(from, to uint64) {
 	n.mu.Lock()
-	n.cuts[pair{from, to}] = true
-	broken := n.breakPipes(func(p *pipe) bool { return p.pair == pair{from, to} })
+	n.cuts[nodePair{from, to}] = true
+	broken := n.breakPipes(func(p *inprocPipe) bool { return p.nodes == nodePair{from, to} })
 	streams := n.breakSnapshots()
 	n.mu.Unlock()
 	n.scheduleFlushes(broken)
 	n.scheduleSnapshots(streams)
 }
 
-// Heal undoes Cut. The next send connects.
+// Heal undoes Cut. The next send reconnects.
 func (n *Inproc) Heal(from, to uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cuts, pair{from, to})
+	delete(n.cuts, nodePair{from, to})
 }
 
-// Send does what Transport.Send does.
+// Send queues e for node to, like Transport.Send.
 func (l *InprocLink) Send(to uint64, e *raftv1.Envelope) {
-	l.net.counters.envelope(l.net.send(l, to, func(o *Outbox) Fate { return o.Add(e) }))
+	l.net.counters.countEnvelope(l.net.send(l, to, func(o *Outbox) Fate { return o.Add(e) }))
 }
 
-// SendControl does what Transport.SendControl does.
+// SendControl queues c for node to, like Transport.SendControl.
 func (l *InprocLink) SendControl(to uint64, c *raftv1.Control) {
-	l.net.counters.control(l.net.send(l, to, func(o *Outbox) Fate { return o.AddControl(c) }))
+	l.net.counters.countControl(l.net.send(l, to, func(o *Outbox) Fate { return o.AddControl(c) }))
 }
 
-// SendReport does what Transport.SendReport does.
+// SendReport queues r for node to, like Transport.SendReport.
 func (l *InprocLink) SendReport(to uint64, r *raftv1.NodeReport) {
-	l.net.counters.report(l.net.send(l, to, func(o *Outbox) Fate { return o.SetReport(r) }))
+	l.net.counters.countReport(l.net.send(l, to, func(o *Outbox) Fate { return o.SetReport(r) }))
 }
 
-// Connected says that the node is attached and the way to it is not cut.
+// Connected reports whether node is attached and the link to it is not cut.
 func (l *InprocLink) Connected(node uint64) bool {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	return l.net.reachable(l, node)
 }
 
-// Detach removes the node: what waited here is lost, what is on the way from it still arrives, what is on
-// the way to it does not. Its Receiver is not called any more, but for a call under way.
+// Detach removes the node from the network. Its queued messages and the frames in flight to it are
+// lost, but the frames in flight from it still arrive. Its Receiver gets no new calls, although a
+// call may still be in progress.
 func (l *InprocLink) Detach() {
 	n := l.net
 	n.mu.Lock()
 	if n.links[l.identity.Node] == l {
 		delete(n.links, l.identity.Node)
 	}
-	broken := n.breakPipes(func(p *pipe) bool { return p.conn != nil && p.conn.to == l })
-	for _, p := range n.pipes { // counts only: the order does not matter
+	broken := n.breakPipes(func(p *inprocPipe) bool { return p.conn != nil && p.conn.to == l })
+	for _, p := range n.pipes { // this only updates counters, so the order does not matter
 		if p.from == l {
-			n.counters.failed(p.out.Fail())
+			n.counters.countDisconnectDrops(p.out.Fail())
 		}
 	}
 	streams := n.breakSnapshots()
@@ -204,7 +215,7 @@ func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) Fate) Fate {
 		n.mu.Unlock()
 		return NotConnected
 	}
-	p := n.pipe(l, to)
+	p := n.pipeTo(l, to)
 	fate := add(p.out)
 	flush, pause := !p.flushing && (p.out.Waiting() || p.out.HasLost()), n.faults.Pause
 	p.flushing = p.flushing || flush
@@ -215,12 +226,12 @@ func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) Fate) Fate {
 	return fate
 }
 
-// pipe returns the way from l to the node, connected if it can be. n.mu is held.
-func (n *Inproc) pipe(l *InprocLink, to uint64) *pipe {
-	at := pair{l.identity.Node, to}
+// pipeTo returns the pipe from l to node to, and connects it if possible. n.mu must be held.
+func (n *Inproc) pipeTo(l *InprocLink, to uint64) *inprocPipe {
+	at := nodePair{l.identity.Node, to}
 	p := n.pipes[at]
 	if p == nil || p.from != l {
-		p = &pipe{pair: at, from: l, out: NewOutbox(n.limits)}
+		p = &inprocPipe{nodes: at, from: l, out: NewOutbox(n.limits)}
 		n.pipes[at] = p
 	}
 	if p.conn == nil && n.reachable(l, to) {
@@ -234,53 +245,54 @@ func (n *Inproc) pipe(l *InprocLink, to uint64) *pipe {
 
 func (n *Inproc) reachable(l *InprocLink, to uint64) bool {
 	other := n.links[to]
-	return n.links[l.identity.Node] == l && other != nil && other != l && !n.cuts[pair{l.identity.Node, to}] &&
+	return n.links[l.identity.Node] == l && other != nil && other != l && !n.cuts[nodePair{l.identity.Node, to}] &&
 		l.identity.checkRecovery(to, other.identity.Recovery) == nil
 }
 
-// breakPipes ends the connections of the pipes that match, and returns those that have a loss to report, in
-// a fixed order. n.mu is held; scheduleFlushes follows when it is not.
-func (n *Inproc) breakPipes(match func(*pipe) bool) []*pipe {
-	var broken []*pipe
-	for _, p := range n.pipes { // each by itself; what follows is sorted below, in a fixed order
+// breakPipes closes the connections of the matching pipes, and returns the pipes that have losses
+// to report, in a deterministic order. n.mu must be held. The caller must pass the result to
+// scheduleFlushes after unlocking.
+func (n *Inproc) breakPipes(match func(*inprocPipe) bool) []*inprocPipe {
+	var broken []*inprocPipe
+	for _, p := range n.pipes { // the order does not matter, because the result is sorted below
 		if p.conn == nil || !match(p) {
 			continue
 		}
-		p.conn.dead = true
-		n.counters.FramesCut.Add(uint64(p.conn.onTheWay))
+		p.conn.closed = true
+		n.counters.FramesCut.Add(uint64(p.conn.inFlight))
 		n.counters.ConnectionsLost.Add(1)
-		n.counters.failed(p.out.Fail())
+		n.counters.countDisconnectDrops(p.out.Fail())
 		p.conn = nil
 		if !p.flushing && p.out.HasLost() {
 			p.flushing = true
 			broken = append(broken, p)
 		}
 	}
-	slices.SortFunc(broken, func(a, b *pipe) int {
-		return cmp.Or(cmp.Compare(a.pair.from, b.pair.from), cmp.Compare(a.pair.to, b.pair.to))
+	slices.SortFunc(broken, func(a, b *inprocPipe) int {
+		return cmp.Or(cmp.Compare(a.nodes.from, b.nodes.from), cmp.Compare(a.nodes.to, b.nodes.to))
 	})
 	return broken
 }
 
-func (n *Inproc) scheduleFlushes(pipes []*pipe) {
+func (n *Inproc) scheduleFlushes(pipes []*inprocPipe) {
 	for _, p := range pipes {
 		n.schedule(0, func() { n.flush(p) })
 	}
 }
 
-// flush sends what waits in p, one frame after the other, and reports its losses.
-func (n *Inproc) flush(p *pipe) {
+// flush sends all messages queued in p as frames, and reports the pipe's lost appends.
+func (n *Inproc) flush(p *inprocPipe) {
 	n.mu.Lock()
 	p.flushing = false
 	lost := p.out.TakeLost()
-	if n.links[p.pair.from] != p.from {
-		lost = nil // the incarnation is gone, and with it whoever would care
+	if n.links[p.nodes.from] != p.from {
+		lost = nil // the sender was detached and must not be notified
 	}
-	var arrivals []arrival
+	var arrivals []delivery
 	for f := p.out.TakeFrame(n.limits.FrameFillBytesMax); f != nil; f = p.out.TakeFrame(n.limits.FrameFillBytesMax) {
 		f.Header = p.from.identity.header()
-		n.counters.sent(f)
-		arrivals = n.depart(arrivals, p.conn, f)
+		n.counters.countSent(f)
+		arrivals = n.planDeliveries(arrivals, p.conn, f)
 	}
 	n.mu.Unlock()
 	for _, a := range arrivals {
@@ -288,12 +300,13 @@ func (n *Inproc) flush(p *pipe) {
 	}
 	if len(lost) > 0 {
 		n.counters.LossesReported.Add(uint64(len(lost)))
-		p.from.receiver.Lost(p.pair.to, lost)
+		p.from.receiver.Lost(p.nodes.to, lost)
 	}
 }
 
-// arrival is one delivery to come. frame is nil when it takes the first of the connection's ordered ones.
-type arrival struct {
+// delivery is the scheduled arrival of one frame. If frame is nil, the oldest frame in conn.ordered
+// is delivered.
+type delivery struct {
 	from  uint64
 	conn  *inprocConn
 	frame []byte
@@ -301,27 +314,28 @@ type arrival struct {
 	delay time.Duration
 }
 
-// depart applies the faults to f and appends its arrivals: none, one or two. n.mu is held.
-func (n *Inproc) depart(to []arrival, c *inprocConn, f *raftv1.Frame) []arrival {
-	if n.happens(n.faults.LossPerMille) {
+// planDeliveries applies the faults to f, and appends the resulting zero, one or two deliveries to
+// the slice. n.mu must be held.
+func (n *Inproc) planDeliveries(to []delivery, c *inprocConn, f *raftv1.Frame) []delivery {
+	if n.faultFires(n.faults.LossPerMille) {
 		n.counters.FramesLost.Add(1)
 		return to
 	}
 	copies := 1
-	if n.happens(n.faults.DuplicatePerMille) {
+	if n.faultFires(n.faults.DuplicatePerMille) {
 		n.counters.FramesDoubled.Add(1)
 		copies = 2
 	}
-	bytes := marshal(f)
+	bytes := mustMarshalFrame(f)
 	n.counters.BytesSent.Add(uint64(len(bytes) * copies))
-	c.sent++
+	c.sentSeq++
 	for i := range copies {
 		late := n.faults.LatePerMille
 		if i > 0 {
 			late = max(late, n.faults.LateCopyPerMille)
 		}
-		a := arrival{from: f.GetHeader().GetFromNode(), conn: c, seq: c.sent, delay: n.delay(late)}
-		if most := n.slow[pair{a.from, c.to.identity.Node}]; most > 0 {
+		a := delivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.sentSeq, delay: n.randomDelay(late)}
+		if most := n.extraDelay[nodePair{a.from, c.to.identity.Node}]; most > 0 {
 			a.delay += time.Duration(n.rand(uint64(most)))
 		}
 		if n.faults.Reorder {
@@ -329,34 +343,34 @@ func (n *Inproc) depart(to []arrival, c *inprocConn, f *raftv1.Frame) []arrival 
 		} else {
 			c.ordered.push(bytes)
 		}
-		c.onTheWay++
+		c.inFlight++
 		to = append(to, a)
 	}
 	return to
 }
 
-// arrive hands a's frame over, and what arrives meanwhile: with a schedule of many goroutines too, the
-// receiver gets one frame at a time.
-func (n *Inproc) arrive(a arrival) {
+// arrive delivers the frame of a and any frames that arrive in the meantime. The Receiver gets one
+// frame at a time, even if the scheduler uses many goroutines.
+func (n *Inproc) arrive(a delivery) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c := a.conn
-	if c.dead {
+	if c.closed {
 		return
 	}
 	if a.frame == nil {
 		a.frame = c.ordered.pop()
-	} else if a.seq < c.latest {
+	} else if a.seq < c.arrivedSeq {
 		n.counters.FramesOvertaken.Add(1)
 	}
-	c.latest = max(c.latest, a.seq)
-	c.onTheWay--
+	c.arrivedSeq = max(c.arrivedSeq, a.seq)
+	c.inFlight--
 	c.arrived.push(a.frame)
 	if c.delivering {
 		return
 	}
 	c.delivering = true
-	for c.arrived.len() > 0 && !c.dead {
+	for c.arrived.len() > 0 && !c.closed {
 		b := c.arrived.pop()
 		n.mu.Unlock()
 		n.deliver(a.from, c.to, b)
@@ -366,17 +380,17 @@ func (n *Inproc) arrive(a arrival) {
 }
 
 func (n *Inproc) deliver(from uint64, to *InprocLink, b []byte) {
-	f := unmarshal(b)
+	f := mustUnmarshalFrame(b)
 	n.counters.BytesReceived.Add(uint64(len(b)))
-	n.counters.received(f)
+	n.counters.countReceived(f)
 	to.receiver.Frame(from, f)
 }
 
-func (n *Inproc) happens(perMille uint64) bool { return perMille > 0 && n.rand(1000) < perMille }
+func (n *Inproc) faultFires(perMille uint64) bool { return perMille > 0 && n.rand(1000) < perMille }
 
-func (n *Inproc) delay(latePerMille uint64) time.Duration {
+func (n *Inproc) randomDelay(latePerMille uint64) time.Duration {
 	spread := n.faults.DelayMax - n.faults.DelayMin
-	if n.happens(latePerMille) {
+	if n.faultFires(latePerMille) {
 		n.counters.FramesLate.Add(1)
 		spread = n.faults.LateMax - n.faults.DelayMin
 	}
@@ -386,7 +400,7 @@ func (n *Inproc) delay(latePerMille uint64) time.Duration {
 	return n.faults.DelayMin + time.Duration(n.rand(uint64(spread)+1))
 }
 
-func marshal(f *raftv1.Frame) []byte {
+func mustMarshalFrame(f *raftv1.Frame) []byte {
 	b, err := proto.Marshal(f)
 	if err != nil {
 		panic(fmt.Sprintf("transport: cannot marshal a frame: %v", err))
@@ -394,7 +408,7 @@ func marshal(f *raftv1.Frame) []byte {
 	return b
 }
 
-func unmarshal(b []byte) *raftv1.Frame {
+func mustUnmarshalFrame(b []byte) *raftv1.Frame {
 	f := &raftv1.Frame{}
 	if err := proto.Unmarshal(b, f); err != nil {
 		panic(fmt.Sprintf("transport: cannot unmarshal a frame that was just marshaled: %v", err))

@@ -11,43 +11,47 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// ChunkReceiver takes the requests of InstallSnapshot in a network without calls that wait. reply is called once,
-// from anywhere, with what RPC.InstallSnapshot returns: nothing at all lets the next request come.
+// ChunkReceiver is the non-blocking form of RPC.InstallSnapshot, used by Inproc. It must call reply
+// once, from any goroutine. A nil response with a nil error asks for the next request.
 type ChunkReceiver interface {
 	SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error))
 }
 
-// inprocSnapshotPause lies between two streams of a snapshot.
+// inprocSnapshotPause is the delay before a snapshot transfer resumes on a new stream.
 const inprocSnapshotPause = 50 * time.Millisecond
 
-// inprocSnapshot is one snapshot on its way in an Inproc network. One step is one request there and its answer back.
-// Invariant: exactly one of these is outstanding: a scheduled step, a request or answer on its way, the receiver's
-// answer. attempt tells a late one of a stream that has broken.
+// inprocSnapshot is a snapshot transfer in an Inproc network. Each step sends one request and waits
+// for the reply.
+//
+// Invariant: exactly one of these is outstanding: a scheduled step, a request or reply in flight,
+// or the receiver's handling of a request. attempt numbers the streams, so that late events from a
+// broken stream are ignored.
 type inprocSnapshot struct {
-	net     *Inproc
-	from    *InprocLink
-	to      uint64
-	peer    *InprocLink // the incarnation that the present stream goes to; nil between two
-	attempt int
-	asked   int  // requests handed over
-	still   bool // none has been for a while
-	ended   bool
+	net       *Inproc
+	from      *InprocLink
+	to        uint64
+	peer      *InprocLink // destination of the current stream; nil between streams
+	attempt   int
+	delivered int  // number of requests delivered
+	idle      bool // no request has been delivered recently
+	ended     bool
 
-	mu     sync.Mutex // held while the course decides; net.mu guards the rest
-	course *course
+	mu       sync.Mutex // guards transfer; net.mu guards the other fields
+	transfer *snapshotTransfer
 }
 
-// ServeSnapshots names who takes the snapshots that are sent to this node. Without, they are refused.
+// ServeSnapshots sets the receiver of the snapshots sent to this node. Without a receiver,
+// snapshots are rejected.
 func (l *InprocLink) ServeSnapshots(r ChunkReceiver) {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
-	l.chunks = r
+	l.chunkReceiver = r
 }
 
-// SendSnapshot does what Transport.SendSnapshot does. Each chunk takes as long as a frame.
+// SendSnapshot sends s to node to, like Transport.SendSnapshot. A chunk has the latency of a frame.
 func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 	n := l.net
-	o := &inprocSnapshot{net: n, from: l, to: to, course: newCourse(s, l.identity.header())}
+	o := &inprocSnapshot{net: n, from: l, to: to, transfer: newSnapshotTransfer(s, l.identity.header())}
 	n.mu.Lock()
 	busy := 0
 	for _, other := range n.snapshots {
@@ -55,11 +59,11 @@ func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 			busy++
 		}
 	}
-	var displaced *inprocSnapshot
+	var evicted *inprocSnapshot
 	if busy >= n.snapshotsMax {
-		displaced = n.displaced(l, to)
+		evicted = n.takeIdleSnapshot(l, to)
 	}
-	refused := busy >= n.snapshotsMax && displaced == nil || n.links[l.identity.Node] != l
+	refused := busy >= n.snapshotsMax && evicted == nil || n.links[l.identity.Node] != l
 	if !refused {
 		n.snapshots = append(n.snapshots, o)
 	}
@@ -70,12 +74,12 @@ func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 			s.Ended(nil, fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, busy))
 			return
 		}
-		if displaced != nil {
-			displaced.end(nil, ErrSnapshotStalled)
+		if evicted != nil {
+			evicted.end(nil, ErrSnapshotStalled)
 		}
 		n.counters.SnapshotsSent.Add(1)
-		o.rest(0)
-		if err := o.course.open(); err != nil {
+		o.scheduleIdleCheck(0)
+		if err := o.transfer.open(); err != nil {
 			o.end(nil, err)
 			return
 		}
@@ -83,26 +87,28 @@ func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 	})
 }
 
-// displaced returns a snapshot of l's to another node on which nothing moves, once; nil = there is none. n.mu is held.
-func (n *Inproc) displaced(l *InprocLink, to uint64) *inprocSnapshot {
-	i := slices.IndexFunc(n.snapshots, func(o *inprocSnapshot) bool { return o.from == l && o.to != to && o.still })
+// takeIdleSnapshot returns an idle transfer from l to a node other than to, or nil. It clears the
+// idle flag so that the transfer is not returned twice. n.mu must be held.
+func (n *Inproc) takeIdleSnapshot(l *InprocLink, to uint64) *inprocSnapshot {
+	i := slices.IndexFunc(n.snapshots, func(o *inprocSnapshot) bool { return o.from == l && o.to != to && o.idle })
 	if i < 0 {
 		return nil
 	}
-	n.snapshots[i].still = false
+	n.snapshots[i].idle = false
 	return n.snapshots[i]
 }
 
-// rest takes note of it if no further request is handed over for a while.
-func (o *inprocSnapshot) rest(asked int) {
-	o.net.schedule(snapshotStall/snapshotPatiences, func() {
+// scheduleIdleCheck marks the transfer as idle if no further request is delivered within the idle
+// timeout.
+func (o *inprocSnapshot) scheduleIdleCheck(delivered int) {
+	o.net.schedule(snapshotStallTimeout/snapshotIdleDivisor, func() {
 		o.net.mu.Lock()
 		defer o.net.mu.Unlock()
-		o.still = o.still || o.asked == asked
+		o.idle = o.idle || o.delivered == delivered
 	})
 }
 
-// step sends the next request, on a new stream when there is none.
+// step sends the next request, and opens a new stream first if necessary.
 func (o *inprocSnapshot) step() {
 	n := o.net
 	n.mu.Lock()
@@ -121,27 +127,27 @@ func (o *inprocSnapshot) step() {
 	reached := o.peer != nil
 	n.mu.Unlock()
 	if !reached {
-		o.broke(ErrPeerEnded)
+		o.handleStreamError(ErrPeerEnded)
 		return
 	}
 	o.mu.Lock()
-	req, _, err := o.course.request()
+	req, _, err := o.transfer.nextRequest()
 	o.mu.Unlock()
 	if err != nil {
-		o.broke(err)
+		o.handleStreamError(err)
 		return
 	}
 	n.counters.SnapshotChunksSent.Add(1)
 	n.mu.Lock()
-	b := n.spoil(req)
-	lost, delay, attempt := n.happens(n.faults.ChunkLossPerMille), n.delay(n.faults.LatePerMille), o.attempt
+	b := n.marshalChunk(req)
+	lost, delay, attempt := n.faultFires(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LatePerMille), o.attempt
 	n.mu.Unlock()
 	n.schedule(delay, func() { o.arrive(b, lost, attempt) })
 }
 
-// spoil returns req as it arrives. n.mu is held.
-func (n *Inproc) spoil(req *raftv1.InstallSnapshotRequest) []byte {
-	if len(req.GetData()) > 0 && n.happens(n.faults.ChunkSpoilPerMille) {
+// marshalChunk marshals req, and flips a bit of its data if that fault fires. n.mu must be held.
+func (n *Inproc) marshalChunk(req *raftv1.InstallSnapshotRequest) []byte {
+	if len(req.GetData()) > 0 && n.faultFires(n.faults.ChunkSpoilPerMille) {
 		n.counters.SnapshotChunksSpoilt.Add(1)
 		req.Data = slices.Clone(req.GetData())
 		req.Data[n.rand(uint64(len(req.GetData())))] ^= 1 << n.rand(8)
@@ -153,18 +159,18 @@ func (n *Inproc) spoil(req *raftv1.InstallSnapshotRequest) []byte {
 	return b
 }
 
-// arrive hands a request over.
+// arrive delivers a marshaled request to the receiver and schedules the reply.
 func (o *inprocSnapshot) arrive(b []byte, lost bool, attempt int) {
-	to := o.receiver(attempt)
+	to := o.streamPeer(attempt)
 	switch {
 	case to == nil:
 		return
 	case lost:
 		o.net.counters.SnapshotChunksLost.Add(1)
-		o.broke(ErrPeerEnded)
+		o.handleStreamError(ErrPeerEnded)
 		return
-	case to.chunks == nil:
-		o.broke(toStatus(ErrNotStarted))
+	case to.chunkReceiver == nil:
+		o.handleStreamError(toStatus(ErrNotStarted))
 		return
 	}
 	req := &raftv1.InstallSnapshotRequest{}
@@ -172,35 +178,36 @@ func (o *inprocSnapshot) arrive(b []byte, lost bool, attempt int) {
 		panic(fmt.Sprintf("transport: cannot unmarshal a snapshot chunk that was just marshaled: %v", err))
 	}
 	o.net.counters.SnapshotChunksReceived.Add(1)
-	o.watch(attempt)
-	to.chunks.SnapshotChunk(o.from.identity.Node, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
+	o.watchForStall(attempt)
+	to.chunkReceiver.SnapshotChunk(o.from.identity.Node, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		o.net.mu.Lock()
-		lost, delay := o.net.happens(o.net.faults.ChunkLossPerMille), o.net.delay(o.net.faults.LatePerMille)
+		lost, delay := o.net.faultFires(o.net.faults.ChunkLossPerMille), o.net.randomDelay(o.net.faults.LatePerMille)
 		o.net.mu.Unlock()
-		o.net.schedule(delay, func() { o.answered(resp, err, lost, attempt) })
+		o.net.schedule(delay, func() { o.handleReply(resp, err, lost, attempt) })
 	})
 }
 
-// watch breaks a stream on which the receiver does not answer.
-func (o *inprocSnapshot) watch(attempt int) {
+// watchForStall breaks the stream if the receiver does not reply within the stall timeout.
+func (o *inprocSnapshot) watchForStall(attempt int) {
 	o.net.mu.Lock()
-	o.asked++
-	o.still = false
-	asked := o.asked
+	o.delivered++
+	o.idle = false
+	delivered := o.delivered
 	o.net.mu.Unlock()
-	o.rest(asked)
-	o.net.schedule(snapshotStall, func() {
+	o.scheduleIdleCheck(delivered)
+	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
-		stalled := o.peer != nil && o.attempt == attempt && o.asked == asked && !o.ended
+		stalled := o.peer != nil && o.attempt == attempt && o.delivered == delivered && !o.ended
 		o.net.mu.Unlock()
 		if stalled {
-			o.broke(ErrSnapshotStalled)
+			o.handleStreamError(ErrSnapshotStalled)
 		}
 	})
 }
 
-// receiver returns who is at the other end of an attempt's stream; nil when the stream has broken.
-func (o *inprocSnapshot) receiver(attempt int) *InprocLink {
+// streamPeer returns the destination of the given attempt's stream, or nil if that stream is
+// broken.
+func (o *inprocSnapshot) streamPeer(attempt int) *InprocLink {
 	o.net.mu.Lock()
 	defer o.net.mu.Unlock()
 	if o.ended || o.attempt != attempt {
@@ -209,33 +216,33 @@ func (o *inprocSnapshot) receiver(attempt int) *InprocLink {
 	return o.peer
 }
 
-func (o *inprocSnapshot) answered(resp *raftv1.InstallSnapshotResponse, err error, lost bool, attempt int) {
+func (o *inprocSnapshot) handleReply(resp *raftv1.InstallSnapshotResponse, err error, lost bool, attempt int) {
 	switch {
-	case o.receiver(attempt) == nil:
+	case o.streamPeer(attempt) == nil:
 	case lost:
 		o.net.counters.SnapshotChunksLost.Add(1)
-		o.broke(ErrPeerEnded)
+		o.handleStreamError(ErrPeerEnded)
 	case err != nil:
-		o.broke(err)
+		o.handleStreamError(err)
 	case resp == nil:
 		o.step()
 	default:
 		o.mu.Lock()
-		over, err := o.course.answered(resp)
+		over, err := o.transfer.handleResponse(resp)
 		o.mu.Unlock()
-		o.goOn(over, resp, err)
+		o.finishOrResume(over, resp, err)
 	}
 }
 
-func (o *inprocSnapshot) broke(cause error) {
+func (o *inprocSnapshot) handleStreamError(cause error) {
 	o.mu.Lock()
-	over, err := o.course.broke(cause)
+	over, err := o.transfer.handleStreamError(cause)
 	o.mu.Unlock()
-	o.goOn(over, nil, err)
+	o.finishOrResume(over, nil, err)
 }
 
-// goOn ends it, or begins another stream after a while.
-func (o *inprocSnapshot) goOn(over bool, resp *raftv1.InstallSnapshotResponse, err error) {
+// finishOrResume ends the transfer if it is over, and otherwise schedules a new stream.
+func (o *inprocSnapshot) finishOrResume(over bool, resp *raftv1.InstallSnapshotResponse, err error) {
 	if over {
 		o.end(resp, err)
 		return
@@ -261,11 +268,12 @@ func (o *inprocSnapshot) end(resp *raftv1.InstallSnapshotResponse, err error) {
 	if err != nil {
 		n.counters.SnapshotsBroken.Add(1)
 	}
-	o.course.source.Ended(resp, err)
+	o.transfer.source.Ended(resp, err)
 }
 
-// breakSnapshots breaks the streams that have no way any more, and returns them. n.mu is held; scheduleSnapshots
-// follows when it is not.
+// breakSnapshots breaks the streams whose destination is unreachable or has restarted, and returns
+// their transfers. n.mu must be held. The caller must pass the result to scheduleSnapshots after
+// unlocking.
 func (n *Inproc) breakSnapshots() []*inprocSnapshot {
 	var broken []*inprocSnapshot
 	for _, o := range n.snapshots {
@@ -280,6 +288,6 @@ func (n *Inproc) breakSnapshots() []*inprocSnapshot {
 
 func (n *Inproc) scheduleSnapshots(broken []*inprocSnapshot) {
 	for _, o := range broken {
-		n.schedule(0, func() { o.broke(ErrPeerEnded) })
+		n.schedule(0, func() { o.handleStreamError(ErrPeerEnded) })
 	}
 }

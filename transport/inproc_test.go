@@ -16,24 +16,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// agenda is a virtual clock: it runs what is scheduled, in order of time, then of scheduling.
-type agenda struct {
+// fakeScheduler has a virtual clock. It runs events by time, and ties in scheduling order.
+type fakeScheduler struct {
 	now    time.Duration
-	events []event
+	events []scheduledEvent
 }
 
-type event struct {
+type scheduledEvent struct {
 	at time.Duration
 	f  func()
 }
 
-func (a *agenda) schedule(delay time.Duration, f func()) {
-	a.events = append(a.events, event{a.now + delay, f})
+func (a *fakeScheduler) schedule(delay time.Duration, f func()) {
+	a.events = append(a.events, scheduledEvent{a.now + delay, f})
 }
 
-func (a *agenda) run() {
+func (a *fakeScheduler) run() {
 	for len(a.events) > 0 {
-		slices.SortStableFunc(a.events, func(x, y event) int { return cmp.Compare(x.at, y.at) })
+		slices.SortStableFunc(a.events, func(x, y scheduledEvent) int { return cmp.Compare(x.at, y.at) })
 		next := a.events[0]
 		a.events = a.events[1:]
 		a.now = next.at
@@ -41,44 +41,44 @@ func (a *agenda) run() {
 	}
 }
 
-// world is a network of two recorded nodes on an agenda.
-type world struct {
-	agenda
-	net    *Inproc
-	seen   [3]recorder
-	a, b   *InprocLink
-	random *rand.Rand
+// simNetwork is an Inproc network on a fakeScheduler, with two nodes that record what they receive.
+type simNetwork struct {
+	fakeScheduler
+	net       *Inproc
+	recorders [3]recorder
+	a, b      *InprocLink
+	random    *rand.Rand
 }
 
-func newWorld(seed uint64, f Faults) *world {
-	w := &world{random: rand.New(rand.NewPCG(seed, 1))}
+func newSimNetwork(seed uint64, f Faults) *simNetwork {
+	w := &simNetwork{random: rand.New(rand.NewPCG(seed, 1))}
 	w.net = NewInproc(w.schedule, w.random.Uint64N)
 	w.net.SetFaults(f)
-	w.a = w.net.Attach(identity(1, 1, "a"), &w.seen[1])
-	w.b = w.net.Attach(identity(2, 1, "b"), &w.seen[2])
+	w.a = w.net.Attach(identity(1, 1, "a"), &w.recorders[1])
+	w.b = w.net.Attach(identity(2, 1, "b"), &w.recorders[2])
 	return w
 }
 
-func (w *world) indexes(node int) []uint64 {
+func (w *simNetwork) receivedIndexes(node int) []uint64 {
 	var got []uint64
-	for _, e := range w.seen[node].envelopes() {
+	for _, e := range w.recorders[node].envelopes() {
 		got = append(got, e.Index)
 	}
 	return got
 }
 
 func TestInprocCoalescesAndSharesNoMemory(t *testing.T) {
-	w := newWorld(1, Faults{})
+	w := newSimNetwork(1, Faults{})
 	e := message(typeAppend, 1, 1, 8)
 	w.a.Send(2, e)
 	w.a.Send(2, message(typeAppend, 2, 2, 8))
 	w.a.SendControl(2, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 5})
 	w.run()
 	e.Entries[0].Data[0] = 99
-	if got := w.seen[2].envelopes(); len(w.seen[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.seen[2].controls() != 1 {
-		t.Fatalf("got %v", w.seen[2].frames)
+	if got := w.recorders[2].envelopes(); len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controls() != 1 {
+		t.Fatalf("got %v", w.recorders[2].frames)
 	}
-	if h := w.seen[2].frames[0].frame.GetHeader(); h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
+	if h := w.recorders[2].frames[0].frame.GetHeader(); h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
 		t.Errorf("header is %v", h)
 	}
 	if !w.a.Connected(2) || w.a.Connected(1) || w.a.Connected(3) {
@@ -86,15 +86,15 @@ func TestInprocCoalescesAndSharesNoMemory(t *testing.T) {
 	}
 }
 
-func TestInprocKeepsOrderUnlessItMayReorder(t *testing.T) {
+func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 	send := func(f Faults) []uint64 {
-		w := newWorld(7, f)
+		w := newSimNetwork(7, f)
 		for i := range uint64(50) {
 			w.a.Send(2, message(typeVote, 1, i, 0))
 			w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, message(typeVote, 1, 50+i, 0)) })
 		}
 		w.run()
-		return w.indexes(2)
+		return w.receivedIndexes(2)
 	}
 	delays := Faults{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond}
 	if got := send(delays); !slices.IsSorted(got) || len(got) != 100 {
@@ -106,8 +106,8 @@ func TestInprocKeepsOrderUnlessItMayReorder(t *testing.T) {
 	}
 }
 
-func TestInprocFaultsHappenAndAreCounted(t *testing.T) {
-	w := newWorld(3, Faults{LossPerMille: 200, DuplicatePerMille: 300})
+func TestInprocInjectsAndCountsFaults(t *testing.T) {
+	w := newSimNetwork(3, Faults{LossPerMille: 200, DuplicatePerMille: 300})
 	const frames = 1000
 	for i := range uint64(frames) {
 		w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, message(typeAppend, 1, i, 0)) })
@@ -118,14 +118,14 @@ func TestInprocFaultsHappenAndAreCounted(t *testing.T) {
 	if lost < 100 || lost > 300 || doubled < 140 || doubled > 340 {
 		t.Errorf("%d lost and %d doubled of %d", lost, doubled, frames)
 	}
-	if got := uint64(len(w.indexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
+	if got := uint64(len(w.receivedIndexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
 		t.Errorf("%d arrived, %d counted, want %d", got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
-	wantGroups(t, w.seen[1].lostTo(2)) // silent loss is not reported
+	wantGroups(t, w.recorders[1].lostTo(2)) // injected frame loss is not reported to the sender
 }
 
-func TestInprocSlowDelaysInItsDirectionOnlyUntilItEnds(t *testing.T) {
-	w := newWorld(1, Faults{})
+func TestInprocSlowDelaysOneDirection(t *testing.T) {
+	w := newSimNetwork(1, Faults{})
 	took := func(from *InprocLink, to uint64) (longest time.Duration) {
 		for range 100 {
 			began := w.now
@@ -145,8 +145,8 @@ func TestInprocSlowDelaysInItsDirectionOnlyUntilItEnds(t *testing.T) {
 	}
 }
 
-func TestInprocCutLosesWhatIsOnTheWayAndTellsOnceInItsDirectionOnly(t *testing.T) {
-	w := newWorld(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+func TestInprocCutDropsOneDirection(t *testing.T) {
+	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
 	w.a.Send(2, message(typeAppend, 4, 1, 0))
 	w.b.Send(1, message(typeAppendResponse, 4, 2, 0))
 	w.schedule(time.Millisecond, func() {
@@ -156,9 +156,9 @@ func TestInprocCutLosesWhatIsOnTheWayAndTellsOnceInItsDirectionOnly(t *testing.T
 		w.a.Send(2, message(typeAppend, 6, 5, 0))
 	})
 	w.run()
-	wantGroups(t, w.seen[1].lostTo(2), 3, 4, 6)
-	if got := w.indexes(1); len(w.indexes(2)) != 0 || !slices.Equal(got, []uint64{2}) || w.a.Connected(2) || !w.b.Connected(1) {
-		t.Errorf("node 1 got %v, node 2 %v", got, w.indexes(2))
+	wantGroups(t, w.recorders[1].lostTo(2), 3, 4, 6)
+	if got := w.receivedIndexes(1); len(w.receivedIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) || w.a.Connected(2) || !w.b.Connected(1) {
+		t.Errorf("node 1 got %v, node 2 %v", got, w.receivedIndexes(2))
 	}
 	c := w.net.Counters()
 	if c.FramesCut.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 || c.EnvelopesDropped(NotConnected) != 2 || c.LossesReported.Load() != 3 {
@@ -167,18 +167,18 @@ func TestInprocCutLosesWhatIsOnTheWayAndTellsOnceInItsDirectionOnly(t *testing.T
 	w.net.Heal(1, 2)
 	w.a.Send(2, message(typeAppend, 4, 6, 0))
 	w.run()
-	if got := w.indexes(2); !slices.Equal(got, []uint64{6}) {
+	if got := w.receivedIndexes(2); !slices.Equal(got, []uint64{6}) {
 		t.Errorf("after healing node 2 got %v", got)
 	}
 }
 
-func TestInprocADetachedNodeIsUnreachableAndItsSuccessorGetsNothingMeantForIt(t *testing.T) {
-	w := newWorld(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+func TestInprocDetachDropsInboundFrames(t *testing.T) {
+	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
 	w.a.Send(2, message(typeAppend, 4, 1, 0))
 	w.b.Send(1, message(typeAppendResponse, 4, 2, 0))
 	var successor recorder
 	w.schedule(time.Millisecond, func() {
-		w.b.Send(1, message(typeAppendResponse, 4, 3, 0)) // still waits here when it crashes
+		w.b.Send(1, message(typeAppendResponse, 4, 3, 0)) // still queued when node 2 crashes
 		w.b.Detach()
 		w.b.Send(1, message(typeVote, 4, 4, 0))
 		w.a.Send(2, message(typeAppend, 5, 5, 0))
@@ -188,29 +188,29 @@ func TestInprocADetachedNodeIsUnreachableAndItsSuccessorGetsNothingMeantForIt(t 
 		w.a.Send(2, message(typeAppend, 4, 6, 0))
 	})
 	w.run()
-	if got := w.indexes(1); !slices.Equal(got, []uint64{2}) {
+	if got := w.receivedIndexes(1); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("node 1 got %v, want what was on the way", got)
 	}
-	wantGroups(t, w.seen[1].lostTo(2), 4, 5)
-	if got := successor.envelopes(); len(w.indexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
-		t.Errorf("node 2 got %v, its successor %v", w.indexes(2), got)
+	wantGroups(t, w.recorders[1].lostTo(2), 4, 5)
+	if got := successor.envelopes(); len(w.receivedIndexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
+		t.Errorf("node 2 got %v, its successor %v", w.receivedIndexes(2), got)
 	}
 }
 
-func TestInprocFramesOfAnOlderIncarnationDoNotArriveAfterTheNewerAttached(t *testing.T) {
-	w := newWorld(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+func TestInprocDropsFramesOfOldIncarnation(t *testing.T) {
+	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
 	w.b.Send(1, message(typeVote, 4, 1, 0))
 	w.schedule(time.Millisecond, func() {
 		w.b.Detach()
 		w.net.Attach(identity(2, 2, "c"), &recorder{}).Send(1, message(typeVote, 4, 2, 0))
 	})
 	w.run()
-	if got := w.indexes(1); !slices.Equal(got, []uint64{2}) {
+	if got := w.receivedIndexes(1); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("node 1 got %v, want only the newer incarnation's", got)
 	}
 }
 
-func TestInprocServesRealGoroutinesInOrder(t *testing.T) {
+func TestInprocKeepsOrderWithGoroutines(t *testing.T) {
 	var running sync.WaitGroup
 	net := NewInproc(func(_ time.Duration, f func()) { running.Go(f) }, func(n uint64) uint64 { return n / 2 })
 	var got recorder
@@ -235,9 +235,9 @@ func TestInprocServesRealGoroutinesInOrder(t *testing.T) {
 	}
 }
 
-func TestInprocIsDeterminedByItsSeed(t *testing.T) {
+func TestInprocIsDeterministic(t *testing.T) {
 	trace := func(seed uint64) uint64 {
-		w := newWorld(seed, Faults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
+		w := newSimNetwork(seed, Faults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
 				w.a.Send(2, message(typeAppend, i%9, i, 0))
@@ -249,14 +249,14 @@ func TestInprocIsDeterminedByItsSeed(t *testing.T) {
 		w.run()
 		h := fnv.New64a()
 		for node := 1; node <= 2; node++ {
-			for _, f := range w.seen[node].frames {
+			for _, f := range w.recorders[node].frames {
 				b, err := proto.MarshalOptions{Deterministic: true}.Marshal(f.frame)
 				if err != nil {
 					t.Fatal(err)
 				}
 				h.Write(b)
 			}
-			fmt.Fprint(h, w.seen[node].lost)
+			fmt.Fprint(h, w.recorders[node].lost)
 		}
 		return h.Sum64()
 	}
@@ -271,8 +271,8 @@ func TestInprocIsDeterminedByItsSeed(t *testing.T) {
 
 func TestCountersHaveOneRowPerNameAndLabel(t *testing.T) {
 	var c Counters
-	c.refuse(ErrWrongCluster)
-	c.failed(3, 1)
+	c.countRefusal(ErrWrongCluster)
+	c.countDisconnectDrops(3, 1)
 	rows := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
 		row := name + "{" + label + "=" + value + "}"

@@ -2,25 +2,25 @@ package transport
 
 import "slices"
 
-// losses knows which groups must hear that an append to the peer was lost (rule 21: once per group and lost
-// connection).
+// lossTracker collects the Raft groups that must be notified that an append to the peer was lost.
+// Each group is reported once per lost connection (invariant 21).
 //
-// An append that a frame has taken is lost with the connection if it still was in a buffer on the way, and
-// nobody can tell. So every group with an append in the last windowBytes or more (which covers all
-// buffers between the two processes) counts as lost. A wrong report costs one probe; a missed one would
-// leave a leader streaming past a gap until the next heartbeat's answer.
-type losses struct {
+// When a connection breaks, the sender cannot know which appends were still buffered in transit.
+// Every group with an append in at least the last windowBytes sent therefore counts as lost. That
+// window covers all buffers between the two processes. A false report only costs one Raft probe,
+// while a missed one would leave the leader sending past a gap until the next heartbeat response.
+type lossTracker struct {
 	windowBytes int
 	pending     groupSet
-	// told holds the groups that have been in pending since the connection was lost.
-	told map[uint64]struct{}
-	// recent holds the groups of appends handed out, in two generations, the current one first.
-	recent      [rotatedGenerationCount]groupSet
+	// reported holds the groups that were added to pending since the connection was lost.
+	reported map[uint64]struct{}
+	// recent holds the groups of recently sent appends in two generations, the current one first.
+	recent      [lossWindowGenerations]groupSet
 	recentBytes int
 }
 
-// handedOut notes an append that a frame has taken.
-func (l *losses) handedOut(group uint64, size int) {
+// recordSent records an append that was put into a frame.
+func (l *lossTracker) recordSent(group uint64, size int) {
 	l.recent[0].add(group)
 	if l.recentBytes += size; l.recentBytes >= l.windowBytes {
 		l.recent[0], l.recent[1] = l.recent[1], l.recent[0]
@@ -29,45 +29,46 @@ func (l *losses) handedOut(group uint64, size int) {
 	}
 }
 
-// dropped notes an append that a full queue refused on a living connection.
-func (l *losses) dropped(group uint64) { l.pending.add(group) }
+// recordDrop records an append that the queue rejected while the connection was up.
+func (l *lossTracker) recordDrop(group uint64) { l.pending.add(group) }
 
-// outage notes an append lost with a connection, or for want of one: once per group until the next one.
-func (l *losses) outage(group uint64) {
-	if _, told := l.told[group]; told {
+// recordOutage records an append that was lost because the connection broke or was down. Each group
+// is reported only once until the next connection is established.
+func (l *lossTracker) recordOutage(group uint64) {
+	if _, alreadyReported := l.reported[group]; alreadyReported {
 		return
 	}
-	if l.told == nil {
-		l.told = make(map[uint64]struct{})
+	if l.reported == nil {
+		l.reported = make(map[uint64]struct{})
 	}
-	l.told[group] = struct{}{}
+	l.reported[group] = struct{}{}
 	l.pending.add(group)
 }
 
-func (l *losses) connectionLost() {
+func (l *lossTracker) connectionLost() {
 	for i := range l.recent {
 		for _, group := range l.recent[i].list {
-			l.outage(group)
+			l.recordOutage(group)
 		}
 		l.recent[i].reset()
 	}
 	l.recentBytes = 0
 }
 
-func (l *losses) newConnection() { l.told = nil }
+func (l *lossTracker) newConnection() { l.reported = nil }
 
-func (l *losses) take() []uint64 {
+func (l *lossTracker) take() []uint64 {
 	groups := l.pending.list
 	l.pending = groupSet{}
 	slices.Sort(groups)
 	return groups
 }
 
-// groupSet is a set that can be walked in a fixed order. The last group added is remembered, because
-// appends of one group come in runs.
+// groupSet is a set of group IDs with a deterministic iteration order. add compares with the last
+// ID first, because consecutive appends often belong to the same group.
 type groupSet struct {
-	list []uint64
-	in   map[uint64]struct{}
+	list    []uint64
+	members map[uint64]struct{}
 }
 
 func (s *groupSet) len() int { return len(s.list) }
@@ -76,14 +77,14 @@ func (s *groupSet) add(group uint64) {
 	if n := len(s.list); n > 0 && s.list[n-1] == group {
 		return
 	}
-	if _, ok := s.in[group]; ok {
+	if _, ok := s.members[group]; ok {
 		return
 	}
-	if s.in == nil {
-		s.in = make(map[uint64]struct{})
+	if s.members == nil {
+		s.members = make(map[uint64]struct{})
 	}
-	s.in[group] = struct{}{}
+	s.members[group] = struct{}{}
 	s.list = append(s.list, group)
 }
 
-func (s *groupSet) reset() { s.list, s.in = s.list[:0], nil }
+func (s *groupSet) reset() { s.list, s.members = s.list[:0], nil }

@@ -19,7 +19,7 @@ const (
 	typeHeartbeatResp  = raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE
 )
 
-// message is an envelope of the group whose index tells it from others.
+// message returns an envelope for the group. Tests identify envelopes by their index.
 func message(t raftv1.MessageType, group, index uint64, dataBytes int) *raftv1.Envelope {
 	e := &raftv1.Envelope{GroupId: group, FromReplica: 1, ToReplica: 2, Type: t, Term: 3, Index: index}
 	if dataBytes > 0 {

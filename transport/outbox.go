@@ -9,19 +9,21 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// Limits bound an Outbox, in bytes but for ControlsMax. Zero means the default.
+// Limits holds the limits of an Outbox. All but ControlsMax are in bytes. Zero selects the default.
 type Limits struct {
-	// EnvelopeBytesMax bounds one envelope.
+	// EnvelopeBytesMax is the maximum size of one envelope.
 	EnvelopeBytesMax int
-	// QueueBytesMax bounds what waits; above it appends are dropped. A reserve on top takes the rest.
+	// QueueBytesMax is the queue size above which appends are dropped. Other messages may use an
+	// additional ReserveBytesMax.
 	QueueBytesMax, ReserveBytesMax int
-	// FrameFillBytesMax is up to where a frame is filled, so that bulk never delays heartbeats for long.
+	// FrameFillBytesMax is the target size of a frame. It keeps bulk data from delaying heartbeats.
 	FrameFillBytesMax int
-	// BulkEnvelopeBytesMin is the size from which on an envelope waits in the bulk lane.
+	// BulkEnvelopeBytesMin is the minimum size of an envelope that goes to the bulk queue.
 	BulkEnvelopeBytesMin int
-	// LostWindowBytes: at least the appends of the last so many bytes count as lost with a connection.
+	// LostWindowBytes is how many of the most recently sent bytes, at least, count as lost when the
+	// connection breaks.
 	LostWindowBytes int
-	// ControlsMax bounds the different controls that wait.
+	// ControlsMax limits the number of distinct control messages in the queue.
 	ControlsMax int
 }
 
@@ -34,61 +36,65 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// Fate is what became of an envelope or control that was given to an Outbox.
+// Fate is the outcome of adding a message to an Outbox: queued, coalesced, or a reason for a drop.
 type Fate uint8
 
-// The fates. All from NotConnected on are drops.
+// The possible outcomes. NotConnected and all later values mean that the message was dropped.
 const (
 	Queued          Fate = iota
-	Folded               // took the place of an older heartbeat or control
-	NotConnected         // the peer is not there, and no attempt to reach it is under way
-	UnknownPeer          // no address for the node
-	AppendQueueFull      // an append above the budget
-	QueueFull            // anything above budget and reserve
-	EnvelopeTooBig       // above EnvelopeBytesMax: it would never fit
-	Malformed            // nil
-	ConnectionLost       // was waiting when the connection ended
-	fates
+	Folded               // coalesced: replaced an older queued message of the same kind
+	NotConnected         // the peer is disconnected and is not being dialed
+	UnknownPeer          // the node's address is unknown
+	AppendQueueFull      // an append would exceed QueueBytesMax
+	QueueFull            // another kind of message would exceed its queue limit
+	EnvelopeTooBig       // the envelope is larger than EnvelopeBytesMax
+	Malformed            // the message is nil
+	ConnectionLost       // the message was still queued when the connection ended
+	fateCount
 )
 
-var fateNames = [fates]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
+var fateNames = [fateCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
 
 func (f Fate) String() string { return fateNames[f] }
 
-// Dropped says that it is gone.
+// Dropped reports whether the message was dropped.
 func (f Fate) Dropped() bool { return f >= NotConnected }
 
-// Outbox holds what waits for one peer and makes frames of it. It is pure: no lock, goroutine, clock or
-// randomness; its owner serialises the calls. TakeFrame fills a frame in this order:
+// Outbox queues the messages for one peer and batches them into frames. It has no lock, goroutine,
+// clock or randomness, so its owner must serialize the calls. TakeFrame fills a frame in this
+// order:
 //
-//  1. heartbeats and their answers, only the newest of each (group, from, to, response), and beside it the
-//     newest that carries a read-index context, which may never be lost to one without;
-//  2. controls, only the newest of each (kind, group, replica);
-//  3. the report, only the newest;
-//  4. the small lane: envelopes under BulkEnvelopeBytesMin, first in first out;
-//  5. the bulk lane: the others, and after them whatever their groups send while one still waits there.
+//  1. Heartbeats and heartbeat responses. Only the newest is kept for each (group, from, to,
+//     response). The newest with a ReadIndex context is kept separately, because a heartbeat
+//     without a context must never replace it.
+//  2. Control messages, only the newest for each (kind, group, replica).
+//  3. The newest node status report.
+//  4. The small queue: envelopes smaller than BulkEnvelopeBytesMin, in FIFO order.
+//  5. The bulk queue: larger envelopes, and any later envelope of a group that still has one in the
+//     bulk queue.
 //
-// So heartbeats pass everything, small messages pass bulk catch-up of other groups, and every group's
-// envelopes leave in the order in which they came. Nothing starves: heartbeats, controls and the small lane
-// give at least one item to each frame, and so does the bulk lane once no small envelope waits that came
-// before its first; that first one may exceed the fill.
+// Heartbeats therefore overtake everything, small messages overtake the catch-up traffic of other
+// groups, and the envelopes of each group stay in order. No class starves: the heartbeats, the
+// control messages and the small queue each add at least one item to every frame. So does the bulk
+// queue, once no older small envelope is queued. That first item may exceed the target frame size.
 //
-// An Outbox begins down, where it drops everything. Open before an attempt to connect, Up after a
-// handshake, Fail when either is lost.
+// A new Outbox is disconnected and drops every message. Call Open before dialing, Up after the
+// handshake, and Fail when the attempt fails or the connection is lost.
 type Outbox struct {
 	limits     Limits
 	state      linkState
-	heartbeats latest[heartbeatKey, *raftv1.GroupHeartbeat]
-	controls   latest[controlKey, *raftv1.Control]
-	report     *raftv1.NodeReport // nil = none waits
-	small      fifo[waiting]
-	bulk       fifo[waiting]
-	// Invariant: bulkGroups counts the envelopes of each group in bulk; a group in it adds only there.
+	heartbeats coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]
+	controls   coalescingQueue[controlKey, *raftv1.Control]
+	report     *raftv1.NodeReport // nil if no report is queued
+	small      fifo[queuedEnvelope]
+	bulk       fifo[queuedEnvelope]
+	// bulkGroups counts the envelopes of each group in bulk. While a group has any there, all of
+	// its new envelopes go to bulk.
 	bulkGroups map[uint64]int
-	// Invariant: bytes is the sum of the sizes of everything that waits.
-	bytes  int
-	number uint64 // of the last envelope queued
-	losses losses
+	// bytes is the total estimated size of all queued messages.
+	bytes   int
+	lastSeq uint64 // sequence number of the last envelope queued
+	losses  lossTracker
 }
 
 type linkState uint8
@@ -99,11 +105,11 @@ const (
 	linkUp
 )
 
-type waiting struct {
+type queuedEnvelope struct {
 	envelope *raftv1.Envelope
 	size     int
-	number   uint64
-	beside   []trace.Carried
+	seq      uint64
+	traces   []trace.Carried
 }
 
 type heartbeatKey struct {
@@ -116,65 +122,66 @@ type controlKey struct {
 	group, replica uint64
 }
 
-// NewOutbox returns an empty Outbox that is down. Zero limits mean the defaults of Config.
+// NewOutbox returns an empty, disconnected Outbox. Zero limits select the defaults of Config.
 func NewOutbox(l Limits) *Outbox {
 	l = l.withDefaults()
-	return &Outbox{limits: l, losses: losses{windowBytes: l.LostWindowBytes}, bulkGroups: make(map[uint64]int)}
+	return &Outbox{limits: l, losses: lossTracker{windowBytes: l.LostWindowBytes}, bulkGroups: make(map[uint64]int)}
 }
 
-// Open lets things wait for a connection that is being tried.
+// Open starts queueing messages while a connection attempt is in progress.
 func (o *Outbox) Open() {
 	if o.state == linkDown {
 		o.state = linkOpening
 	}
 }
 
-// Up says that the peer is connected. What was lost before belongs to an older connection.
+// Up marks the peer as connected. Groups reported as lost before this call can be reported again.
 func (o *Outbox) Up() {
 	o.state = linkUp
 	o.losses.newConnection()
 }
 
-// Fail drops everything that waits, marks the groups whose appends went with the connection as lost, and
-// returns how many envelopes and heartbeats were dropped, and how many controls.
+// Fail drops all queued messages and marks the groups with queued or recently sent appends as lost.
+// It returns the number of dropped envelopes, including heartbeats, and of dropped control
+// messages.
 func (o *Outbox) Fail() (envelopes, controls int) {
 	o.state = linkDown
 	envelopes, controls = o.heartbeats.len()+o.small.len()+o.bulk.len(), o.controls.len()
 	o.losses.connectionLost()
-	for _, lane := range [...]*fifo[waiting]{&o.small, &o.bulk} {
+	for _, lane := range [...]*fifo[queuedEnvelope]{&o.small, &o.bulk} {
 		for lane.len() > 0 {
 			w := lane.pop()
 			if isAppend(w.envelope) {
-				o.losses.outage(w.envelope.GetGroupId())
+				o.losses.recordOutage(w.envelope.GetGroupId())
 			}
-			dropCarried(w.beside, ConnectionLost)
+			failSendSpans(w.traces, ConnectionLost)
 		}
 	}
-	o.heartbeats, o.controls = latest[heartbeatKey, *raftv1.GroupHeartbeat]{}, latest[controlKey, *raftv1.Control]{}
+	o.heartbeats, o.controls = coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlKey, *raftv1.Control]{}
 	clear(o.bulkGroups)
-	o.bytes, o.report = 0, nil // the next report says it all again
+	o.bytes, o.report = 0, nil // the next report repeats everything in the dropped one
 	return envelopes, controls
 }
 
-// Add takes e, which belongs to the Outbox from then on, unless it is dropped.
+// Add queues e. The Outbox owns e afterwards, unless it is dropped.
 func (o *Outbox) Add(e *raftv1.Envelope) Fate { return o.AddCarrying(e, nil) }
 
-// AddCarrying is Add with the contexts of sampled writes in e, which go beside it in its frame. They count for no
-// limit: what is traced travels like what is not.
-func (o *Outbox) AddCarrying(e *raftv1.Envelope, beside []trace.Carried) Fate {
-	fate := o.add(e, beside)
+// AddCarrying is like Add, and also sends the trace contexts of the sampled writes in e in the same
+// frame. The contexts do not count toward any limit, so tracing does not change how e is queued.
+func (o *Outbox) AddCarrying(e *raftv1.Envelope, traces []trace.Carried) Fate {
+	fate := o.add(e, traces)
 	if fate != Queued {
-		dropCarried(beside, fate)
+		failSendSpans(traces, fate)
 	}
 	return fate
 }
 
-func (o *Outbox) add(e *raftv1.Envelope, beside []trace.Carried) Fate {
+func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	if e == nil {
 		return Malformed
 	}
 	if o.state == linkDown {
-		return o.lose(e, NotConnected)
+		return o.drop(e, NotConnected)
 	}
 	if t := e.GetType(); t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT || t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE {
 		return o.addHeartbeat(e)
@@ -182,19 +189,20 @@ func (o *Outbox) add(e *raftv1.Envelope, beside []trace.Carried) Fate {
 	size := envelopeSize(e)
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
-		return o.lose(e, EnvelopeTooBig)
-	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.bytes+size > o.limits.QueueBytesMax: // entries for a repair leave the reserve alone too
-		return o.lose(e, QueueFull)
+		return o.drop(e, EnvelopeTooBig)
+	// Like appends, entries sent to repair a corrupt log must not use the reserve.
+	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.bytes+size > o.limits.QueueBytesMax:
+		return o.drop(e, QueueFull)
 	case isAppend(e) && o.bytes+size > o.limits.QueueBytesMax:
-		return o.lose(e, AppendQueueFull)
+		return o.drop(e, AppendQueueFull)
 	case o.bytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:
-		return o.lose(e, QueueFull)
+		return o.drop(e, QueueFull)
 	}
-	o.enqueue(e, size, beside)
+	o.enqueue(e, size, traces)
 	return Queued
 }
 
-// AddControl takes c, unless it is dropped.
+// AddControl queues c. The Outbox owns c afterwards, unless it is dropped.
 func (o *Outbox) AddControl(c *raftv1.Control) Fate {
 	if c == nil {
 		return Malformed
@@ -213,7 +221,8 @@ func (o *Outbox) AddControl(c *raftv1.Control) Fate {
 	return Queued
 }
 
-// SetReport takes r, in place of one that still waits, unless it is dropped.
+// SetReport queues r, replacing any queued report. The Outbox owns r afterwards, unless it is
+// dropped.
 func (o *Outbox) SetReport(r *raftv1.NodeReport) Fate {
 	switch size := proto.Size(r); {
 	case r == nil:
@@ -234,13 +243,14 @@ func (o *Outbox) SetReport(r *raftv1.NodeReport) Fate {
 	}
 }
 
-// Waiting says that TakeFrame would return a frame.
+// Waiting reports whether TakeFrame would return a frame.
 func (o *Outbox) Waiting() bool {
 	return o.state == linkUp && (o.report != nil || o.heartbeats.len()+o.controls.len()+o.small.len()+o.bulk.len() > 0)
 }
 
-// TakeFrame removes and returns the next frame, without header, filled to maxBytes; nil when nothing waits
-// or the peer is not connected. One envelope of each lane may exceed the fill: Config.FrameBytesMax.
+// TakeFrame removes up to about maxBytes of messages and returns them as a frame without a header.
+// It returns nil if nothing is queued or the peer is not connected. The first envelope from each
+// queue may exceed maxBytes; Config.FrameBytesMax allows for that.
 func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	if !o.Waiting() {
 		return nil
@@ -249,15 +259,15 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	for o.heartbeats.len() > 0 && (left > 0 || f.Heartbeats == nil) {
 		h := o.heartbeats.pop()
 		f.Heartbeats = append(f.Heartbeats, h)
-		left -= o.release(heartbeatSize(h))
+		left -= o.releaseBytes(heartbeatSize(h))
 	}
 	for o.controls.len() > 0 && (left > 0 || f.Controls == nil) {
 		f.Controls = append(f.Controls, o.controls.pop())
-		left -= o.release(controlBytes)
+		left -= o.releaseBytes(controlBytes)
 	}
 	if o.report != nil {
 		f.Report = o.report
-		left -= o.release(proto.Size(o.report))
+		left -= o.releaseBytes(proto.Size(o.report))
 		o.report = nil
 	}
 	for first := true; o.small.len() > 0 && (first || o.small.front().size <= left); first = false {
@@ -269,37 +279,38 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	return f
 }
 
-// HasLost says that TakeLost would return something.
+// HasLost reports whether TakeLost would return any group.
 func (o *Outbox) HasLost() bool { return o.losses.pending.len() > 0 }
 
-// TakeLost removes and returns the groups of which an append was lost since the last call, ascending.
+// TakeLost returns the groups that lost an append since the last call, in ascending order.
 func (o *Outbox) TakeLost() []uint64 { return o.losses.take() }
 
-// bulkIsNext: a bulk envelope never passes a small one that came before it, which may be of its group.
+// bulkIsNext reports whether the oldest bulk envelope may be sent. It must not overtake an older
+// small envelope, which could belong to the same group.
 func (o *Outbox) bulkIsNext() bool {
-	return o.bulk.len() > 0 && (o.small.len() == 0 || o.bulk.front().number < o.small.front().number)
+	return o.bulk.len() > 0 && (o.small.len() == 0 || o.bulk.front().seq < o.small.front().seq)
 }
 
-func (o *Outbox) takeEnvelope(lane *fifo[waiting], f *raftv1.Frame) (size int) {
+func (o *Outbox) takeEnvelope(lane *fifo[queuedEnvelope], f *raftv1.Frame) (size int) {
 	w := lane.pop()
 	f.Envelopes = append(f.Envelopes, w.envelope)
 	group := w.envelope.GetGroupId()
-	if w.beside != nil {
-		carry(f, group, w.beside)
+	if w.traces != nil {
+		attachTraces(f, group, w.traces)
 	}
 	if isAppend(w.envelope) {
-		o.losses.handedOut(group, w.size)
+		o.losses.recordSent(group, w.size)
 	}
 	if lane == &o.bulk {
-		o.leaveBulk(group)
+		o.decrementBulkCount(group)
 	}
-	return o.release(w.size)
+	return o.releaseBytes(w.size)
 }
 
-func (o *Outbox) enqueue(e *raftv1.Envelope, size int, beside []trace.Carried) {
+func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
 	o.bytes += size
-	o.number++
-	w, group := waiting{e, size, o.number, beside}, e.GetGroupId()
+	o.lastSeq++
+	w, group := queuedEnvelope{e, size, o.lastSeq, traces}, e.GetGroupId()
 	if w.size < o.limits.BulkEnvelopeBytesMin && (len(o.bulkGroups) == 0 || o.bulkGroups[group] == 0) {
 		o.small.push(w)
 		return
@@ -308,21 +319,22 @@ func (o *Outbox) enqueue(e *raftv1.Envelope, size int, beside []trace.Carried) {
 	o.bulk.push(w)
 }
 
-func (o *Outbox) leaveBulk(group uint64) {
+func (o *Outbox) decrementBulkCount(group uint64) {
 	if o.bulkGroups[group]--; o.bulkGroups[group] == 0 {
 		delete(o.bulkGroups, group)
 	}
 }
 
-func (o *Outbox) release(size int) int {
+func (o *Outbox) releaseBytes(size int) int {
 	o.bytes -= size
 	return size
 }
 
-// addHeartbeat folds e. Keeping the newest with context apart costs one heartbeat, and keeps a read from
-// hanging until its retry.
+// addHeartbeat queues a heartbeat or heartbeat response, replacing an older one. Heartbeats with a
+// ReadIndex context are coalesced separately. That costs one extra heartbeat, but keeps a read from
+// stalling until it is retried.
 func (o *Outbox) addHeartbeat(e *raftv1.Envelope) Fate {
-	h := fold(e)
+	h := toGroupHeartbeat(e)
 	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}
 	size := heartbeatSize(h)
 	if o.bytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax && !o.heartbeats.has(key) {
@@ -337,18 +349,18 @@ func (o *Outbox) addHeartbeat(e *raftv1.Envelope) Fate {
 	return Folded
 }
 
-func (o *Outbox) lose(e *raftv1.Envelope, why Fate) Fate {
+func (o *Outbox) drop(e *raftv1.Envelope, why Fate) Fate {
 	switch {
 	case !isAppend(e):
 	case o.state == linkUp:
-		o.losses.dropped(e.GetGroupId())
+		o.losses.recordDrop(e.GetGroupId())
 	default:
-		o.losses.outage(e.GetGroupId())
+		o.losses.recordOutage(e.GetGroupId())
 	}
 	return why
 }
 
-func fold(e *raftv1.Envelope) *raftv1.GroupHeartbeat {
+func toGroupHeartbeat(e *raftv1.Envelope) *raftv1.GroupHeartbeat {
 	return &raftv1.GroupHeartbeat{
 		GroupId: e.GetGroupId(), FromReplica: e.GetFromReplica(), ToReplica: e.GetToReplica(),
 		Term: e.GetTerm(), Commit: e.GetCommit(), Context: e.GetContext(),

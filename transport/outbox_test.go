@@ -10,7 +10,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-func upOutbox(l Limits) *Outbox {
+func connectedOutbox(l Limits) *Outbox {
 	o := NewOutbox(l)
 	o.Open()
 	o.Up()
@@ -31,8 +31,8 @@ func wantGroups(t *testing.T, got []uint64, want ...uint64) {
 	}
 }
 
-func TestHeartbeatsAreFoldedToTheNewestAndKeepTheNewestContext(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxCoalescesHeartbeats(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	wantFate(t, o.Add(heartbeat(7, 1, "")), Queued)
 	wantFate(t, o.Add(heartbeat(7, 2, "read0001")), Queued)
 	wantFate(t, o.Add(heartbeat(7, 3, "read0002")), Folded)
@@ -59,8 +59,8 @@ func TestHeartbeatsAreFoldedToTheNewestAndKeepTheNewestContext(t *testing.T) {
 	}
 }
 
-func TestAFoldedHeartbeatAfterATakenFrameIsNew(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxQueuesHeartbeatAfterFlush(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	o.Add(heartbeat(7, 1, ""))
 	o.TakeFrame(frameFillBytesMax)
 	wantFate(t, o.Add(heartbeat(7, 2, "")), Queued)
@@ -69,8 +69,8 @@ func TestAFoldedHeartbeatAfterATakenFrameIsNew(t *testing.T) {
 	}
 }
 
-func TestControlsAreFoldedAndBounded(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	unknown := func(group uint64) *raftv1.Control {
 		return &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group}
 	}
@@ -81,7 +81,7 @@ func TestControlsAreFoldedAndBounded(t *testing.T) {
 	wantFate(t, o.AddControl(unknown(controlsMax)), QueueFull)
 	wantFate(t, o.AddControl(nil), Malformed)
 	var c Counters
-	c.control(o.AddControl(unknown(1)))
+	c.countControl(o.AddControl(unknown(1)))
 	c.Each(func(name, _, _, _ string, v uint64) {
 		if name == "transport_controls_folded_total" && v != 1 {
 			t.Errorf("%s is %d", name, v)
@@ -92,7 +92,7 @@ func TestControlsAreFoldedAndBounded(t *testing.T) {
 	}
 }
 
-func TestOnlyTheNewestReportWaitsAndAConnectionTakesItWithIt(t *testing.T) {
+func TestOutboxKeepsOnlyNewestReport(t *testing.T) {
 	o := NewOutbox(Limits{})
 	report := func(n uint32) *raftv1.NodeReport { return &raftv1.NodeReport{LedCount: n} }
 	if f := o.SetReport(report(1)); f != NotConnected || o.Waiting() {
@@ -119,11 +119,11 @@ func TestOnlyTheNewestReportWaitsAndAConnectionTakesItWithIt(t *testing.T) {
 	}
 }
 
-func TestSmallMessagesPassBulkOfOtherGroupsButNotOfTheirOwn(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxSmallOvertakesOtherGroupsBulk(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	o.Add(message(typeAppend, 1, 1, 900<<10))
 	o.Add(message(typeAppend, 1, 2, 900<<10))
-	o.Add(message(typeAppendResponse, 1, 3, 0)) // behind its group's bulk
+	o.Add(message(typeAppendResponse, 1, 3, 0)) // must wait for group 1's bulk envelopes
 	o.Add(message(typeAppendResponse, 2, 4, 0))
 	o.Add(heartbeat(1, 5, ""))
 	var order []uint64
@@ -147,8 +147,8 @@ func TestSmallMessagesPassBulkOfOtherGroupsButNotOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestAnEnvelopeAboveTheFillGoesOutWithOneFrame(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxSendsLargeEnvelopeInOwnFrame(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	o.Add(message(typeAppend, 1, 1, 4<<20))
 	o.Add(message(typeAppend, 2, 2, 4<<20))
 	for want := uint64(1); want <= 2; want++ {
@@ -159,16 +159,16 @@ func TestAnEnvelopeAboveTheFillGoesOutWithOneFrame(t *testing.T) {
 	}
 }
 
-func TestOverBudgetOnlyAppendsAreDroppedUntilTheReserveIsFullToo(t *testing.T) {
-	o := upOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 1 << 20})
+func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
+	o := connectedOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 1 << 20})
 	wantFate(t, o.Add(message(typeAppend, 1, 1, 2<<20)), EnvelopeTooBig)
 	wantFate(t, o.Add(message(typeAppend, 1, 1, 900<<10)), Queued)
 	wantFate(t, o.Add(message(typeAppend, 2, 1, 900<<10)), AppendQueueFull)
 	wantFate(t, o.Add(message(typeAppend, 3, 1, 0)), Queued)
 	wantFate(t, o.Add(message(typeVote, 4, 1, 0)), Queued)
 	wantGroups(t, o.TakeLost(), 1, 2)
-	// A vote carries no entries; here they make it large.
-	fates := [fates]int{}
+	// Real votes carry no entries. Here the entries only make the messages large.
+	fates := [fateCount]int{}
 	for i := range uint64(20) {
 		fates[o.Add(message(typeVote, 5, i, 1<<20-1024))]++
 	}
@@ -180,10 +180,10 @@ func TestOverBudgetOnlyAppendsAreDroppedUntilTheReserveIsFullToo(t *testing.T) {
 	}
 }
 
-func TestWhatIsLostWithAConnectionIsToldOncePerGroup(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxReportsLossOncePerGroup(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	o.Add(message(typeAppend, 9, 1, 0))
-	o.TakeFrame(frameFillBytesMax) // on the way
+	o.TakeFrame(frameFillBytesMax) // group 9's append is now in flight
 	o.Add(message(typeAppend, 3, 1, 0))
 	o.Add(message(typeAppend, 3, 2, 0))
 	o.Add(message(typeVote, 4, 1, 0))
@@ -196,7 +196,7 @@ func TestWhatIsLostWithAConnectionIsToldOncePerGroup(t *testing.T) {
 	wantFate(t, o.Add(message(typeAppend, 6, 1, 0)), NotConnected)
 	wantGroups(t, o.TakeLost(), 6)
 	o.Open()
-	o.Add(message(typeAppend, 3, 4, 0)) // a failed attempt is the same outage
+	o.Add(message(typeAppend, 3, 4, 0)) // a failed reconnect belongs to the same outage
 	o.Fail()
 	wantGroups(t, o.TakeLost())
 	o.Open()
@@ -207,8 +207,8 @@ func TestWhatIsLostWithAConnectionIsToldOncePerGroup(t *testing.T) {
 	wantGroups(t, o.TakeLost(), 3)
 }
 
-func TestAppendsLongDeliveredDoNotCountAsLost(t *testing.T) {
-	o := upOutbox(Limits{})
+func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
+	o := connectedOutbox(Limits{})
 	send := func(group uint64, bytes int) {
 		o.Add(message(typeAppend, group, 1, bytes))
 		o.TakeFrame(frameFillBytesMax)
@@ -222,7 +222,7 @@ func TestAppendsLongDeliveredDoNotCountAsLost(t *testing.T) {
 	wantGroups(t, o.TakeLost(), 2, 3)
 }
 
-func TestAnOutboxThatIsNotUpGivesNoFrame(t *testing.T) {
+func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	o := NewOutbox(Limits{})
 	wantFate(t, o.Add(message(typeVote, 1, 1, 0)), NotConnected)
 	wantFate(t, o.AddControl(&raftv1.Control{}), NotConnected)
@@ -238,9 +238,9 @@ func TestAnOutboxThatIsNotUpGivesNoFrame(t *testing.T) {
 	}
 }
 
-func TestEveryGroupsEnvelopesKeepTheirOrderAndNothingVanishes(t *testing.T) {
+func TestOutboxSendsAllInGroupOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		o := upOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 2 << 20})
+		o := connectedOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 2 << 20})
 		var next, sent, queued uint64
 		last := map[uint64]uint64{}
 		take := func() {
@@ -295,7 +295,7 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 		if got, want := envelopeSize(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
 			t.Fatalf("envelope estimated at %d bytes has %d", got, want)
 		}
-		h := fold(e)
+		h := toGroupHeartbeat(e)
 		h.Response = true
 		if got, want := heartbeatSize(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
 			t.Fatalf("heartbeat estimated at %d bytes has %d", got, want)
@@ -307,7 +307,7 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 	})
 }
 
-func TestAFifoKeepsOrderAndNumbersWhileItGivesMemoryBack(t *testing.T) {
+func TestFifoCompactionKeepsOrder(t *testing.T) {
 	var q fifo[int]
 	next, taken := 0, 0
 	for round := range 200 {

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Pacer keeps what passes it to a number of bytes per second, whoever brings it. Safe for concurrent use.
+// Pacer is a rate limiter for bytes, shared by all of its callers. It is safe for concurrent use.
 type Pacer struct {
-	BytesPerSecond int // above 0
+	BytesPerSecond int // must be positive
 
-	mu   sync.Mutex
-	free time.Time // when what has passed is paid for
+	mu          sync.Mutex
+	nextAllowed time.Time // earliest time at which the next caller may proceed
 }
 
-// Wait lets n bytes pass, as soon as it may. It returns early, with the reason, when ctx ends.
+// Wait blocks until the rate limit allows n more bytes. If ctx ends first, it returns the cause.
 func (p *Pacer) Wait(ctx context.Context, n int) error {
 	pause := p.Passed(n)
 	if pause <= 0 {
@@ -30,15 +30,16 @@ func (p *Pacer) Wait(ctx context.Context, n int) error {
 	}
 }
 
-// Passed counts n bytes that did not wait, and returns how long what passed before them is still being paid for.
+// Passed charges n bytes to the rate limit without blocking. It returns the delay still due for the
+// bytes charged before them.
 func (p *Pacer) Passed(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if p.free.Before(now) {
-		p.free = now
+	if p.nextAllowed.Before(now) {
+		p.nextAllowed = now
 	}
-	pause := p.free.Sub(now)
-	p.free = p.free.Add(time.Duration(n) * time.Second / time.Duration(p.BytesPerSecond))
+	pause := p.nextAllowed.Sub(now)
+	p.nextAllowed = p.nextAllowed.Add(time.Duration(n) * time.Second / time.Duration(p.BytesPerSecond))
 	return pause
 }

@@ -26,34 +26,40 @@ import (
 
 type exchangeClient = grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
 
-// peer is the sending side of one node pair: connect, shake hands, then drain the queue and send one frame,
-// over and over. While it cannot connect, it backs off, and the queue drops and reports.
+// peer is the sending side of the link to one node. It connects, exchanges handshakes, and then
+// sends the queued messages frame by frame. While it cannot connect, it backs off, and the queue
+// drops messages and reports lost appends.
 type peer struct {
 	t       *Transport
 	session *session
 	node    uint64
 	addr    string
-	queue   *queue
+	queue   *sendQueue
 	stop    context.CancelFunc
-	// soon cuts a back-off short: the node has just connected to us, so it is there.
-	soon      chan struct{}
-	connected atomic.Bool
-	reached   atomic.Bool // there has been an Exchange with it
-	// reachedAt and cameFrom are the hosts at which the node was connected to, and from which it has connected, if it has.
-	reachedAt, cameFrom atomic.Pointer[string]
-	// complained is the last failure logged, so that an outage is one line and not one a second.
-	complained string
-	version    uint32 // that it knows, by its latest handshake
-	// met says that there was an Exchange with the node, of whose end nobody has been told yet.
-	met bool
+	// retryNow ends a backoff early. It is signaled when the node connects to this one, which shows
+	// that it is up.
+	retryNow      chan struct{}
+	connected     atomic.Bool
+	everConnected atomic.Bool // true after the first successful handshake
+	// dialedHost is the host at which this node last reached the peer, and inboundHost is the host
+	// from which the peer last connected. Each is nil until then.
+	dialedHost, inboundHost atomic.Pointer[string]
+	// lastWarning is the last connection error logged as a warning. It limits an outage to one log
+	// line instead of one per second.
+	lastWarning string
+	version     uint32 // cluster version in the peer's latest handshake
+	// presumedAlive is true if the node has been connected and Receiver.Gone has not been called
+	// since.
+	presumedAlive bool
 }
 
 func (t *Transport) startPeer(s *session, node uint64, addr string) *peer {
 	ctx, stop := context.WithCancel(t.ctx)
-	p := &peer{t: t, session: s, node: node, addr: addr, queue: newQueue(t.cfg.limits()), stop: stop, soon: make(chan struct{}, 1)}
-	late := time.AfterFunc(laterDelay, p.queue.sendLater)
-	p.queue.wait = func() { late.Reset(laterDelay) }
-	// Before the goroutine runs: what is sent right after SetPeers waits for the first attempt.
+	p := &peer{t: t, session: s, node: node, addr: addr, queue: newSendQueue(t.cfg.limits()), stop: stop, retryNow: make(chan struct{}, 1)}
+	timer := time.AfterFunc(deferredSendDelay, p.queue.flushDeferred)
+	p.queue.armTimer = func() { timer.Reset(deferredSendDelay) }
+	// Open the queue before starting the goroutine, so that messages sent right after SetPeers wait
+	// for the first connection attempt.
 	p.queue.open()
 	t.running.Go(func() { p.run(ctx) })
 	return p
@@ -63,16 +69,16 @@ func (p *peer) run(ctx context.Context) {
 	for failures := 0; ; failures++ {
 		wasUp, err := p.exchange(ctx)
 		p.connected.Store(false)
-		p.t.counters.failed(p.queue.fail())
+		p.t.counters.countDisconnectDrops(p.queue.fail())
 		if ctx.Err() != nil {
 			return
 		}
-		p.ended(wasUp, err)
+		p.recordFailure(wasUp, err)
 		if wasUp {
-			failures, p.met = 0, true
+			failures, p.presumedAlive = 0, true
 		}
-		if p.met {
-			p.knock(ctx)
+		if p.presumedAlive {
+			p.probeLiveness(ctx)
 		}
 		if !p.backOff(ctx, failures) {
 			return
@@ -80,70 +86,73 @@ func (p *peer) run(ctx context.Context) {
 	}
 }
 
-// exchange opens one Exchange and serves it until it ends; wasUp says that the handshakes were done.
+// exchange opens one Exchange stream and sends frames until it ends. wasUp reports whether the
+// handshake succeeded.
 func (p *peer) exchange(ctx context.Context) (wasUp bool, err error) {
 	p.queue.open()
 	conn, err := dial.Node(p.addr, p.t.dialOptions(p.node)...)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = conn.Close() }() // it reports only that it was closed before
+	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stream, err := p.shakeHands(ctx, cancel, conn)
+	stream, err := p.handshake(ctx, cancel, conn)
 	if err != nil {
 		return false, err
 	}
-	p.up()
+	p.markConnected()
 	if at, ok := grpcpeer.FromContext(stream.Context()); ok {
 		host := guard.HostOf(at.Addr)
-		p.reachedAt.Store(&host)
+		p.dialedHost.Store(&host)
 	}
-	answers := make(chan struct{})
+	readerDone := make(chan struct{})
 	go func() {
-		defer close(answers)
-		cancel(p.readAnswers(stream))
+		defer close(readerDone)
+		cancel(p.readResponses(stream))
 	}()
-	// A send says EOF when the peer has ended the stream; why it did is what reading returns.
+	// Send returns io.EOF if the peer ended the stream. The reader then gets the actual error.
 	if err := p.sendFrames(ctx, stream); !errors.Is(err, io.EOF) {
 		cancel(err)
 	}
-	<-answers
+	<-readerDone
 	return true, context.Cause(ctx)
 }
 
-func (p *peer) shakeHands(ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn) (exchangeClient, error) {
-	late := time.AfterFunc(p.t.cfg.HandshakeTimeout, func() { cancel(ErrHandshakeTimeout) })
-	defer late.Stop()
+func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn) (exchangeClient, error) {
+	timer := time.AfterFunc(p.t.cfg.HandshakeTimeout, func() { cancel(ErrHandshakeTimeout) })
+	defer timer.Stop()
 	stream, err := raftv1.NewRaftServiceClient(conn).Exchange(ctx)
 	if err != nil {
-		return nil, because(ctx, err)
+		return nil, causeOr(ctx, err)
 	}
 	hello := &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.session.identity.handshake(p.node)}}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
-		return nil, because(ctx, err)
+		return nil, causeOr(ctx, err)
 	}
-	answer, err := stream.Recv()
+	resp, err := stream.Recv()
 	if err != nil {
-		p.noteOldDisk(err)
-		return nil, because(ctx, err)
+		p.checkOldDisk(err)
+		return nil, causeOr(ctx, err)
 	}
-	if err := p.admit(answer.GetHandshake()); err != nil {
-		p.t.counters.refuse(err)
+	if err := p.admit(resp.GetHandshake()); err != nil {
+		p.t.counters.countRefusal(err)
 		return nil, err
 	}
 	return stream, nil
 }
 
-// noteOldDisk passes on that the peer, which this node went to by itself, knows of a recovery without the disk here.
-func (p *peer) noteOldDisk(refusal error) {
+// checkOldDisk calls Config.OldDisk if the peer rejected the handshake because a disaster recovery
+// excluded this node's data directory. Only a peer that this node dialed is trusted with that.
+func (p *peer) checkOldDisk(refusal error) {
 	if status.Code(refusal) == codes.FailedPrecondition && strings.Contains(refusal.Error(), ErrOldDisk.Error()) {
 		p.t.cfg.OldDisk(p.node)
 	}
 }
 
-// because prefers the reason for which we cancelled to the "canceled" that came of it.
-func because(ctx context.Context, err error) error {
+// causeOr returns the cause of ctx's cancellation, if any, and otherwise err. The cause is more
+// informative than gRPC's "canceled" error.
+func causeOr(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
@@ -161,19 +170,19 @@ func (p *peer) admit(h *raftv1.Handshake) error {
 	return nil
 }
 
-func (p *peer) up() {
-	p.queue.up()
+func (p *peer) markConnected() {
+	p.queue.markConnected()
 	p.connected.Store(true)
-	p.reached.Store(true)
+	p.everConnected.Store(true)
 	p.t.counters.Connects.Add(1)
-	p.complained = ""
+	p.lastWarning = ""
 	p.t.cfg.Logger.Info("peer connected", "peer", p.node, "addr", p.addr)
 }
 
 func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 	for {
 		lost, f := p.queue.take()
-		p.report(lost)
+		p.reportLost(lost)
 		if err := p.t.checkVersion(p.node, p.version); err != nil {
 			return err
 		}
@@ -182,7 +191,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 			if err := stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}); err != nil {
 				return err
 			}
-			p.t.counters.sent(f)
+			p.t.counters.countSent(f)
 			continue
 		}
 		if lost != nil {
@@ -190,15 +199,17 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 		select {
 		case <-p.queue.wake:
-			runtime.Gosched() // Go runs whom it woke before those that wait: the frame would leave without their envelopes
+			// Go runs a newly woken goroutine ahead of other runnable ones. Yield, so that they can
+			// add their envelopes to this frame.
+			runtime.Gosched()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// readAnswers hands on the controls that the serving side sends, until the stream ends.
-func (p *peer) readAnswers(stream exchangeClient) error {
+// readResponses passes the control messages from the server to the Receiver until the stream ends.
+func (p *peer) readResponses(stream exchangeClient) error {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -209,19 +220,19 @@ func (p *peer) readAnswers(stream exchangeClient) error {
 		}
 		f := m.GetFrame()
 		if f.GetHeader().GetFromNode() != p.node || f.GetHeader().GetClusterId() != p.session.identity.Cluster {
-			p.t.counters.refuse(ErrForeignFrame)
+			p.t.counters.countRefusal(ErrForeignFrame)
 			return ErrForeignFrame
 		}
 		if len(f.GetControls()) == 0 {
 			continue
 		}
 		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls()}
-		p.t.counters.received(f)
+		p.t.counters.countReceived(f)
 		p.session.receiver.Frame(p.node, f)
 	}
 }
 
-func (p *peer) report(lost []uint64) {
+func (p *peer) reportLost(lost []uint64) {
 	if len(lost) == 0 {
 		return
 	}
@@ -229,8 +240,9 @@ func (p *peer) report(lost []uint64) {
 	p.session.receiver.Lost(p.node, lost)
 }
 
-// ended counts and logs the end of an attempt or a connection: the first of its kind, then only at debug.
-func (p *peer) ended(wasUp bool, err error) {
+// recordFailure counts and logs a lost connection or a failed attempt to connect. A repeated
+// connection error is logged at debug level.
+func (p *peer) recordFailure(wasUp bool, err error) {
 	if wasUp {
 		p.t.counters.ConnectionsLost.Add(1)
 		p.t.cfg.Logger.Warn("peer connection lost", "peer", p.node, "addr", p.addr, "err", err)
@@ -238,43 +250,44 @@ func (p *peer) ended(wasUp bool, err error) {
 	}
 	p.t.counters.ConnectFailures.Add(1)
 	log := p.t.cfg.Logger.Debug
-	// A peer that has not been founded yet is no news: the founding tells what it waits for.
-	if text := err.Error(); text != p.complained && !strings.Contains(text, ErrNotStarted.Error()) {
-		p.complained, log = text, p.t.cfg.Logger.Warn
+	// Do not warn about a peer that has not bootstrapped yet. The bootstrap code logs which nodes
+	// it is waiting for.
+	if text := err.Error(); text != p.lastWarning && !strings.Contains(text, ErrNotStarted.Error()) {
+		p.lastWarning, log = text, p.t.cfg.Logger.Warn
 	}
 	log("cannot connect to peer", "peer", p.node, "addr", p.addr, "err", err)
 }
 
-// knock tells a process that has ended from a connection that broke: the system of a dead one refuses.
-// Silence says nothing.
-func (p *peer) knock(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+// probeLiveness dials the peer after a disconnect. "Connection refused" means that its process has
+// exited, which is reported to the Receiver. A timeout proves nothing.
+func (p *peer) probeLiveness(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, livenessProbeTimeout)
 	defer cancel()
 	conn, err := p.t.cfg.Dial(ctx, p.addr)
 	if err == nil {
-		_ = conn.Close() // it was only to see whether somebody answers
+		_ = conn.Close() // the dial only checked that the peer is listening
 		return
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		p.met = false
+		p.presumedAlive = false
 		p.session.receiver.Gone(p.node)
 	}
 }
 
-// backOff waits, doubling with each failure and never the same for two nodes, and reports losses meanwhile.
-// It returns false when the peer is to stop.
+// backOff waits with exponential backoff and jitter, and reports lost appends in the meantime. It
+// returns false if the peer was stopped.
 func (p *peer) backOff(ctx context.Context, failures int) bool {
-	wait := time.NewTimer(backoffDelay(failures, p.backoffMost(), p.t.cfg.Rand))
+	wait := time.NewTimer(backoffDelay(failures, p.backoffLimit(), p.t.cfg.Rand))
 	defer wait.Stop()
 	for {
 		if lost, _ := p.queue.take(); lost != nil {
-			p.report(lost)
+			p.reportLost(lost)
 			continue
 		}
 		select {
 		case <-wait.C:
 			return true
-		case <-p.soon:
+		case <-p.retryNow:
 			return true
 		case <-p.queue.wake:
 		case <-ctx.Done():
@@ -283,44 +296,47 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 	}
 }
 
-// backoffMost is how long a back-off may get. Peers that were never reached share a rate: anybody may have joined nodes
-// by the hundred that do not exist. One that comes to life connects to us, and that ends its back-off.
-func (p *peer) backoffMost() time.Duration {
-	if p.reached.Load() {
+// backoffLimit returns the maximum backoff for this peer. Peers that were never reached share one
+// dial rate, because a client may have registered hundreds of nodes that do not exist. If such a
+// node starts, it connects to this one, which ends the backoff.
+func (p *peer) backoffLimit() time.Duration {
+	if p.everConnected.Load() {
 		return backoffMax
 	}
 	unreached := 0
 	for _, other := range *p.t.peers.Load() {
-		if !other.reached.Load() {
+		if !other.everConnected.Load() {
 			unreached++
 		}
 	}
-	return max(backoffMax, time.Duration(unreached)*unreachedInterval)
+	return max(backoffMax, time.Duration(unreached)*unreachedDialInterval)
 }
 
-// backoffDelay is between a half and the whole of backoffMin doubled failures times, at most most.
-func backoffDelay(failures int, most time.Duration, rand func(uint64) uint64) time.Duration {
+// backoffDelay doubles backoffMin once per failure, caps the result at limit, and returns a random
+// delay between half and all of it.
+func backoffDelay(failures int, limit time.Duration, rand func(uint64) uint64) time.Duration {
 	d := backoffMin
-	for ; failures > 0 && d < most; failures-- {
+	for ; failures > 0 && d < limit; failures-- {
 		d *= 2
 	}
-	d = min(d, most)
+	d = min(d, limit)
 	return d/2 + time.Duration(rand(uint64(d/2)))
 }
 
-// hurry ends a back-off, now or the next one.
-func (p *peer) hurry() {
+// skipBackoff ends the current backoff or, if there is none, the next one.
+func (p *peer) skipBackoff() {
 	select {
-	case p.soon <- struct{}{}:
-	default: // it is hurrying already
+	case p.retryNow <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
-// dialOptions are those of a connection to a node, which must be that node by its certificate too.
+// dialOptions returns the gRPC options for a connection to node. With TLS, they require a server
+// certificate that is valid for that node ID.
 func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
 	isNode := func(cert *x509.Certificate) error {
-		err := speaksFor(cert, node)
-		t.counters.refuse(err)
+		err := checkNodeCert(cert, node)
+		t.counters.countRefusal(err)
 		return err
 	}
 	return []grpc.DialOption{

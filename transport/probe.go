@@ -13,19 +13,20 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Probe asks the node at a peer address what its store holds. It needs no identity. ctx bounds it. certs are the
-// asking node's; nil = plaintext. A node that says it is one which its certificate does not speak for has not answered.
+// Probe asks the node at a peer address for the state of its store. The caller needs no Identity.
+// certs holds the caller's certificates; nil means plaintext. Probe fails if the response names a
+// node ID for which the server's certificate is not valid.
 func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.ProbeResponse, error) {
 	conn, err := dial.Node(addr, grpc.WithTransportCredentials(certs.Dial(nil, nil)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeBytesMax)))
 	if err != nil {
 		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}
-	defer func() { _ = conn.Close() }() // it reports only that it was closed before
+	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
 	var who grpcpeer.Peer
 	resp, err := raftv1.NewRaftServiceClient(conn).Probe(ctx, &raftv1.ProbeRequest{}, grpc.Peer(&who))
-	if err == nil && resp.GetNodeId() > 0 { // one that joins has no id yet
-		err = speaksFor(tlsfiles.CertOf(grpcpeer.NewContext(ctx, &who)), resp.GetNodeId())
+	if err == nil && resp.GetNodeId() > 0 { // a joining node has no ID yet
+		err = checkNodeCert(tlsfiles.CertOf(grpcpeer.NewContext(ctx, &who)), resp.GetNodeId())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
@@ -33,8 +34,9 @@ func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.Pro
 	return resp, nil
 }
 
-// speaksFor says whether a certificate speaks for a node; nil, as in plaintext, does.
-func speaksFor(cert *x509.Certificate, node uint64) error {
+// checkNodeCert returns an error unless cert is valid for node. A nil certificate, as on a
+// plaintext connection, is accepted.
+func checkNodeCert(cert *x509.Certificate, node uint64) error {
 	if err := tlsfiles.CheckNode(cert, node); err != nil {
 		return fmt.Errorf("%w: %w", ErrWrongCert, err)
 	}

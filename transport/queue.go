@@ -7,99 +7,106 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// queue is an Outbox with a lock and a way to wake the goroutine that empties it. An add takes the lock
-// once, and wakes only when that goroutine sleeps: the first message after a flush schedules one flush, and
-// what comes until then rides along.
-type queue struct {
+// sendQueue adds a lock to an Outbox and wakes the sender goroutine that drains it. Adding a
+// message takes the lock once and signals the sender only if it is asleep. The first message after
+// a flush thus triggers one flush, which also sends all messages added in the meantime.
+type sendQueue struct {
 	wake chan struct{}
 
 	mu  sync.Mutex
 	out *Outbox
-	// Invariant: asleep is set by the owner when it found nothing, and cleared by whoever sends the wake-up.
+	// asleep is set by the sender when it finds nothing to do, and cleared by the goroutine that
+	// wakes it.
 	asleep bool
-	// later is what may wait for a while, the newest of each (group, from, to); nil = an append has taken its place.
-	later latest[pairKey, *raftv1.Envelope]
-	// wait makes that sendLater is called in a while; it is called for the first of what waits.
-	wait func()
+	// deferred holds the envelopes from SendLater, only the newest for each (group, from, to). A
+	// nil value means that a later append superseded the envelope.
+	deferred coalescingQueue[replicaPair, *raftv1.Envelope]
+	// armTimer schedules a call to flushDeferred. It is called when deferred gets its first
+	// envelope.
+	armTimer func()
 }
 
-// pairKey is two replicas, in one direction.
-type pairKey struct{ group, from, to uint64 }
+// replicaPair identifies the sending and the receiving replica in a group.
+type replicaPair struct{ group, from, to uint64 }
 
-func pairOf(e *raftv1.Envelope) pairKey {
-	return pairKey{e.GetGroupId(), e.GetFromReplica(), e.GetToReplica()}
+func replicaPairOf(e *raftv1.Envelope) replicaPair {
+	return replicaPair{e.GetGroupId(), e.GetFromReplica(), e.GetToReplica()}
 }
 
-func newQueue(l Limits) *queue { return &queue{out: NewOutbox(l), wake: make(chan struct{}, 1)} }
+func newSendQueue(l Limits) *sendQueue {
+	return &sendQueue{out: NewOutbox(l), wake: make(chan struct{}, 1)}
+}
 
-func (q *queue) add(e *raftv1.Envelope, beside []trace.Carried) Fate {
+func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	q.mu.Lock()
-	if q.later.len() > 0 && isAppend(e) && q.later.has(pairOf(e)) {
-		q.later.put(pairOf(e), nil)
+	if q.deferred.len() > 0 && isAppend(e) && q.deferred.has(replicaPairOf(e)) {
+		q.deferred.put(replicaPairOf(e), nil)
 	}
-	fate := q.out.AddCarrying(e, beside)
-	rouse := q.rouse()
+	fate := q.out.AddCarrying(e, traces)
+	wakeup := q.claimWakeup()
 	q.mu.Unlock()
-	q.signal(rouse)
+	q.signal(wakeup)
 	return fate
 }
 
-// addLater is add for an envelope that can wait, and is worth nothing once an append between the same replicas follows.
-func (q *queue) addLater(e *raftv1.Envelope) Fate {
+// addDeferred queues an envelope that may be delayed. The envelope is discarded if an append
+// between the same replicas is added first.
+func (q *sendQueue) addDeferred(e *raftv1.Envelope) Fate {
 	q.mu.Lock()
-	if q.out.state != linkUp { // it waits for the connection, or its loss is told
+	// Queue it normally, so that it waits for the connection or is reported as lost.
+	if q.out.state != linkUp {
 		q.mu.Unlock()
 		return q.add(e, nil)
 	}
 	defer q.mu.Unlock()
-	if q.later.len() == 0 {
-		q.wait()
+	if q.deferred.len() == 0 {
+		q.armTimer()
 	}
-	if old, _ := q.later.put(pairOf(e), e); old != nil {
+	if old, _ := q.deferred.put(replicaPairOf(e), e); old != nil {
 		return Folded
 	}
 	return Queued
 }
 
-// sendLater lets what has waited go.
-func (q *queue) sendLater() {
+// flushDeferred queues the deferred envelopes for sending and wakes the sender.
+func (q *sendQueue) flushDeferred() {
 	q.mu.Lock()
-	q.release()
-	rouse := q.rouse()
+	q.releaseDeferred()
+	wakeup := q.claimWakeup()
 	q.mu.Unlock()
-	q.signal(rouse)
+	q.signal(wakeup)
 }
 
-// release gives what has waited to the Outbox. q.mu is held.
-func (q *queue) release() {
-	for q.later.len() > 0 {
-		if e := q.later.pop(); e != nil {
+// releaseDeferred moves the deferred envelopes to the Outbox. q.mu must be held.
+func (q *sendQueue) releaseDeferred() {
+	for q.deferred.len() > 0 {
+		if e := q.deferred.pop(); e != nil {
 			q.out.Add(e)
 		}
 	}
 }
 
-func (q *queue) addControl(c *raftv1.Control) Fate {
+func (q *sendQueue) addControl(c *raftv1.Control) Fate {
 	q.mu.Lock()
 	fate := q.out.AddControl(c)
-	rouse := q.rouse()
+	wakeup := q.claimWakeup()
 	q.mu.Unlock()
-	q.signal(rouse)
+	q.signal(wakeup)
 	return fate
 }
 
-func (q *queue) setReport(r *raftv1.NodeReport) Fate {
+func (q *sendQueue) setReport(r *raftv1.NodeReport) Fate {
 	q.mu.Lock()
 	fate := q.out.SetReport(r)
-	rouse := q.rouse()
+	wakeup := q.claimWakeup()
 	q.mu.Unlock()
-	q.signal(rouse)
+	q.signal(wakeup)
 	return fate
 }
 
-// take returns the groups whose loss is to be reported and the next frame. When it returns neither, the
-// next add that changes that will wake the owner.
-func (q *queue) take() (lost []uint64, f *raftv1.Frame) {
+// take returns the groups with lost appends to report, and the next frame. If it returns neither,
+// the sender is marked as asleep and will be woken when there is work.
+func (q *sendQueue) take() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.out.HasLost() {
@@ -110,33 +117,33 @@ func (q *queue) take() (lost []uint64, f *raftv1.Frame) {
 	return lost, f
 }
 
-// bytes returns how much waits.
-func (q *queue) bytes() int {
+// bytes returns the total size of the queued messages.
+func (q *sendQueue) bytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.out.bytes
 }
 
-func (q *queue) open() {
+func (q *sendQueue) open() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.out.Open()
 }
 
-func (q *queue) up() {
+func (q *sendQueue) markConnected() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.out.Up()
 }
 
-func (q *queue) fail() (envelopes, controls int) {
+func (q *sendQueue) fail() (envelopes, controls int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.release() // it is lost like the rest, and told
+	q.releaseDeferred() // so that deferred envelopes are also dropped and reported
 	return q.out.Fail()
 }
 
-func (q *queue) rouse() bool {
+func (q *sendQueue) claimWakeup() bool {
 	if !q.asleep || !q.out.Waiting() && !q.out.HasLost() {
 		return false
 	}
@@ -144,12 +151,12 @@ func (q *queue) rouse() bool {
 	return true
 }
 
-func (q *queue) signal(rouse bool) {
-	if !rouse {
+func (q *sendQueue) signal(wakeup bool) {
+	if !wakeup {
 		return
 	}
 	select {
 	case q.wake <- struct{}{}:
-	default: // one wake-up is pending already
+	default: // a wake-up is already pending
 	}
 }

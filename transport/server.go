@@ -17,18 +17,18 @@ import (
 
 type exchangeServer = grpc.BidiStreamingServer[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
 
-// service is RaftService as gRPC calls it.
+// service implements the gRPC RaftService.
 type service struct {
 	raftv1.UnimplementedRaftServiceServer
 	t *Transport
 }
 
-// Probe answers at any time, before Start too.
+// Probe returns the state of the node's store. It also works before Start.
 func (s *service) Probe(context.Context, *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
 	return s.t.cfg.Probe(), nil
 }
 
-// AppendEntries checks the header and hands on.
+// AppendEntries validates the header and forwards the request to the RPC handler.
 func (s *service) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
 	se, err := s.t.admitCall(ctx, req.GetHeader())
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *service) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRe
 	return se.rpc.AppendEntries(ctx, req)
 }
 
-// RequestVote checks the header and hands on.
+// RequestVote validates the header and forwards the request to the RPC handler.
 func (s *service) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
 	se, err := s.t.admitCall(ctx, req.GetHeader())
 	if err != nil {
@@ -50,20 +50,20 @@ func (s *service) RequestVote(ctx context.Context, req *raftv1.RequestVoteReques
 	return se.rpc.RequestVote(ctx, req)
 }
 
-// Exchange is served by an inbound.
+// Exchange receives frames from one peer until the stream ends.
 func (s *service) Exchange(stream exchangeServer) error {
 	se := s.t.session.Load()
 	if se == nil {
-		s.t.counters.refuse(ErrNotStarted)
+		s.t.counters.countRefusal(ErrNotStarted)
 		return toStatus(ErrNotStarted)
 	}
-	x := &inbound{t: s.t, session: se, queue: newQueue(s.t.cfg.limits()), superseded: newGate(), done: newGate(), ended: make(chan error, 1)}
+	x := &inbound{t: s.t, session: se, queue: newSendQueue(s.t.cfg.limits()), superseded: newLatch(), done: newLatch(), readErr: make(chan error, 1)}
 	err := x.serve(stream)
-	s.t.counters.refuse(err)
+	s.t.counters.countRefusal(err)
 	return toStatus(err)
 }
 
-// admitCall judges a unary call by its header (rules 19 and 20).
+// admitCall validates the header of a unary call (invariants 19 and 20) and counts the result.
 func (t *Transport) admitCall(ctx context.Context, h *raftv1.Header) (*session, error) {
 	se := t.session.Load()
 	err := ErrNotStarted
@@ -71,7 +71,7 @@ func (t *Transport) admitCall(ctx context.Context, h *raftv1.Header) (*session, 
 		err = t.checkCall(ctx, se, h)
 	}
 	if err != nil {
-		t.counters.refuse(err)
+		t.counters.countRefusal(err)
 		return nil, err
 	}
 	t.counters.RPCs.Add(1)
@@ -82,46 +82,47 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	if err := se.incarnations.checkSender(h); err != nil {
 		return err
 	}
-	if err := speaksFor(tlsfiles.CertOf(ctx), h.GetFromNode()); err != nil {
+	if err := checkNodeCert(tlsfiles.CertOf(ctx), h.GetFromNode()); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
-	if x != nil && !x.incarnation.same(h) {
+	if x != nil && !x.incarnation.matches(h) {
 		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
 	}
 	return se.incarnations.checkHeader(h)
 }
 
-// complain logs a refused handshake, at debug when it is the same as the last or comes soon after it.
-func (t *Transport) complain(node uint64, err error) {
+// logRejection logs a rejected handshake as a warning. It uses debug level if the error repeats the
+// last warning or follows it within warnInterval.
+func (t *Transport) logRejection(node uint64, err error) {
 	text, log, now := err.Error(), t.cfg.Logger.Debug, time.Now()
 	t.mu.Lock()
-	if text != t.complained && now.Sub(t.complainedAt) >= complaintInterval {
-		t.complained, t.complainedAt, log = text, now, t.cfg.Logger.Warn
+	if text != t.lastWarning && now.Sub(t.lastWarningAt) >= warnInterval {
+		t.lastWarning, t.lastWarningAt, log = text, now, t.cfg.Logger.Warn
 	}
 	t.mu.Unlock()
 	log("peer handshake rejected", "peer", node, "err", err)
 }
 
-// inbound is the receiving side of one Exchange. gRPC's handler goroutine shakes hands and then sends
-// controls; a second goroutine reads frames.
+// inbound is the server side of one Exchange stream. The gRPC handler goroutine performs the
+// handshake and then sends control messages. A second goroutine reads frames.
 type inbound struct {
 	t           *Transport
 	session     *session
 	node        uint64
 	incarnation incarnation
 	header      *raftv1.Header
-	version     uint32 // that the node knows
-	queue       *queue
-	superseded  *gate      // closed by the node's next Exchange
-	ended       chan error // why reading ended
-	done        *gate      // closed when the receiver is not called from here any more
+	version     uint32 // latest cluster version that the peer supports
+	queue       *sendQueue
+	superseded  *latch     // closed by the node's next Exchange stream
+	readErr     chan error // receives the error that ended read
+	done        *latch     // closed after this stream's last call to the Receiver
 }
 
 func (x *inbound) serve(stream exchangeServer) error {
-	// While the handler goes on, read closes done; before that, this does.
+	// Once the read goroutine has started, it closes done. On an earlier return, close done here.
 	reading := false
 	defer func() {
 		if !reading {
@@ -132,16 +133,16 @@ func (x *inbound) serve(stream exchangeServer) error {
 	if err != nil {
 		return err
 	}
-	// The certificate first: what admit takes, it remembers.
-	if err = speaksFor(tlsfiles.CertOf(stream.Context()), h.GetHeader().GetFromNode()); err == nil {
+	// Check the certificate first, because admit records the incarnation that it accepts.
+	if err = checkNodeCert(tlsfiles.CertOf(stream.Context()), h.GetHeader().GetFromNode()); err == nil {
 		err = x.t.admit(x.session, h)
 	}
 	if err != nil {
-		x.t.complain(h.GetHeader().GetFromNode(), err)
+		x.t.logRejection(h.GetHeader().GetFromNode(), err)
 		return err
 	}
 	x.version = h.GetVersion()
-	x.header, x.node, x.incarnation = h.GetHeader(), h.GetHeader().GetFromNode(), claimOf(h.GetHeader(), h.GetStoreId())
+	x.header, x.node, x.incarnation = h.GetHeader(), h.GetHeader().GetFromNode(), claimedIncarnation(h.GetHeader(), h.GetStoreId())
 	if err := x.install(stream.Context()); err != nil {
 		return err
 	}
@@ -155,8 +156,8 @@ func (x *inbound) serve(stream exchangeServer) error {
 	return x.sendControls(stream)
 }
 
-// awaitHandshake reads the first message. Reading cannot be interrupted but by the handler's return, so it
-// has a goroutine of its own, which ends soon after the handler at the latest.
+// awaitHandshake reads the first message, with a timeout. Only the handler's return can interrupt
+// Recv, so Recv runs in its own goroutine, which exits shortly after the handler at the latest.
 func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
 	type result struct {
 		m   *raftv1.ExchangeRequest
@@ -167,38 +168,39 @@ func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, erro
 		m, err := stream.Recv()
 		first <- result{m, err}
 	})
-	late := time.NewTimer(x.t.cfg.HandshakeTimeout)
-	defer late.Stop()
+	timeout := time.NewTimer(x.t.cfg.HandshakeTimeout)
+	defer timeout.Stop()
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
 			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake", ErrMalformed)
 		}
 		return r.m.GetHandshake(), r.err
-	case <-late.C:
+	case <-timeout.C:
 		return nil, ErrHandshakeTimeout
 	case <-x.t.ctx.Done():
 		return nil, ErrClosed
 	}
 }
 
-// install makes x the node's Exchange, and waits until the one before it hands over no more frames.
+// install registers x as the node's current stream, and waits until the previous stream has
+// delivered its last frame.
 func (x *inbound) install(ctx context.Context) error {
 	x.queue.open()
-	x.queue.up()
+	x.queue.markConnected()
 	x.t.mu.Lock()
 	old := x.t.inbound[x.node]
-	if old == nil && x.session.incarnations.stranger(x.node) && x.t.strangers(x.session) >= strangersMax {
+	if old == nil && x.session.incarnations.isUnknown(x.node) && x.t.countUnknownPeers(x.session) >= unknownPeersMax {
 		x.t.mu.Unlock()
-		x.session.incarnations.forget(x.node)
-		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, strangersMax)
+		x.session.incarnations.evictIfUnknown(x.node)
+		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, unknownPeersMax)
 	}
 	x.t.inbound[x.node] = x
 	x.t.mu.Unlock()
 	if p := (*x.t.peers.Load())[x.node]; p != nil {
 		host := guard.Host(ctx)
-		p.cameFrom.Store(&host)
-		p.hurry()
+		p.inboundHost.Store(&host)
+		p.skipBackoff()
 	}
 	if old == nil {
 		return nil
@@ -213,10 +215,10 @@ func (x *inbound) install(ctx context.Context) error {
 	}
 }
 
-// strangers counts the Exchanges of strangers. t.mu is held.
-func (t *Transport) strangers(s *session) (n int) {
+// countUnknownPeers returns the number of inbound streams from unknown peers. t.mu must be held.
+func (t *Transport) countUnknownPeers(s *session) (n int) {
 	for node := range t.inbound {
-		if s.incarnations.stranger(node) {
+		if s.incarnations.isUnknown(node) {
 			n++
 		}
 	}
@@ -227,13 +229,13 @@ func (x *inbound) remove() {
 	x.t.mu.Lock()
 	if x.t.inbound[x.node] == x {
 		delete(x.t.inbound, x.node)
-		x.session.incarnations.forget(x.node)
+		x.session.incarnations.evictIfUnknown(x.node)
 	}
 	x.t.mu.Unlock()
-	x.t.counters.failed(x.queue.fail())
+	x.t.counters.countDisconnectDrops(x.queue.fail())
 }
 
-// read hands frames to the receiver until the stream ends.
+// read passes frames to the Receiver until the stream ends.
 func (x *inbound) read(stream exchangeServer) {
 	defer x.done.close()
 	for {
@@ -242,10 +244,10 @@ func (x *inbound) read(stream exchangeServer) {
 			err = cmp.Or(x.checkFrame(m.GetFrame()), x.t.checkVersion(x.node, x.version))
 		}
 		if err != nil {
-			x.ended <- err
+			x.readErr <- err
 			return
 		}
-		x.t.counters.received(m.GetFrame())
+		x.t.counters.countReceived(m.GetFrame())
 		x.session.receiver.Frame(x.node, m.GetFrame())
 	}
 }
@@ -270,12 +272,12 @@ func (x *inbound) sendControls(stream exchangeServer) error {
 			if err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}}); err != nil {
 				return err
 			}
-			x.t.counters.sent(f)
+			x.t.counters.countSent(f)
 			continue
 		}
 		select {
 		case <-x.queue.wake:
-		case err := <-x.ended:
+		case err := <-x.readErr:
 			if errors.Is(err, io.EOF) {
 				return nil
 			}

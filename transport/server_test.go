@@ -23,7 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-func rawClient(t *testing.T, n *node) raftv1.RaftServiceClient {
+func rawClient(t *testing.T, n *testNode) raftv1.RaftServiceClient {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+n.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -44,8 +44,8 @@ func wantCode(t *testing.T, err error, want codes.Code) {
 	}
 }
 
-// exchange opens an Exchange by hand and sends the messages; answer is the first thing to come back.
-func exchange(t *testing.T, c raftv1.RaftServiceClient, ms ...*raftv1.ExchangeRequest) (stream exchangeClient, answer *raftv1.ExchangeResponse, err error) {
+// openExchange opens a raw Exchange stream, sends the messages, and returns the first response.
+func openExchange(t *testing.T, c raftv1.RaftServiceClient, ms ...*raftv1.ExchangeRequest) (stream exchangeClient, answer *raftv1.ExchangeResponse, err error) {
 	t.Helper()
 	stream, err = c.Exchange(t.Context())
 	if err != nil {
@@ -68,8 +68,8 @@ func frameMessage(f *raftv1.Frame) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}
 }
 
-func TestOnlyProbeIsAnsweredBeforeStart(t *testing.T) {
-	n := unstarted(t, Config{})
+func TestServerServesOnlyProbeBeforeStart(t *testing.T) {
+	n := newUnstartedNode(t, Config{})
 	resp, err := Probe(t.Context(), n.Addr().String(), nil)
 	if err != nil || resp.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
 		t.Fatalf("got %v, %v", resp, err)
@@ -79,11 +79,11 @@ func TestOnlyProbeIsAnsweredBeforeStart(t *testing.T) {
 	wantCode(t, err, codes.Unavailable)
 	_, err = c.RequestVote(t.Context(), &raftv1.RequestVoteRequest{})
 	wantCode(t, err, codes.Unavailable)
-	_, _, err = exchange(t, c, handshakeMessage(hello(identity(2, 1, "b"), nil)))
+	_, _, err = openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 1, "b"), nil)))
 	wantCode(t, err, codes.Unavailable)
 }
 
-func TestProbeOfNobodyNamesTheAddress(t *testing.T) {
+func TestProbeOfClosedPortIsUnavailable(t *testing.T) {
 	l := listen(t, "127.0.0.1:0")
 	addr := l.Addr().String()
 	if err := l.Close(); err != nil {
@@ -95,18 +95,18 @@ func TestProbeOfNobodyNamesTheAddress(t *testing.T) {
 	}
 }
 
-func TestRefusedHandshakesEndTheExchangeAndHandOverNothing(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{Known: knowNode3})
+func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
-	if _, answer, err := exchange(t, c, handshakeMessage(hello(identity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
+	if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
 		t.Fatalf("got %v, %v", answer, err)
 	}
 	for _, r := range refusedHandshakes {
 		t.Run(r.name, func(t *testing.T) {
 			before := n.Counters().Refused(r.want)
 			frame := &raftv1.Frame{Header: r.h.GetHeader(), Envelopes: []*raftv1.Envelope{message(typeVote, 1, 1, 0)}}
-			_, _, err := exchange(t, c, handshakeMessage(r.h), frameMessage(frame))
-			wantCode(t, err, refusals[refusalOf(r.want)].code)
+			_, _, err := openExchange(t, c, handshakeMessage(r.h), frameMessage(frame))
+			wantCode(t, err, refusals[refusalIndex(r.want)].code)
 			if got := n.Counters().Refused(r.want); got != before+1 {
 				t.Errorf("%d refusals counted, want %d", got, before+1)
 			}
@@ -117,7 +117,7 @@ func TestRefusedHandshakesEndTheExchangeAndHandOverNothing(t *testing.T) {
 	}
 }
 
-func TestWhatMayNotFollowAHandshakeEndsTheExchange(t *testing.T) {
+func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 	id := identity(2, 1, "b")
 	foreign := id.header()
 	foreign.StartNumber++
@@ -128,26 +128,26 @@ func TestWhatMayNotFollowAHandshakeEndsTheExchange(t *testing.T) {
 	}{
 		{"a frame with another incarnation's header", frameMessage(&raftv1.Frame{Header: foreign}), codes.FailedPrecondition},
 		{"a frame without header", frameMessage(&raftv1.Frame{}), codes.FailedPrecondition},
-		{"a second handshake", handshakeMessage(hello(id, nil)), codes.InvalidArgument},
+		{"a second handshake", handshakeMessage(handshakeFrom(id, nil)), codes.InvalidArgument},
 		{"nothing", &raftv1.ExchangeRequest{}, codes.InvalidArgument},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := started(t, identity(1, 1, "a"), Config{})
-			stream, _, err := exchange(t, rawClient(t, n), handshakeMessage(hello(id, nil)), c.m)
+			n := newStartedNode(t, identity(1, 1, "a"), Config{})
+			stream, _, err := openExchange(t, rawClient(t, n), handshakeMessage(handshakeFrom(id, nil)), c.m)
 			for err == nil {
 				_, err = stream.Recv()
 			}
 			wantCode(t, err, c.want)
 		})
 	}
-	n := started(t, identity(1, 1, "a"), Config{})
-	_, _, err := exchange(t, rawClient(t, n), frameMessage(&raftv1.Frame{Header: id.header()}))
+	n := newStartedNode(t, identity(1, 1, "a"), Config{})
+	_, _, err := openExchange(t, rawClient(t, n), frameMessage(&raftv1.Frame{Header: id.header()}))
 	wantCode(t, err, codes.InvalidArgument)
 }
 
-func TestAHandshakeThatDoesNotComeEndsTheExchange(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{HandshakeTimeout: time.Nanosecond})
-	// gRPC's own connection timeout is the same setting, so the stream is opened beneath it.
+func TestExchangeHandshakeTimeout(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{HandshakeTimeout: time.Nanosecond})
+	// HandshakeTimeout also sets gRPC's connection timeout, so bypass gRPC with a fake stream.
 	x := &inbound{t: n.Transport, session: n.session.Load()}
 	stream := &silentStream{ctx: t.Context(), end: make(chan struct{})}
 	_, err := x.awaitHandshake(stream)
@@ -157,7 +157,7 @@ func TestAHandshakeThatDoesNotComeEndsTheExchange(t *testing.T) {
 	}
 }
 
-// silentStream sends nothing until its handler has returned.
+// silentStream is a stream whose Recv blocks until end is closed.
 type silentStream struct {
 	exchangeServer
 	ctx context.Context
@@ -171,14 +171,14 @@ func (s *silentStream) Recv() (*raftv1.ExchangeRequest, error) {
 	return nil, io.EOF
 }
 
-func TestANewerExchangeSupersedesTheOlder(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{})
+func TestExchangeSupersedesOlderStream(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{})
 	c := rawClient(t, n)
-	first, _, err := exchange(t, c, handshakeMessage(hello(identity(2, 5, "b"), nil)))
+	first, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, _, err := exchange(t, c, handshakeMessage(hello(identity(2, 6, "c"), nil)))
+	again, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 6, "c"), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,10 +191,10 @@ func TestANewerExchangeSupersedesTheOlder(t *testing.T) {
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(n.envelopes()) == 1 })
 }
 
-func TestUnaryCallsAreRefusedWhileAnotherIncarnationHoldsAnExchange(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{Known: knowNode3})
+func TestUnaryCallRejectsOtherIncarnation(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
-	if _, _, err := exchange(t, c, handshakeMessage(hello(identity(2, 5, "b"), nil))); err != nil {
+	if _, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil))); err != nil {
 		t.Fatal(err)
 	}
 	header := func(node, start uint64, boot string) *raftv1.Header {
@@ -226,27 +226,27 @@ func TestUnaryCallsAreRefusedWhileAnotherIncarnationHoldsAnExchange(t *testing.T
 	}
 }
 
-func TestAFrameAboveTheLimitIsRefused(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{EnvelopeBytesMax: bulkEnvelopeBytesMin})
+func TestExchangeRejectsOversizedFrame(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{EnvelopeBytesMax: bulkEnvelopeBytesMin})
 	id := identity(2, 1, "b")
 	f := &raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{message(typeAppend, 1, 1, 2<<20)}}
-	stream, _, err := exchange(t, rawClient(t, n), handshakeMessage(hello(id, nil)), frameMessage(f))
+	stream, _, err := openExchange(t, rawClient(t, n), handshakeMessage(handshakeFrom(id, nil)), frameMessage(f))
 	for err == nil {
 		_, err = stream.Recv()
 	}
 	wantCode(t, err, codes.ResourceExhausted)
 }
 
-func TestConnectionsAboveTheLimitOfAHostAreClosed(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // ends what hangs
+func TestServerLimitsConnectionsPerHost(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{})
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // only guards against a hang
 	defer cancel()
 	dial := func(from string) *guardtest.Client {
 		c, err := guardtest.Dial(ctx, from, n.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = c.Close() }) // one of them the server has closed
+		t.Cleanup(func() { _ = c.Close() }) // the server has already closed one connection
 		return c
 	}
 	answered := func(s *guardtest.Seen) bool { return s.Acks == 1 }
@@ -267,42 +267,42 @@ func TestConnectionsAboveTheLimitOfAHostAreClosed(t *testing.T) {
 	}
 }
 
-// warnings counts the lines of a log that somebody should read.
-type warnings struct {
+// warningCounter is a log handler that counts the records at warning level or above.
+type warningCounter struct {
 	slog.Handler
 	n atomic.Int64
 }
 
-func (w *warnings) Enabled(context.Context, slog.Level) bool { return true }
+func (w *warningCounter) Enabled(context.Context, slog.Level) bool { return true }
 
-func (w *warnings) Handle(_ context.Context, r slog.Record) error {
+func (w *warningCounter) Handle(_ context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelWarn {
 		w.n.Add(1)
 	}
 	return nil
 }
 
-func TestNewReasonsToBeRefusedAreOneLineASecond(t *testing.T) {
-	w := &warnings{Handler: slog.DiscardHandler}
-	n := unstarted(t, Config{Logger: slog.New(w)})
+func TestRejectionWarningsAreRateLimited(t *testing.T) {
+	w := &warningCounter{Handler: slog.DiscardHandler}
+	n := newUnstartedNode(t, Config{Logger: slog.New(w)})
 	began := time.Now()
 	for i := range 1000 {
-		n.complain(2, fmt.Errorf("reason %d", i))
+		n.logRejection(2, fmt.Errorf("reason %d", i))
 	}
-	if most := 1 + int64(time.Since(began)/complaintInterval); w.n.Load() < 1 || w.n.Load() > most {
+	if most := 1 + int64(time.Since(began)/warnInterval); w.n.Load() < 1 || w.n.Load() > most {
 		t.Errorf("%d lines, want 1 to %d", w.n.Load(), most)
 	}
 }
 
-func TestStrangersAreFewAndForgottenWhenTheyGo(t *testing.T) {
-	n := started(t, identity(1, 1, "a"), Config{Known: knowNode3})
+func TestExchangeLimitsUnknownPeers(t *testing.T) {
+	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
 	shake := func(node uint64) (end func(), err error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		t.Cleanup(cancel)
 		stream, err := c.Exchange(ctx)
 		if err == nil {
-			err = stream.Send(handshakeMessage(after(hello(identity(node, 9, "c"), nil), "b")))
+			err = stream.Send(handshakeMessage(withEarlierBoots(handshakeFrom(identity(node, 9, "c"), nil), "b")))
 		}
 		if err == nil {
 			_, err = stream.Recv()
@@ -310,14 +310,14 @@ func TestStrangersAreFewAndForgottenWhenTheyGo(t *testing.T) {
 		return cancel, err
 	}
 	var last func()
-	for node := range uint64(strangersMax) {
+	for node := range uint64(unknownPeersMax) {
 		end, err := shake(100 + node)
 		if err != nil {
 			t.Fatalf("stranger %d: %v", node, err)
 		}
 		last = end
 		if node+1 == streamsPerConnMax/2 {
-			c = rawClient(t, n) // one connection has not so many streams
+			c = rawClient(t, n) // use a new connection to stay within streamsPerConnMax
 		}
 	}
 	c = rawClient(t, n)
@@ -331,12 +331,12 @@ func TestStrangersAreFewAndForgottenWhenTheyGo(t *testing.T) {
 	seen := n.session.Load().incarnations
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
-	if len(seen.seen) != strangersMax+1 {
+	if len(seen.seen) != unknownPeersMax+1 {
 		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.seen))
 	}
 }
 
-func TestTheCommittedLimitsOfThePeerAddressAreThese(t *testing.T) {
+func TestPeerLimitsMatchDocs(t *testing.T) {
 	page, err := os.ReadFile("../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
@@ -347,7 +347,7 @@ func TestTheCommittedLimitsOfThePeerAddressAreThese(t *testing.T) {
 		"Connections":                        fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
 		"New connections per host":           fmt.Sprintf("%d per second, burst of %d", connectionsPerSecond, connectionsPerHostMax),
 		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", offencesPerSecond, offencesMax),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationsMax),
 		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
 		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
 		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
@@ -359,7 +359,7 @@ func TestTheCommittedLimitsOfThePeerAddressAreThese(t *testing.T) {
 		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleMax.Minutes()),
 
 		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialBytesMax>>20),
-		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", inflatedBytesMax>>20),
+		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", decompressedBytesMax>>20),
 	} {
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(what) + ` \|[^|]*\| ` + regexp.QuoteMeta(want) + ` \|`).Match(page) {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)
@@ -368,7 +368,7 @@ func TestTheCommittedLimitsOfThePeerAddressAreThese(t *testing.T) {
 	// These rows are in tables that have no column for the client address.
 	for what, want := range map[string]int{
 		"Peer": nodeConnectionsMax,
-		"`Exchange` streams from unregistered nodes":            strangersMax,
+		"`Exchange` streams from unregistered nodes":            unknownPeersMax,
 		`Distinct "unknown Raft group" notices queued per peer`: controlsMax,
 	} {
 		if row := fmt.Sprintf("\n| %s | %d |", what, want); !strings.Contains(string(page), row) {

@@ -4,8 +4,9 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// Upper bounds of encoded sizes, in bytes: a tag and a varint of 64 bits take at most 11, a length prefix
-// with its tag at most 6. Walking each message with proto.Size would double the cost of marshalling.
+// Upper bounds of encoded sizes, in bytes. A tag with a 64-bit varint takes at most 11 bytes, and a
+// tag with a length prefix at most 6. Sizes are estimated because calling proto.Size on each
+// message would double the cost of marshaling.
 const (
 	fieldBytes      = 11
 	lengthBytes     = 6

@@ -13,32 +13,33 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestWhatIsRefusedOfSnapshotsDoesNotSpendTheRate(t *testing.T) {
-	to := unstarted(t, Config{SnapshotBytesPerSecond: 1 << 10})
+func TestSnapshotRateIgnoresRejectedChunks(t *testing.T) {
+	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1 << 10})
 	to.rpc = &fakeRPC{chunk: func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		return nil, status.Error(codes.InvalidArgument, "planted")
 	}}
 	to.start(t, identity(2, 1, "b"))
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // one of them costs a quarter of an hour at this rate
+	// If a rejected chunk counted toward this rate, the next one would wait for 17 minutes.
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	stranger := identity(7, 1, "z")
+	unknownPeer := identity(7, 1, "z")
 	for range 3 {
 		stream, err := rawClient(t, to).InstallSnapshot(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: stranger.header(), Data: make([]byte, 1<<20)}); err != nil {
+		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: unknownPeer.header(), Data: make([]byte, 1<<20)}); err != nil {
 			t.Fatal(err)
 		}
 		wantCode(t, stream.RecvMsg(&raftv1.InstallSnapshotResponse{}), codes.InvalidArgument)
 	}
 }
 
-func TestASupersededSnapshotWaitsForNothing(t *testing.T) {
-	to := unstarted(t, Config{SnapshotBytesPerSecond: 1})
+func TestSnapshotSupersededWhileRateLimited(t *testing.T) {
+	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1})
 	to.start(t, identity(2, 1, "b"))
-	to.paceIn.Passed(1 << 20) // paid for in days
-	client, stranger := rawClient(t, to), identity(7, 1, "z")
+	to.receivePacer.Passed(1 << 20) // uses up the rate limit for days
+	client, unknownPeer := rawClient(t, to), identity(7, 1, "z")
 	key := snapshotKey{node: 7}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -51,7 +52,7 @@ func TestASupersededSnapshotWaitsForNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: stranger.header()}); err != nil {
+		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: unknownPeer.header()}); err != nil {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, "the incoming snapshot is replaced or removed", func() bool {

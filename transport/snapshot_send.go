@@ -15,17 +15,17 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// SendSnapshot sends s to a node, on a connection of its own, so that it delays nothing else, and no faster than
-// Config allows. It never blocks, and calls s.Ended exactly once: at once when the node is unknown, or when as many
-// snapshots as may be are on their way.
+// SendSnapshot sends s to node to, within the rate limit in Config. It uses a dedicated connection
+// so that it does not delay other messages. It never blocks, and calls s.Ended exactly once. If the
+// node is unknown or too many snapshots are being sent, it calls s.Ended before it returns.
 func (t *Transport) SendSnapshot(to uint64, s SnapshotSource) {
-	if err := t.startSending(to, s); err != nil {
+	if err := t.startSnapshotSend(to, s); err != nil {
 		t.counters.SnapshotsRefused.Add(1)
 		s.Ended(nil, err)
 	}
 }
 
-func (t *Transport) startSending(to uint64, s SnapshotSource) error {
+func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, se := (*t.peers.Load())[to], t.session.Load()
@@ -34,20 +34,22 @@ func (t *Transport) startSending(to uint64, s SnapshotSource) error {
 		return ErrClosed
 	case p == nil:
 		return fmt.Errorf("%w: cannot send a snapshot to node %d", ErrUnknownNode, to)
-	case len(t.snapshotsOut) >= t.cfg.SnapshotsMax && !t.displace(to):
+	case len(t.snapshotsOut) >= t.cfg.SnapshotsMax && !t.evictIdleSnapshot(to):
 		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.snapshotsOut))
 	}
-	o := &outgoingSnapshot{t: t, node: to, addr: p.addr, source: s, course: newCourse(s, se.header)}
+	o := &outgoingSnapshot{t: t, node: to, addr: p.addr, source: s, transfer: newSnapshotTransfer(s, se.header)}
 	o.ctx, o.cancel = context.WithCancelCause(t.ctx)
 	t.snapshotsOut = append(t.snapshotsOut, o)
 	t.running.Go(o.run)
 	return nil
 }
 
-// displace gives up a snapshot on which nothing moves for one to another node, and says whether there was one: a few nodes
-// whose disks have stalled would keep all others from theirs. One to the same node would only hold the place anew. t.mu is held.
-func (t *Transport) displace(to uint64) bool {
-	i := slices.IndexFunc(t.snapshotsOut, func(o *outgoingSnapshot) bool { return o.node != to && o.still.Load() })
+// evictIdleSnapshot frees a slot for a snapshot to node to by canceling an idle transfer, and
+// reports whether it found one. Otherwise a few nodes with stalled disks could block the snapshots
+// for all others. A transfer to the same node is not canceled, because its replacement would stall
+// too. t.mu must be held.
+func (t *Transport) evictIdleSnapshot(to uint64) bool {
+	i := slices.IndexFunc(t.snapshotsOut, func(o *outgoingSnapshot) bool { return o.node != to && o.idle.Load() })
 	if i < 0 {
 		return false
 	}
@@ -56,25 +58,25 @@ func (t *Transport) displace(to uint64) bool {
 	return true
 }
 
-// outgoingSnapshot is one snapshot on its way: stream after stream until there is an answer.
+// outgoingSnapshot sends one snapshot, and retries on new streams until the transfer is over.
 type outgoingSnapshot struct {
-	t      *Transport
-	node   uint64
-	addr   string
-	source SnapshotSource
-	course *course
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	// still says that nothing has moved for a while, resting when that is.
-	still   atomic.Bool
-	resting *time.Timer
+	t        *Transport
+	node     uint64
+	addr     string
+	source   SnapshotSource
+	transfer *snapshotTransfer
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	// idle is true if no chunk was sent within idleTimeout. idleTimer sets it.
+	idle      atomic.Bool
+	idleTimer *time.Timer
 }
 
 func (o *outgoingSnapshot) run() {
 	o.t.counters.SnapshotsSent.Add(1)
-	o.resting = time.AfterFunc(o.patience(), func() { o.still.Store(true) })
+	o.idleTimer = time.AfterFunc(o.idleTimeout(), func() { o.idle.Store(true) })
 	resp, err := o.send()
-	o.resting.Stop()
+	o.idleTimer.Stop()
 	o.cancel(nil)
 	o.t.mu.Lock()
 	o.t.snapshotsOut = slices.DeleteFunc(o.t.snapshotsOut, func(other *outgoingSnapshot) bool { return other == o })
@@ -85,90 +87,91 @@ func (o *outgoingSnapshot) run() {
 	o.source.Ended(resp, err)
 }
 
-func (o *outgoingSnapshot) patience() time.Duration {
-	return o.t.cfg.SnapshotStallTimeout / snapshotPatiences
+func (o *outgoingSnapshot) idleTimeout() time.Duration {
+	return o.t.cfg.SnapshotStallTimeout / snapshotIdleDivisor
 }
 
-// moved takes note that a chunk got away.
-func (o *outgoingSnapshot) moved() {
+// recordProgress counts a sent chunk and restarts the idle timer.
+func (o *outgoingSnapshot) recordProgress() {
 	o.t.counters.SnapshotChunksSent.Add(1)
-	o.resting.Reset(o.patience())
-	o.still.Store(false)
+	o.idleTimer.Reset(o.idleTimeout())
+	o.idle.Store(false)
 }
 
 func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
-	if err := o.course.open(); err != nil {
+	if err := o.transfer.open(); err != nil {
 		return nil, err
 	}
 	conn, err := dial.Node(o.addr, o.t.dialOptions(o.node)...)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = conn.Close() }() // it reports only that it was closed before
+	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
 	for {
-		resp, err := o.stream(raftv1.NewRaftServiceClient(conn))
+		resp, err := o.runStream(raftv1.NewRaftServiceClient(conn))
 		var over bool
 		if err == nil {
-			over, err = o.course.answered(resp)
+			over, err = o.transfer.handleResponse(resp)
 		} else {
 			resp = nil
-			o.t.cfg.Logger.Debug("snapshot stream interrupted", "peer", o.node, "group", o.course.base.GetHeader().GetGroupId(), "at", o.course.at(), "err", err)
-			over, err = o.course.broke(err)
+			o.t.cfg.Logger.Debug("snapshot stream interrupted", "peer", o.node, "group", o.transfer.template.GetHeader().GetGroupId(), "at", o.transfer.nextOffset(), "err", err)
+			over, err = o.transfer.handleStreamError(err)
 		}
 		if over {
 			return resp, err
 		}
 		o.t.counters.SnapshotStreamsResumed.Add(1)
-		if !o.pause() {
-			return nil, o.ended()
+		if !o.backOff() {
+			return nil, o.cancelCause()
 		}
 	}
 }
 
-// stream sends requests until the last, an answer or an error. Each must get away in time.
-func (o *outgoingSnapshot) stream(client raftv1.RaftServiceClient) (*raftv1.InstallSnapshotResponse, error) {
+// runStream opens one stream and sends requests until the last one, an early response or an error.
+// Each request must be sent within SnapshotStallTimeout.
+func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.InstallSnapshotResponse, error) {
 	ctx, cancel := context.WithCancelCause(o.ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(o.t.cfg.SnapshotStallTimeout, func() { cancel(ErrSnapshotStalled) })
 	defer stalled.Stop()
-	stream, err := client.InstallSnapshot(o.traced(ctx))
+	stream, err := client.InstallSnapshot(o.withTraceparent(ctx))
 	if err != nil {
-		return nil, because(ctx, err)
+		return nil, causeOr(ctx, err)
 	}
 	for last := false; !last; {
 		var req *raftv1.InstallSnapshotRequest
-		if req, last, err = o.course.request(); err != nil {
+		if req, last, err = o.transfer.nextRequest(); err != nil {
 			return nil, err
 		}
-		if err := o.t.paceOut.Wait(ctx, len(req.GetData())); err != nil {
+		if err := o.t.sendPacer.Wait(ctx, len(req.GetData())); err != nil {
 			return nil, err
 		}
 		if err := stream.Send(req); errors.Is(err, io.EOF) {
-			break // it has been answered, or has broken: receiving tells
+			break // the receiver responded or the stream broke; CloseAndRecv returns which
 		} else if err != nil {
-			return nil, because(ctx, err)
+			return nil, causeOr(ctx, err)
 		}
-		o.moved()
+		o.recordProgress()
 		stalled.Reset(o.t.cfg.SnapshotStallTimeout)
 	}
 	resp, err := stream.CloseAndRecv()
 	if err != nil {
-		return nil, because(ctx, err)
+		return nil, causeOr(ctx, err)
 	}
 	return resp, nil
 }
 
-// traced adds the context of a sampled snapshot to a call, as W3C has it.
-func (o *outgoingSnapshot) traced(ctx context.Context) context.Context {
+// withTraceparent adds the W3C trace context of a sampled snapshot to the outgoing metadata.
+func (o *outgoingSnapshot) withTraceparent(ctx context.Context) context.Context {
 	if s, ok := o.source.(interface{ Traceparent() string }); ok && s.Traceparent() != "" {
 		return metadata.AppendToOutgoingContext(ctx, "traceparent", s.Traceparent())
 	}
 	return ctx
 }
 
-// pause waits between two streams, and says whether to go on.
-func (o *outgoingSnapshot) pause() bool {
-	timer := time.NewTimer(backoffDelay(o.course.setbacks-1, backoffMax, o.t.cfg.Rand))
+// backOff waits before the next stream. It returns false if the transfer was canceled.
+func (o *outgoingSnapshot) backOff() bool {
+	timer := time.NewTimer(backoffDelay(o.transfer.retries-1, backoffMax, o.t.cfg.Rand))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -178,8 +181,8 @@ func (o *outgoingSnapshot) pause() bool {
 	}
 }
 
-// ended says why there is no further stream.
-func (o *outgoingSnapshot) ended() error {
+// cancelCause returns the reason why the transfer was canceled.
+func (o *outgoingSnapshot) cancelCause() error {
 	if o.t.ctx.Err() != nil {
 		return ErrClosed
 	}

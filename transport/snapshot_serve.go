@@ -14,37 +14,40 @@ import (
 
 type snapshotServer = grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse]
 
-// InstallSnapshot hands chunk by chunk on. The next one is not taken before the one before has been: the window of
-// the stream holds the sender back. At most SnapshotsMax are served at once.
+// InstallSnapshot passes a snapshot to the RPC handler one chunk at a time, so the stream's
+// flow-control window applies backpressure to the sender. At most SnapshotsMax streams are served
+// concurrently.
 func (s *service) InstallSnapshot(stream snapshotServer) error {
 	resp, err := s.t.receiveSnapshot(stream)
 	if err != nil {
-		s.t.counters.refuse(err)
+		s.t.counters.countRefusal(err)
 		return toStatus(err)
 	}
 	return stream.SendAndClose(resp)
 }
 
-// snapshotKey is what one stream at a time may fill.
+// snapshotKey identifies the sending node and the target replica of a snapshot. Each key has at
+// most one active stream.
 type snapshotKey struct{ node, group, replica uint64 }
 
-// snapshotIn is a snapshot that is being received. ctx is its stream's, and ends also when a later one supersedes it.
-type snapshotIn struct {
-	ctx context.Context
-	end context.CancelCauseFunc
+// incomingSnapshot is a snapshot stream being received. Its ctx ends with the stream, or when a
+// newer stream supersedes it.
+type incomingSnapshot struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 }
 
 func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnapshotResponse, error) {
-	// Receiving cannot be interrupted but by the handler's return, so it has a goroutine of its own, which ends
-	// soon after.
-	chunks := make(chan chunk)
+	// Only the handler's return can interrupt Recv, so Recv runs in its own goroutine, which exits
+	// shortly after the handler.
+	chunks := make(chan chunkResult)
 	t.running.Go(func() { receiveChunks(stream, chunks) })
 	var first *raftv1.Header
-	in := new(snapshotIn)
-	in.ctx, in.end = context.WithCancelCause(stream.Context())
-	defer in.end(nil)
-	late := time.NewTimer(t.cfg.SnapshotStallTimeout)
-	defer late.Stop()
+	in := new(incomingSnapshot)
+	in.ctx, in.cancel = context.WithCancelCause(stream.Context())
+	defer in.cancel(nil)
+	stallTimer := time.NewTimer(t.cfg.SnapshotStallTimeout)
+	defer stallTimer.Stop()
 	for {
 		select {
 		case c := <-chunks:
@@ -57,20 +60,20 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 			if first == nil {
 				first = c.req.GetHeader()
 				key := snapshotKey{first.GetFromNode(), first.GetGroupId(), first.GetToReplica()}
-				if err := t.enterSnapshot(first, key, in); err != nil {
+				if err := t.registerSnapshot(first, key, in); err != nil {
 					return nil, err
 				}
-				defer t.leaveSnapshot(key, in)
+				defer t.unregisterSnapshot(key, in)
 			}
-			if err := t.paceIn.Wait(in.ctx, 0); err != nil {
+			if err := t.receivePacer.Wait(in.ctx, 0); err != nil {
 				return nil, err
 			}
-			resp, err := t.takeChunk(stream.Context(), first, c.req)
+			resp, err := t.handleChunk(stream.Context(), first, c.req)
 			if resp != nil || err != nil {
 				return resp, err
 			}
-			late.Reset(t.cfg.SnapshotStallTimeout)
-		case <-late.C:
+			stallTimer.Reset(t.cfg.SnapshotStallTimeout)
+		case <-stallTimer.C:
 			return nil, ErrSnapshotStalled
 		case <-in.ctx.Done():
 			return nil, context.Cause(in.ctx)
@@ -80,17 +83,17 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 	}
 }
 
-// chunk is what receiving one request came to.
-type chunk struct {
+// chunkResult is the result of one Recv on a snapshot stream.
+type chunkResult struct {
 	req *raftv1.InstallSnapshotRequest
 	err error
 }
 
-func receiveChunks(stream snapshotServer, to chan<- chunk) {
+func receiveChunks(stream snapshotServer, to chan<- chunkResult) {
 	for {
 		req, err := stream.Recv()
 		select {
-		case to <- chunk{req, err}:
+		case to <- chunkResult{req, err}:
 		case <-stream.Context().Done():
 			return
 		}
@@ -100,9 +103,9 @@ func receiveChunks(stream snapshotServer, to chan<- chunk) {
 	}
 }
 
-func (t *Transport) takeChunk(ctx context.Context, first *raftv1.Header, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+func (t *Transport) handleChunk(ctx context.Context, first *raftv1.Header, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	se := t.session.Load()
-	// Each time: the sender may have been superseded by a later incarnation of its node.
+	// Validate every chunk, because a newer incarnation of the sender may have connected.
 	if err := t.checkCall(ctx, se, req.GetHeader()); err != nil {
 		return nil, err
 	}
@@ -112,15 +115,16 @@ func (t *Transport) takeChunk(ctx context.Context, first *raftv1.Header, req *ra
 	t.counters.SnapshotChunksReceived.Add(1)
 	resp, err := se.rpc.InstallSnapshot(ctx, req)
 	if err == nil {
-		// What is refused costs nothing: else anybody could spend the rate, and nobody's snapshot would arrive.
-		t.paceIn.Passed(len(req.GetData()))
+		// Rejected chunks do not count toward the rate limit. Otherwise any client could use up the
+		// rate and block all real snapshots.
+		t.receivePacer.Passed(len(req.GetData()))
 	}
 	return resp, err
 }
 
-// enterSnapshot admits a stream. An earlier one of the same sender for the same replica ends: its connection has
-// broken, though this side may not know yet.
-func (t *Transport) enterSnapshot(h *raftv1.Header, key snapshotKey, in *snapshotIn) error {
+// registerSnapshot admits a snapshot stream. It cancels an earlier stream from the same sender for
+// the same replica, whose connection must have broken even if this side has not noticed yet.
+func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *incomingSnapshot) error {
 	se := t.session.Load()
 	if se == nil {
 		return ErrNotStarted
@@ -135,13 +139,13 @@ func (t *Transport) enterSnapshot(h *raftv1.Header, key snapshotKey, in *snapsho
 		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.snapshotsIn))
 	}
 	if old != nil {
-		old.end(ErrSuperseded)
+		old.cancel(ErrSuperseded)
 	}
 	t.snapshotsIn[key] = in
 	return nil
 }
 
-func (t *Transport) leaveSnapshot(key snapshotKey, own *snapshotIn) {
+func (t *Transport) unregisterSnapshot(key snapshotKey, own *incomingSnapshot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.snapshotsIn[key] == own {

@@ -21,18 +21,18 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// content is a SnapshotSource of some chunks.
-type content struct {
-	chunks [][]byte
-	ended  chan *raftv1.InstallSnapshotResponse // one slot; a second end would block and fail the test
-	err    error                                // valid when ended
-	count  atomic.Int32
-	fail   error
-	group  uint64
+// fakeSource is a SnapshotSource that serves chunks from memory.
+type fakeSource struct {
+	chunks   [][]byte
+	ended    chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
+	err      error                                // valid after receiving from ended
+	endCount atomic.Int32
+	chunkErr error
+	group    uint64
 }
 
-func newContent(seed uint64, chunks, bytes int) *content {
-	c := &content{ended: make(chan *raftv1.InstallSnapshotResponse, 1)}
+func newFakeSource(seed uint64, chunks, bytes int) *fakeSource {
+	c := &fakeSource{ended: make(chan *raftv1.InstallSnapshotResponse, 1)}
 	random := rand.New(rand.NewPCG(seed, 2))
 	for range chunks {
 		data := make([]byte, bytes)
@@ -44,39 +44,41 @@ func newContent(seed uint64, chunks, bytes int) *content {
 	return c
 }
 
-func (c *content) Open() (*raftv1.InstallSnapshotRequest, error) {
+func (c *fakeSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	return &raftv1.InstallSnapshotRequest{
 		Header: &raftv1.Header{GroupId: c.group, FromReplica: 1, ToReplica: 2}, Term: 5, LeaderId: 1, LastIncludedIndex: 100, LastIncludedTerm: 4,
 		ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}, SnapshotId: 9,
 	}, nil
 }
 
-func (c *content) Chunk(i int) ([]byte, bool, error) {
-	return c.chunks[i], i == len(c.chunks)-1, c.fail
+func (c *fakeSource) Chunk(i int) ([]byte, bool, error) {
+	return c.chunks[i], i == len(c.chunks)-1, c.chunkErr
 }
 
-func (c *content) Ended(resp *raftv1.InstallSnapshotResponse, err error) {
+func (c *fakeSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) {
 	c.err = err
-	if c.count.Add(1) > 1 {
+	if c.endCount.Add(1) > 1 {
 		panic("a snapshot ended twice")
 	}
 	c.ended <- resp
 }
 
-func (c *content) whole() []byte { return bytes.Join(c.chunks, nil) }
+func (c *fakeSource) allBytes() []byte { return bytes.Join(c.chunks, nil) }
 
-// assembler receives as a replica does: in order, checked, and it says where it is when a chunk does not follow.
+// assembler receives a snapshot as a replica does. It verifies checksums, and responds to an
+// out-of-order chunk with the offset that it expects.
 type assembler struct {
 	mu     sync.Mutex
 	data   []byte
-	begun  int
+	starts int
 	done   bool
 	chunks int
-	// before is asked at each chunk; an error ends the stream without taking it.
+	// before is called for each chunk. If it returns an error, the chunk is discarded and the
+	// stream ends.
 	before func(n int) error
 }
 
-func (a *assembler) take(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+func (a *assembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if crc32.Checksum(req.GetData(), castagnoli) != req.GetChecksum() {
@@ -92,7 +94,7 @@ func (a *assembler) take(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSna
 	}
 	if req.GetOffset() == 0 {
 		a.data = nil
-		a.begun++
+		a.starts++
 	}
 	if req.GetOffset() != uint64(len(a.data)) {
 		return &raftv1.InstallSnapshotResponse{Term: 5, NextOffset: uint64(len(a.data))}, nil
@@ -104,73 +106,74 @@ func (a *assembler) take(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSna
 	return nil, nil
 }
 
-// SnapshotChunk is part of ChunkReceiver.
+// SnapshotChunk implements ChunkReceiver.
 func (a *assembler) SnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
-	reply(a.take(req))
+	reply(a.handleChunk(req))
 }
 
-func (a *assembler) wantWhole(t *testing.T, c *content) {
+func (a *assembler) wantComplete(t *testing.T, c *fakeSource) {
 	t.Helper()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !bytes.Equal(a.data, c.whole()) {
-		t.Fatalf("%d bytes arrived, want %d, or others", len(a.data), len(c.whole()))
+	if !bytes.Equal(a.data, c.allBytes()) {
+		t.Fatalf("%d bytes arrived, want %d, or others", len(a.data), len(c.allBytes()))
 	}
 }
 
-// pairFor starts two nodes, of which the first knows the second at addr; empty = where it is.
-func pairFor(t *testing.T, a *assembler, cfg Config, addr string) (from, to *node) {
+// startSnapshotPair starts a sender and a receiver. The sender dials addr, or the receiver's real
+// address if addr is empty.
+func startSnapshotPair(t *testing.T, a *assembler, cfg Config, addr string) (from, to *testNode) {
 	t.Helper()
-	from, to = started(t, identity(1, 1, "a"), cfg), unstarted(t, Config{})
-	to.rpc = &fakeRPC{chunk: a.take}
+	from, to = newStartedNode(t, identity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
+	to.rpc = &fakeRPC{chunk: a.handleChunk}
 	to.start(t, identity(2, 1, "b"))
 	if addr == "" {
 		addr = to.Addr().String()
 	}
-	from.peerAt(2, addr)
+	from.setOnlyPeer(2, addr)
 	return from, to
 }
 
-func TestASnapshotGoesToAnAddressWithAZone(t *testing.T) {
+func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 	const addr = "[fe80::1%eth0]:7081"
-	a, c, to := &assembler{}, newContent(1, 2, 1<<10), unstarted(t, Config{})
-	to.rpc = &fakeRPC{chunk: a.take}
+	a, c, to := &assembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
+	to.rpc = &fakeRPC{chunk: a.handleChunk}
 	to.start(t, identity(2, 1, "b"))
-	from := started(t, identity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
+	from := newStartedNode(t, identity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
 		if dialled != addr {
 			return nil, errors.New("no such host")
 		}
 		return dial.TCP(ctx, to.Addr().String())
 	}})
-	from.peerAt(2, addr)
+	from.setOnlyPeer(2, addr)
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 }
 
-func TestASnapshotArrivesWholeAndEndsOnceWithTheAnswer(t *testing.T) {
-	a, c := &assembler{}, newContent(1, 5, 100<<10)
-	from, to := pairFor(t, a, Config{}, "")
+func TestSnapshotArrivesComplete(t *testing.T) {
+	a, c := &assembler{}, newFakeSource(1, 5, 100<<10)
+	from, to := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
-	a.wantWhole(t, c)
+	a.wantComplete(t, c)
 	if n := to.Counters().SnapshotChunksReceived.Load(); n != 5 {
 		t.Errorf("%d chunks, want 5", n)
 	}
 }
 
-// The stream is cut at a chunk drawn by lot, 20 times, by a proxy that closes the connection.
-func TestAStreamCutAtARandomChunkTwentyTimesGoesOnWhereItWas(t *testing.T) {
+// A proxy closes the connection 20 times, each time at a random chunk.
+func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 1))
 	proxy := listen(t, "127.0.0.1:0")
 	t.Cleanup(func() { _ = proxy.Close() })
-	var conns connections
+	var conns cuttableProxy
 	cuts, next := 0, 1+random.IntN(8)
-	a, c := &assembler{}, newContent(2, 200, 64<<10)
+	a, c := &assembler{}, newFakeSource(2, 200, 64<<10)
 	a.before = func(n int) error {
 		if n == next && cuts < 20 {
 			cuts++
@@ -179,37 +182,37 @@ func TestAStreamCutAtARandomChunkTwentyTimesGoesOnWhereItWas(t *testing.T) {
 		}
 		return nil
 	}
-	from, to := pairFor(t, a, Config{}, proxy.Addr().String())
+	from, to := startSnapshotPair(t, a, Config{}, proxy.Addr().String())
 	go conns.forward(proxy, to.Addr().String())
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
-	a.wantWhole(t, c)
-	if a.begun != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
-		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.begun, cuts, from.Counters().SnapshotStreamsResumed.Load())
+	a.wantComplete(t, c)
+	if a.starts != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
+		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.starts, cuts, from.Counters().SnapshotStreamsResumed.Load())
 	}
 	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(receiveWindowBytes/(64<<10)+32) {
 		t.Fatalf("%d chunks sent for 200", sent)
 	}
 }
 
-// connections is a proxy whose connections can all be cut.
-type connections struct {
+// cuttableProxy is a TCP proxy that can close all of its connections on demand.
+type cuttableProxy struct {
 	mu   sync.Mutex
 	open []net.Conn
 }
 
-func (p *connections) cut() {
+func (p *cuttableProxy) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.open {
-		_ = c.Close() // cut on purpose
+		_ = c.Close() // simulates a network failure
 	}
 	p.open = nil
 }
 
-func (p *connections) forward(l net.Listener, to string) {
+func (p *cuttableProxy) forward(l net.Listener, to string) {
 	for {
 		near, err := l.Accept()
 		if err != nil {
@@ -224,33 +227,34 @@ func (p *connections) forward(l net.Listener, to string) {
 		p.mu.Lock()
 		p.open = append(p.open, near, far)
 		p.mu.Unlock()
-		go func() { _, _ = io.Copy(far, near); _ = far.Close() }() // either end's end ends both
+		// Closing one side closes the other.
+		go func() { _, _ = io.Copy(far, near); _ = far.Close() }()
 		go func() { _, _ = io.Copy(near, far); _ = near.Close() }()
 	}
 }
 
-func TestAReceiverThatHasLostWhatItHadBeginsAnew(t *testing.T) {
-	a, c := &assembler{}, newContent(4, 20, 10<<10)
+func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
+	a, c := &assembler{}, newFakeSource(4, 20, 10<<10)
 	a.before = func(n int) error {
-		if n == 9 { // as a restarted node: it knows of nothing
+		if n == 9 { // simulate a restart that loses the received chunks
 			a.data = nil
 			return status.Error(codes.Unavailable, "restarted")
 		}
 		return nil
 	}
-	from, _ := pairFor(t, a, Config{}, "")
+	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
-	a.wantWhole(t, c)
-	if a.begun != 2 {
-		t.Fatalf("begun %d times", a.begun)
+	a.wantComplete(t, c)
+	if a.starts != 2 {
+		t.Fatalf("begun %d times", a.starts)
 	}
 }
 
-func TestALostAnswerIsAskedForAgainWithoutData(t *testing.T) {
-	a, c := &assembler{}, newContent(5, 3, 10<<10)
+func TestSnapshotRecoversLostResponse(t *testing.T) {
+	a, c := &assembler{}, newFakeSource(5, 3, 10<<10)
 	a.before = func(n int) error {
 		if n == 3 {
 			a.data = append(a.data, c.chunks[2]...)
@@ -259,22 +263,22 @@ func TestALostAnswerIsAskedForAgainWithoutData(t *testing.T) {
 		}
 		return nil
 	}
-	from, _ := pairFor(t, a, Config{}, "")
+	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
-	a.wantWhole(t, c)
+	a.wantComplete(t, c)
 	if n := from.Counters().SnapshotChunksSent.Load(); n != 4 {
 		t.Fatalf("%d requests, want 3 and the question", n)
 	}
 }
 
-func TestWhatTheReceiverRefusesForGoodIsNotSentAgain(t *testing.T) {
+func TestSnapshotStopsOnPermanentError(t *testing.T) {
 	for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
-		a, c := &assembler{}, newContent(6, 3, 1<<10)
+		a, c := &assembler{}, newFakeSource(6, 3, 1<<10)
 		a.before = func(int) error { return status.Error(code, "planted") }
-		from, _ := pairFor(t, a, Config{}, "")
+		from, _ := startSnapshotPair(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.ended; resp != nil || status.Code(c.err) != code {
 			t.Errorf("%v: %v, %v", code, resp, c.err)
@@ -285,31 +289,31 @@ func TestWhatTheReceiverRefusesForGoodIsNotSentAgain(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatNeverComesFurtherIsGivenUp(t *testing.T) {
+func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	t.Parallel()
-	a, c := &assembler{}, newContent(7, 3, 1<<10)
+	a, c := &assembler{}, newFakeSource(7, 3, 1<<10)
 	a.before = func(n int) error { return status.Error(codes.DataLoss, "planted") }
-	from, _ := pairFor(t, a, Config{}, "")
+	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; resp != nil || status.Code(c.err) != codes.DataLoss {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
-	if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotSetbacksMax {
-		t.Fatalf("%d more streams, want %d", n, snapshotSetbacksMax)
+	if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotRetriesMax {
+		t.Fatalf("%d more streams, want %d", n, snapshotRetriesMax)
 	}
 }
 
-func TestAFaultOfTheSourceEndsIt(t *testing.T) {
-	a, c := &assembler{}, newContent(8, 3, 1<<10)
-	c.fail = errors.New("planted")
-	from, _ := pairFor(t, a, Config{}, "")
+func TestSnapshotEndsOnSourceError(t *testing.T) {
+	a, c := &assembler{}, newFakeSource(8, 3, 1<<10)
+	c.chunkErr = errors.New("planted")
+	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; resp != nil || !errors.Is(c.err, c.fail) {
+	if resp := <-c.ended; resp != nil || !errors.Is(c.err, c.chunkErr) {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 }
 
-func TestSnapshotsAreBoundedInNumberOnBothSides(t *testing.T) {
+func TestSnapshotConcurrencyLimits(t *testing.T) {
 	release := make(chan struct{})
 	arrived := make(chan struct{}, 10)
 	a := &assembler{}
@@ -318,25 +322,25 @@ func TestSnapshotsAreBoundedInNumberOnBothSides(t *testing.T) {
 		<-release
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 	}
-	from, to := pairFor(t, a, Config{SnapshotsMax: 6}, "")
+	from, to := startSnapshotPair(t, a, Config{SnapshotsMax: 6}, "")
 	to.rpc.chunk = block
 	to.Transport.cfg.SnapshotsMax = 4
-	var all []*content
+	var all []*fakeSource
 	for i := range 4 {
-		all = append(all, newContent(uint64(i), 1, 10))
+		all = append(all, newFakeSource(uint64(i), 1, 10))
 		all[i].group = uint64(i)
 		from.SendSnapshot(2, all[i])
 		<-arrived
 	}
-	fifth := newContent(9, 1, 10)
+	fifth := newFakeSource(9, 1, 10)
 	fifth.group = 5
 	from.SendSnapshot(2, fifth)
 	if <-fifth.ended; status.Code(fifth.err) != codes.ResourceExhausted {
 		t.Errorf("the receiver's fifth: %v", fifth.err)
 	}
-	other := started(t, identity(3, 1, "c"), Config{SnapshotsMax: 1})
+	other := newStartedNode(t, identity(3, 1, "c"), Config{SnapshotsMax: 1})
 	other.SetPeers(map[uint64]string{2: to.Addr().String()})
-	one, two := newContent(10, 1, 10), newContent(11, 1, 10)
+	one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
 	other.Transport.mu.Lock()
 	other.Transport.snapshotsOut = []*outgoingSnapshot{{}}
 	other.Transport.mu.Unlock()
@@ -357,17 +361,17 @@ func TestSnapshotsAreBoundedInNumberOnBothSides(t *testing.T) {
 	if resp := <-one.ended; !resp.GetSuccess() {
 		t.Errorf("%v, %v", resp, one.err)
 	}
-	unknown := newContent(12, 1, 10)
+	unknown := newFakeSource(12, 1, 10)
 	other.SendSnapshot(99, unknown)
 	if <-unknown.ended; !errors.Is(unknown.err, ErrUnknownNode) {
 		t.Errorf("to an unknown node: %v", unknown.err)
 	}
 }
 
-func TestCloseEndsWhatIsBeingSentAndReceived(t *testing.T) {
+func TestCloseEndsSnapshotTransfers(t *testing.T) {
 	arrived := make(chan struct{}, 10)
-	a, c := &assembler{}, newContent(1, 10, 10)
-	from, to := pairFor(t, a, Config{}, "")
+	a, c := &assembler{}, newFakeSource(1, 10, 10)
+	from, to := startSnapshotPair(t, a, Config{}, "")
 	block := make(chan struct{})
 	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		arrived <- struct{}{}
@@ -383,16 +387,16 @@ func TestCloseEndsWhatIsBeingSentAndReceived(t *testing.T) {
 		t.Fatal("it ended without a reason")
 	}
 	close(block)
-	late := newContent(2, 1, 10)
+	late := newFakeSource(2, 1, 10)
 	from.SendSnapshot(2, late)
 	if <-late.ended; !errors.Is(late.err, ErrClosed) {
 		t.Fatalf("after Close: %v", late.err)
 	}
 }
 
-func TestASilentStreamIsEndedOnBothSides(t *testing.T) {
+func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 	t.Parallel()
-	n := unstarted(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
+	n := newUnstartedNode(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
 	n.start(t, identity(2, 1, "b"))
 	stream, err := rawClient(t, n).InstallSnapshot(t.Context())
 	if err != nil {
@@ -402,8 +406,8 @@ func TestASilentStreamIsEndedOnBothSides(t *testing.T) {
 	wantCode(t, err, codes.DeadlineExceeded)
 
 	release := make(chan struct{})
-	a, c := &assembler{}, newContent(1, 1, 10)
-	from, to := pairFor(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
+	a, c := &assembler{}, newFakeSource(1, 1, 10)
+	from, to := startSnapshotPair(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
 	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
@@ -416,9 +420,9 @@ func TestASilentStreamIsEndedOnBothSides(t *testing.T) {
 	}
 }
 
-func TestRequestsOfAStreamAreCheckedLikeAnyCall(t *testing.T) {
+func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 	a := &assembler{}
-	_, to := pairFor(t, a, Config{}, "")
+	_, to := startSnapshotPair(t, a, Config{}, "")
 	for name, row := range map[string]struct {
 		id   Identity
 		code codes.Code
@@ -460,7 +464,7 @@ func TestRequestsOfAStreamAreCheckedLikeAnyCall(t *testing.T) {
 	}
 }
 
-func TestThePacerLetsNoMoreThroughThanItsRate(t *testing.T) {
+func TestPacerLimitsRate(t *testing.T) {
 	p := &Pacer{BytesPerSecond: 1 << 20}
 	began := time.Now()
 	var passed atomic.Int64
@@ -471,7 +475,8 @@ func TestThePacerLetsNoMoreThroughThanItsRate(t *testing.T) {
 				if err := p.Wait(t.Context(), 4<<10); err != nil {
 					t.Error(err)
 				}
-				// The first passes at once, every other one when those before are paid for.
+				// The first call returns immediately. Each later call waits until the rate allows
+				// for the earlier bytes.
 				if n := passed.Add(4 << 10); time.Since(began) < time.Duration(n-4*4<<10)*time.Second/(1<<20) {
 					t.Errorf("%d bytes after %v", n, time.Since(began))
 				}

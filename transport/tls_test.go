@@ -22,17 +22,17 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// authority is a CA with its certificate in a file.
-type authority struct {
+// testCA is a certificate authority whose certificate is stored in a file.
+type testCA struct {
 	*issue.Authority
 	t   *testing.T
 	dir string
 	n   int
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{t: t, dir: t.TempDir()}
+	a := &testCA{t: t, dir: t.TempDir()}
 	var p issue.Pair
 	var err error
 	if a.Authority, p, err = issue.NewAuthority(time.Now().Add(time.Hour)); err == nil {
@@ -44,8 +44,8 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// files are a node's, bound to an id; 0 = to none.
-func (a *authority) files(id uint64) *tlsfiles.Files {
+// nodeFiles issues and loads a node certificate bound to id. An id of 0 leaves it unbound.
+func (a *testCA) nodeFiles(id uint64) *tlsfiles.Files {
 	a.t.Helper()
 	name := filepath.Join(a.dir, string(rune('a'+a.n)))
 	a.n++
@@ -59,7 +59,7 @@ func (a *authority) files(id uint64) *tlsfiles.Files {
 	return a.load(name)
 }
 
-func (a *authority) load(name string) *tlsfiles.Files {
+func (a *testCA) load(name string) *tlsfiles.Files {
 	f, faults := tlsfiles.Load(tlsfiles.Config{Name: "peer-tls", Mutual: true,
 		Paths: tlsfiles.Paths{Cert: name + ".crt", Key: name + ".key", CA: filepath.Join(a.dir, "ca.crt")}})
 	if len(faults) > 0 {
@@ -68,8 +68,8 @@ func (a *authority) load(name string) *tlsfiles.Files {
 	return f
 }
 
-// raw shows a pair, whatever is wrong with it.
-func (a *authority) raw(p issue.Pair, err error) *tls.Config {
+// rawClientConfig returns a TLS config that presents p without validating it.
+func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 	a.t.Helper()
 	roots := x509.NewCertPool()
 	ca, rerr := os.ReadFile(filepath.Join(a.dir, "ca.crt"))
@@ -80,24 +80,24 @@ func (a *authority) raw(p issue.Pair, err error) *tls.Config {
 	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
 }
 
-func TestNodesWithCertificatesExchangeEnvelopes(t *testing.T) {
-	ca := newAuthority(t)
-	a, b := started(t, identity(1, 1, "a"), Config{TLS: ca.files(1)}), started(t, identity(2, 1, "b"), Config{TLS: ca.files(0)})
-	a.peerAt(2, b.Addr().String())
-	b.peerAt(1, a.Addr().String())
+func TestTLSNodesExchangeEnvelopes(t *testing.T) {
+	ca := newTestCA(t)
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)}), newStartedNode(t, identity(2, 1, "b"), Config{TLS: ca.nodeFiles(0)})
+	a.setOnlyPeer(2, b.Addr().String())
+	b.setOnlyPeer(1, a.Addr().String())
 	for i := range uint64(100) {
 		a.Send(2, message(typeAppend, 1, i, 32))
 		b.Send(1, message(typeAppend, 1, i, 32))
 	}
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
-	if answer, err := Probe(t.Context(), a.Addr().String(), ca.files(3)); err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
+	if answer, err := Probe(t.Context(), a.Addr().String(), ca.nodeFiles(3)); err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
 		t.Errorf("probed: %v, %v", answer, err)
 	}
 }
 
-func TestACertificateSpeaksForItsNodeOnly(t *testing.T) {
-	ca := newAuthority(t)
-	n := started(t, identity(1, 1, "a"), Config{TLS: ca.files(1)})
+func TestTLSServerChecksClientNodeID(t *testing.T) {
+	ca := newTestCA(t)
+	n := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
 	id := identity(2, 1, "b")
 	h := id.header()
 	for name, tc := range map[string]struct {
@@ -105,7 +105,7 @@ func TestACertificateSpeaksForItsNodeOnly(t *testing.T) {
 		want  codes.Code
 	}{"its own": {2, codes.OK}, "any": {0, codes.OK}, "another": {3, codes.PermissionDenied}} {
 		t.Run(name, func(t *testing.T) {
-			conn, err := dial.Node(n.Addr().String(), grpc.WithTransportCredentials(ca.files(tc.bound).Dial(nil, nil)))
+			conn, err := dial.Node(n.Addr().String(), grpc.WithTransportCredentials(ca.nodeFiles(tc.bound).Dial(nil, nil)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -117,18 +117,19 @@ func TestACertificateSpeaksForItsNodeOnly(t *testing.T) {
 			wantCode(t, err, tc.want)
 			snapshot, err := c.InstallSnapshot(t.Context())
 			if err == nil {
-				_ = snapshot.Send(&raftv1.InstallSnapshotRequest{Header: h, Done: true}) // receiving says how it went
+				// If Send fails, CloseAndRecv returns the cause.
+				_ = snapshot.Send(&raftv1.InstallSnapshotRequest{Header: h, Done: true})
 				_, err = snapshot.CloseAndRecv()
 			}
 			wantCode(t, err, tc.want)
-			stream, answer, err := exchange(t, c, handshakeMessage(hello(id, nil)))
+			stream, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(id, nil)))
 			wantCode(t, err, tc.want)
 			refused := n.Counters().Refused(ErrWrongCert) - before
 			if tc.want == codes.OK {
 				if refused != 0 || answer.GetHandshake() == nil {
 					t.Errorf("%d refused, answered %v", refused, answer)
 				}
-				_ = stream.CloseSend() // the connection is closed in the end
+				_ = stream.CloseSend() // the deferred Close ends the stream anyway
 				return
 			}
 			if refused != 4 || n.Connected(2) {
@@ -138,42 +139,43 @@ func TestACertificateSpeaksForItsNodeOnly(t *testing.T) {
 	}
 }
 
-func TestWhoDialsANodeWantsItsCertificate(t *testing.T) {
-	ca := newAuthority(t)
-	a, b := started(t, identity(1, 1, "a"), Config{TLS: ca.files(0)}), started(t, identity(2, 1, "b"), Config{TLS: ca.files(3)})
-	a.peerAt(2, b.Addr().String())
+func TestTLSClientChecksServerNodeID(t *testing.T) {
+	ca := newTestCA(t)
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(0)}), newStartedNode(t, identity(2, 1, "b"), Config{TLS: ca.nodeFiles(3)})
+	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().Refused(ErrWrongCert) > 1 })
 	if a.Connected(2) {
 		t.Error("it is connected")
 	}
-	named := unstarted(t, Config{TLS: ca.files(3), Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} }})
-	if _, err := Probe(t.Context(), named.Addr().String(), ca.files(1)); !errors.Is(err, ErrWrongCert) {
+	named := newUnstartedNode(t, Config{TLS: ca.nodeFiles(3), Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} }})
+	if _, err := Probe(t.Context(), named.Addr().String(), ca.nodeFiles(1)); !errors.Is(err, ErrWrongCert) {
 		t.Errorf("probed: %v", err)
 	}
 }
 
-func TestNodesOfOtherCAsClientsAndPlaintextAreKeptOut(t *testing.T) {
-	ca, foreign := newAuthority(t), newAuthority(t)
-	n := started(t, identity(1, 1, "a"), Config{TLS: ca.files(1)})
+func TestTLSRejectsInvalidCredentials(t *testing.T) {
+	ca, foreign := newTestCA(t), newTestCA(t)
+	n := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
 	clientOnly, err := ca.Client("somebody", ca.Until())
-	asClient := ca.raw(clientOnly, err)
+	asClient := ca.rawClientConfig(clientOnly, err)
 	old, err := ca.Node(2, []string{"127.0.0.1"}, time.Now().Add(-time.Minute))
-	expired := ca.raw(old, err)
+	expired := ca.rawClientConfig(old, err)
 	right, err := ca.Node(2, []string{"127.0.0.1"}, ca.Until())
-	older := ca.raw(right, err)
+	older := ca.rawClientConfig(right, err)
 	older.MaxVersion = tls.VersionTLS12
 	for name, tc := range map[string]struct {
 		creds grpc.DialOption
 		want  string
 	}{
-		"of another CA": {grpc.WithTransportCredentials(foreign.files(1).Dial(nil, nil)), "certificate signed by unknown authority"},
+		"of another CA": {grpc.WithTransportCredentials(foreign.nodeFiles(1).Dial(nil, nil)), "certificate signed by unknown authority"},
 		"a client":      {grpc.WithTransportCredentials(credentials.NewTLS(asClient)), "bad certificate"},
 		"expired":       {grpc.WithTransportCredentials(credentials.NewTLS(expired)), "expired certificate"},
 		"TLS 1.2":       {grpc.WithTransportCredentials(credentials.NewTLS(older)), "protocol version not supported"},
 		"plaintext":     {grpc.WithTransportCredentials((*tlsfiles.Files)(nil).Dial(nil, nil)), "requires TLS"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // ends what hangs
+			// The timeout only guards against a hang.
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			before := n.Counters().Shed.Handshakes.Load()
 			conn, err := dial.Node(n.Addr().String(), tc.creds)
@@ -188,8 +190,8 @@ func TestNodesOfOtherCAsClientsAndPlaintextAreKeptOut(t *testing.T) {
 			testkit.Eventually(t, "the failed handshake is counted", func() bool { return n.Counters().Shed.Handshakes.Load() > before || ctx.Err() != nil })
 		})
 	}
-	plain := started(t, identity(2, 1, "b"), Config{})
-	if _, err := Probe(t.Context(), plain.Addr().String(), ca.files(1)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
+	plain := newStartedNode(t, identity(2, 1, "b"), Config{})
+	if _, err := Probe(t.Context(), plain.Addr().String(), ca.nodeFiles(1)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
 		t.Errorf("who dials plaintext by TLS hears %v", err)
 	}
 }

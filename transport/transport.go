@@ -23,63 +23,66 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Transport is a node's side of the peer protocol. Listen makes one, which answers Probe; Start gives it an
-// identity, from when on it takes part; Close ends it. All methods are safe for concurrent use.
+// Transport is a node's endpoint of the peer protocol. Listen creates a Transport that serves only
+// Probe. Start sets its identity and enables Raft traffic, and Close stops it. All methods are safe
+// for concurrent use.
 type Transport struct {
 	cfg      Config
 	counters Counters
 	server   *grpc.Server
 	ctx      context.Context
 	cancel   context.CancelFunc
-	// running counts the goroutines listed in doc.go.
+	// running tracks the goroutines listed in doc.go, so that Close can wait for them.
 	running sync.WaitGroup
 	session atomic.Pointer[session]
-	// paceOut and paceIn are for snapshots.
-	paceOut, paceIn Pacer
-	// peers is replaced, never changed: Send takes no lock to find the queue.
+	// sendPacer and receivePacer limit the rate of snapshot transfers.
+	sendPacer, receivePacer Pacer
+	// peers is copied on write, so that Send finds a peer's queue without a lock.
 	peers atomic.Pointer[map[uint64]*peer]
-	// required is the version of the cluster that nodes must know; 0 = whichever.
-	required atomic.Uint32
+	// requiredVersion is the cluster version that peers must support; 0 accepts any build.
+	requiredVersion atomic.Uint32
 
-	mu      sync.Mutex // guards what follows, and the replacing of session and peers
+	mu      sync.Mutex // guards the fields below, and stores to session and peers
 	addrs   map[uint64]string
 	inbound map[uint64]*inbound
 	closed  bool
-	// snapshotsOut are the snapshots that are sent, snapshotsIn those that are received.
+	// snapshotsOut and snapshotsIn hold the outgoing and incoming transfers in progress.
 	snapshotsOut []*outgoingSnapshot
-	snapshotsIn  map[snapshotKey]*snapshotIn
-	// complained is the last refusal logged, so that a node which tries again and again is one line, and
-	// complainedAt when: whoever finds new reasons to be refused is one line a second.
-	complained   string
-	complainedAt time.Time
+	snapshotsIn  map[snapshotKey]*incomingSnapshot
+	// lastWarning and lastWarningAt hold the last rejected handshake that was logged as a warning.
+	// They limit the log to one line for a repeated error, and one line per second for varying
+	// errors.
+	lastWarning   string
+	lastWarningAt time.Time
 }
 
-// session is what Start adds.
+// session holds the state that Start sets.
 type session struct {
 	identity     Identity
 	header       *raftv1.Header
 	receiver     Receiver
 	rpc          RPC
-	incarnations *incarnations
+	incarnations *incarnationTracker
 }
 
-// Listen serves Probe on the listener at once. Everything else answers UNAVAILABLE until Start.
+// Listen starts serving on cfg.Listener. Probe works immediately, and all other RPCs fail with
+// UNAVAILABLE until Start.
 func Listen(cfg Config) (*Transport, error) {
 	cfg = withDefaults(cfg)
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, inbound: make(map[uint64]*inbound), snapshotsIn: make(map[snapshotKey]*snapshotIn)}
-	t.paceOut.BytesPerSecond, t.paceIn.BytesPerSecond = cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
+	t := &Transport{cfg: cfg, inbound: make(map[uint64]*inbound), snapshotsIn: make(map[snapshotKey]*incomingSnapshot)}
+	t.sendPacer.BytesPerSecond, t.receivePacer.BytesPerSecond = cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[uint64]*peer{})
-	guarded := guard.Listen(cfg.Listener, t.guard())
+	guarded := guard.Listen(cfg.Listener, t.guardConfig())
 	t.server = newServer(t, guarded)
 	t.running.Go(func() { t.serve(guarded) })
 	return t, nil
 }
 
-// Start gives the transport its identity, and connects to the peers set so far. It is called once.
+// Start sets the transport's identity and connects to the peers set so far. Call it only once.
 func (t *Transport) Start(id Identity, r Receiver, rpc RPC) error {
 	if err := id.validate(); err != nil {
 		return err
@@ -92,13 +95,14 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPC) error {
 	case t.session.Load() != nil:
 		return fmt.Errorf("%w: the transport was already started", ErrConfig)
 	}
-	t.session.Store(&session{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnations(id, t.cfg.Known, t.hasAddress)})
+	t.session.Store(&session{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnationTracker(id, t.cfg.Known, t.hasAddress)})
 	t.reconcilePeers()
 	return nil
 }
 
-// SetPeers replaces the peers' addresses. New ones are connected to, missing ones are let go, changed ones
-// are connected to anew. This node's own entry is ignored. It may come before Start, and does not wait.
+// SetPeers replaces the peer addresses. It connects to new peers, disconnects from removed ones,
+// and reconnects to those whose address changed. This node's own entry is ignored. SetPeers does
+// not block and may be called before Start.
 func (t *Transport) SetPeers(addrs map[uint64]string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,39 +112,42 @@ func (t *Transport) SetPeers(addrs map[uint64]string) {
 	}
 }
 
-// Send queues e for node to, and takes it over. It never blocks and never fails: what cannot be queued is
-// dropped and counted, and a dropped append is reported to Receiver.Lost.
+// Send queues e for node to and takes ownership of it. It never blocks or returns an error. A
+// message that cannot be queued is dropped and counted, and a dropped append is reported to
+// Receiver.Lost.
 func (t *Transport) Send(to uint64, e *raftv1.Envelope) { t.Carry(to, e, nil) }
 
-// Carry is Send with the contexts of sampled writes in e, which travel in its frame beside it.
-func (t *Transport) Carry(to uint64, e *raftv1.Envelope, beside []trace.Carried) {
+// Carry is like Send, and also sends the trace contexts of the sampled writes in e in the same
+// frame.
+func (t *Transport) Carry(to uint64, e *raftv1.Envelope, traces []trace.Carried) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
-		t.counters.envelope(UnknownPeer)
-		dropCarried(beside, UnknownPeer)
+		t.counters.countEnvelope(UnknownPeer)
+		failSendSpans(traces, UnknownPeer)
 		return
 	}
-	fate := p.queue.add(e, beside)
-	t.counters.envelope(fate)
+	fate := p.queue.add(e, traces)
+	t.counters.countEnvelope(fate)
 	if fate == EnvelopeTooBig {
-		// Rule 2 is broken: the group cannot replicate past this entry.
+		// The size limits are inconsistent (invariant 2), so the group cannot replicate this entry
+		// or any later one.
 		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
 	}
 }
 
-// SendLater is Send for an envelope that may wait some milliseconds. If an append between the same replicas is sent
-// meanwhile, that takes its place.
+// SendLater is like Send, but may delay e by a few milliseconds. If an append between the same
+// replicas is sent in the meantime, e is discarded.
 func (t *Transport) SendLater(to uint64, e *raftv1.Envelope) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
-		t.counters.envelope(UnknownPeer)
+		t.counters.countEnvelope(UnknownPeer)
 		return
 	}
-	t.counters.envelope(p.queue.addLater(e))
+	t.counters.countEnvelope(p.queue.addDeferred(e))
 }
 
-// SendControl queues c for node to, under the same terms. It goes out on our Exchange; while that is not
-// connected, as an answer on the one that the node holds here.
+// SendControl queues the control message c for node to. Like Send, it never blocks. It uses this
+// node's outbound stream or, while that is disconnected, the peer's inbound stream.
 func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 	p := (*t.peers.Load())[to]
 	if p == nil || !p.connected.Load() {
@@ -148,38 +155,39 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 		x := t.inbound[to]
 		t.mu.Unlock()
 		if x != nil {
-			t.counters.control(x.queue.addControl(c))
+			t.counters.countControl(x.queue.addControl(c))
 			return
 		}
 	}
 	if p == nil {
-		t.counters.control(UnknownPeer)
+		t.counters.countControl(UnknownPeer)
 		return
 	}
-	t.counters.control(p.queue.addControl(c))
+	t.counters.countControl(p.queue.addControl(c))
 }
 
-// SendReport sets what node to is told next of this node, in place of what still waits. It goes out only on our
-// own Exchange. It never blocks and never fails; a lost report is made good by the next.
+// SendReport queues this node's status report for node to, replacing any queued report. Reports use
+// only the outbound stream. SendReport never blocks; the next report makes up for a lost one.
 func (t *Transport) SendReport(to uint64, r *raftv1.NodeReport) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
-		t.counters.report(UnknownPeer)
+		t.counters.countReport(UnknownPeer)
 		return
 	}
-	t.counters.report(p.queue.setReport(r))
+	t.counters.countReport(p.queue.setReport(r))
 }
 
-// hasAddress says that the node is one of those that this one connects to.
+// hasAddress reports whether node is a peer configured by SetPeers.
 func (t *Transport) hasAddress(node uint64) bool { return (*t.peers.Load())[node] != nil }
 
-// Connected says that our Exchange to the node is open, both handshakes done.
+// Connected reports whether the outbound stream to node is open and its handshake has succeeded.
 func (t *Transport) Connected(node uint64) bool {
 	p := (*t.peers.Load())[node]
 	return p != nil && p.connected.Load()
 }
 
-// EachPeer calls f for every peer, in no order: whether our Exchange to it is open, and how many bytes wait for it.
+// EachPeer calls f for every peer, in no particular order, with the state of its outbound stream
+// and the number of bytes queued for it.
 func (t *Transport) EachPeer(f func(node uint64, connected bool, queuedBytes int)) {
 	for node, p := range *t.peers.Load() {
 		f(node, p.connected.Load(), p.queue.bytes())
@@ -189,11 +197,11 @@ func (t *Transport) EachPeer(f func(node uint64, connected bool, queuedBytes int
 // Counters returns the transport's counters.
 func (t *Transport) Counters() *Counters { return &t.counters }
 
-// Addr returns the address that is listened on.
+// Addr returns the listener's address.
 func (t *Transport) Addr() net.Addr { return t.cfg.Listener.Addr() }
 
-// Close stops serving and sending, and returns when every goroutine has ended and the Receiver is not called
-// any more. It must not be called from the Receiver. A second call does nothing.
+// Close stops the transport and waits for all of its goroutines. The Receiver is not called after
+// Close returns, and must not call Close itself. A second call does nothing.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	closed := t.closed
@@ -209,7 +217,7 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// reconcilePeers makes the running peers those of addrs. t.mu is held.
+// reconcilePeers starts and stops peers to match t.addrs. t.mu must be held.
 func (t *Transport) reconcilePeers() {
 	s, old := t.session.Load(), *t.peers.Load()
 	next := make(map[uint64]*peer, len(t.addrs))
@@ -289,8 +297,8 @@ func withDefaults(cfg Config) Config {
 	}
 	cfg.PartialBytesMax = cmp.Or(cfg.PartialBytesMax, partialBytesMax)
 	cfg.SnapshotsMax = cmp.Or(cfg.SnapshotsMax, snapshotsMax)
-	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotRateBytes)
-	cfg.SnapshotStallTimeout = cmp.Or(cfg.SnapshotStallTimeout, snapshotStall)
+	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotBytesPerSecond)
+	cfg.SnapshotStallTimeout = cmp.Or(cfg.SnapshotStallTimeout, snapshotStallTimeout)
 	if cfg.HandshakeTimeout == 0 {
 		cfg.HandshakeTimeout = handshakeTimeout
 	}

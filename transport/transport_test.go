@@ -15,15 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// recorder is a Receiver that keeps what it is given.
+// recorder is a Receiver that records every call.
 type recorder struct {
 	mu     sync.Mutex
-	frames []received
+	frames []receivedFrame
 	lost   map[uint64][]uint64
 	gone   []uint64
 }
 
-type received struct {
+type receivedFrame struct {
 	from  uint64
 	frame *raftv1.Frame
 }
@@ -31,7 +31,7 @@ type received struct {
 func (r *recorder) Frame(from uint64, f *raftv1.Frame) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.frames = append(r.frames, received{from, f})
+	r.frames = append(r.frames, receivedFrame{from, f})
 }
 
 func (r *recorder) Lost(node uint64, groups []uint64) {
@@ -81,15 +81,15 @@ func (r *recorder) lostTo(node uint64) []uint64 {
 	return append([]uint64(nil), r.lost[node]...)
 }
 
-// node is a started Transport with its recorder.
-type node struct {
+// testNode is a Transport with its recorder and its RPC handler.
+type testNode struct {
 	*Transport
 	recorder
 	rpc *fakeRPC
 }
 
 type fakeRPC struct {
-	// chunk takes the requests of InstallSnapshot; nil = each stream is answered at its last.
+	// chunk handles InstallSnapshot requests. If it is nil, a stream succeeds at its last chunk.
 	chunk func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
@@ -124,7 +124,7 @@ func emptyProbe() *raftv1.ProbeResponse {
 	return &raftv1.ProbeResponse{State: raftv1.StoreState_STORE_STATE_EMPTY}
 }
 
-func unstarted(t *testing.T, cfg Config) *node {
+func newUnstartedNode(t *testing.T, cfg Config) *testNode {
 	t.Helper()
 	if cfg.Listener == nil {
 		cfg.Listener = listen(t, testkit.Addr(t))
@@ -141,36 +141,36 @@ func unstarted(t *testing.T, cfg Config) *node {
 			t.Error(err)
 		}
 	})
-	return &node{Transport: tr}
+	return &testNode{Transport: tr}
 }
 
-func started(t *testing.T, id Identity, cfg Config) *node {
+func newStartedNode(t *testing.T, id Identity, cfg Config) *testNode {
 	t.Helper()
-	n := unstarted(t, cfg)
+	n := newUnstartedNode(t, cfg)
 	n.start(t, id)
 	return n
 }
 
-func (n *node) start(t *testing.T, id Identity) {
+func (n *testNode) start(t *testing.T, id Identity) {
 	t.Helper()
 	if err := n.Start(id, &n.recorder, n.rpc); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (n *node) peerAt(id uint64, addr string) { n.SetPeers(map[uint64]string{id: addr}) }
+func (n *testNode) setOnlyPeer(id uint64, addr string) { n.SetPeers(map[uint64]string{id: addr}) }
 
-func TestTwoNodesExchangeEnvelopesInOrderBothWays(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
-	a.peerAt(2, b.Addr().String())
-	b.peerAt(1, a.Addr().String())
+func TestSendKeepsOrderInBothDirections(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a.setOnlyPeer(2, b.Addr().String())
+	b.setOnlyPeer(1, a.Addr().String())
 	const each = 5000
 	for i := range uint64(each) {
 		a.Send(2, message(typeAppend, 1+i%7, i, 32))
 		b.Send(1, message(typeAppendResponse, 1+i%5, i, 0))
 	}
 	for _, side := range []struct {
-		to     *node
+		to     *testNode
 		groups uint64
 	}{{b, 7}, {a, 5}} {
 		testkit.Eventually(t, "all envelopes arrive", func() bool { return len(side.to.envelopes()) == each })
@@ -190,7 +190,7 @@ func TestTwoNodesExchangeEnvelopesInOrderBothWays(t *testing.T) {
 	}
 }
 
-func TestWhatWaitsForTheConnectionLeavesInOneFrame(t *testing.T) {
+func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 	release := make(chan struct{})
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		select {
@@ -200,8 +200,8 @@ func TestWhatWaitsForTheConnectionLeavesInOneFrame(t *testing.T) {
 			return nil, ctx.Err()
 		}
 	}
-	a, b := started(t, identity(1, 1, "a"), Config{Dial: dial}), started(t, identity(2, 1, "b"), Config{})
-	a.peerAt(2, b.Addr().String())
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{Dial: dial}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a.setOnlyPeer(2, b.Addr().String())
 	for i := range uint64(1000) {
 		a.Send(2, message(typeAppend, i, i, 16))
 		a.Send(2, heartbeat(i%10, i, ""))
@@ -209,13 +209,14 @@ func TestWhatWaitsForTheConnectionLeavesInOneFrame(t *testing.T) {
 	close(release)
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(b.envelopes()) == 1000 })
 	c := a.Counters()
-	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 }) // counted after it is sent
+	// The sender counts a frame only after sending it.
+	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
 	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsFolded.Load() != 990 {
 		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsFolded.Load())
 	}
 }
 
-func TestAFailedConnectReportsLostAppendsOncePerGroup(t *testing.T) {
+func TestFailedDialReportsLossOncePerGroup(t *testing.T) {
 	refuse := make(chan struct{})
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		select {
@@ -224,8 +225,8 @@ func TestAFailedConnectReportsLostAppendsOncePerGroup(t *testing.T) {
 		}
 		return nil, errors.New("no route")
 	}
-	a := started(t, identity(1, 1, "a"), Config{Dial: dial})
-	a.peerAt(2, "192.0.2.1:1")
+	a := newStartedNode(t, identity(1, 1, "a"), Config{Dial: dial})
+	a.setOnlyPeer(2, "192.0.2.1:1")
 	for range 3 {
 		a.Send(2, message(typeAppend, 11, 1, 0))
 		a.Send(2, message(typeVote, 12, 1, 0))
@@ -241,10 +242,10 @@ func TestAFailedConnectReportsLostAppendsOncePerGroup(t *testing.T) {
 	}
 }
 
-func TestALostConnectionIsReportedAndTheNextIncarnationReached(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
+func TestPeerReconnectsAfterRestart(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
-	a.peerAt(2, addr)
+	a.setOnlyPeer(2, addr)
 	a.Send(2, message(typeAppend, 5, 1, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(b.envelopes()) == 1 })
 	if err := b.Close(); err != nil {
@@ -252,8 +253,8 @@ func TestALostConnectionIsReportedAndTheNextIncarnationReached(t *testing.T) {
 	}
 	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostTo(2)) > 0 })
 	wantGroups(t, a.lostTo(2), 5)
-	again := started(t, identity(2, 2, "c"), Config{Listener: listen(t, addr)})
-	again.peerAt(1, a.Addr().String())
+	again := newStartedNode(t, identity(2, 2, "c"), Config{Listener: listen(t, addr)})
+	again.setOnlyPeer(1, a.Addr().String())
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	a.Send(2, message(typeAppend, 5, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(again.envelopes()) == 1 })
@@ -262,23 +263,23 @@ func TestALostConnectionIsReportedAndTheNextIncarnationReached(t *testing.T) {
 	}
 }
 
-func TestANodeWhoseProcessEndedIsToldFromOneWhoseConnectionBroke(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
+func TestGoneIsReportedOnlyOnProcessExit(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
-	a.peerAt(2, addr)
+	a.setOnlyPeer(2, addr)
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, "node 2 is reported as gone", func() bool { return slices.Equal(a.goneNodes(), []uint64{2}) })
 
-	// A proxy in between that breaks the connection and goes on listening: nobody has ended.
-	c := started(t, identity(3, 1, "c"), Config{})
+	// A proxy breaks the connection but keeps listening, so node 3 must not be reported as gone.
+	c := newStartedNode(t, identity(3, 1, "c"), Config{})
 	proxy := listen(t, testkit.Addr(t))
 	defer proxy.Close()
 	cut := make(chan struct{})
-	go forward(proxy, c.Addr().String(), cut)
-	a.peerAt(3, proxy.Addr().String())
+	go runProxy(proxy, c.Addr().String(), cut)
+	a.setOnlyPeer(3, proxy.Addr().String())
 	testkit.Eventually(t, "node 3 is connected", func() bool { return a.Connected(3) })
 	close(cut)
 	testkit.Eventually(t, "node 3 has reconnected", func() bool { return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3) })
@@ -287,8 +288,9 @@ func TestANodeWhoseProcessEndedIsToldFromOneWhoseConnectionBroke(t *testing.T) {
 	}
 }
 
-// forward passes connections on; the first one breaks when cut is closed.
-func forward(l net.Listener, to string, cut <-chan struct{}) {
+// runProxy forwards the connections on l to the given address. It closes the first connection when
+// cut is closed.
+func runProxy(l net.Listener, to string, cut <-chan struct{}) {
 	for {
 		near, err := l.Accept()
 		if err != nil {
@@ -299,7 +301,7 @@ func forward(l net.Listener, to string, cut <-chan struct{}) {
 			near.Close()
 			continue
 		}
-		go func() { _, _ = io.Copy(far, near); far.Close() }() // either end's end ends both
+		go func() { _, _ = io.Copy(far, near); far.Close() }() // closing one side closes the other
 		go func() { _, _ = io.Copy(near, far); near.Close() }()
 		if cut != nil {
 			go func(cut <-chan struct{}) { <-cut; near.Close(); far.Close() }(cut)
@@ -308,25 +310,25 @@ func forward(l net.Listener, to string, cut <-chan struct{}) {
 	}
 }
 
-func TestControlsGoBackOnTheExchangeThatThePeerHolds(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
+func TestSendControlFallsBackToInboundStream(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
 	if n := b.Counters().controlsDropped[UnknownPeer].Load(); n != 1 {
 		t.Fatalf("%d controls dropped, want 1", n)
 	}
-	a.peerAt(2, b.Addr().String())
+	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
 	testkit.Eventually(t, "the first control arrives", func() bool { return a.controls() == 1 })
-	b.peerAt(1, a.Addr().String())
+	b.setOnlyPeer(1, a.Addr().String())
 	testkit.Eventually(t, "node 1 is connected", func() bool { return b.Connected(1) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 9})
 	testkit.Eventually(t, "the second control arrives", func() bool { return a.controls() == 2 })
 }
 
-func TestPeersCanBeChangedAndDropped(t *testing.T) {
-	a := unstarted(t, Config{})
-	b, c := started(t, identity(2, 1, "b"), Config{}), started(t, identity(2, 2, "c"), Config{})
+func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
+	a := newUnstartedNode(t, Config{})
+	b, c := newStartedNode(t, identity(2, 1, "b"), Config{}), newStartedNode(t, identity(2, 2, "c"), Config{})
 	a.SetPeers(map[uint64]string{1: "self:1", 2: b.Addr().String()})
 	a.Send(2, message(typeVote, 1, 1, 0))
 	a.start(t, identity(1, 1, "a"))
@@ -335,7 +337,7 @@ func TestPeersCanBeChangedAndDropped(t *testing.T) {
 	if n := a.Counters().EnvelopesDropped(UnknownPeer); n != 2 {
 		t.Errorf("%d dropped before Start and to itself, want 2", n)
 	}
-	a.peerAt(2, c.Addr().String())
+	a.setOnlyPeer(2, c.Addr().String())
 	a.Send(2, message(typeVote, 1, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(c.envelopes()) == 1 })
 	a.SetPeers(nil)
@@ -344,12 +346,12 @@ func TestPeersCanBeChangedAndDropped(t *testing.T) {
 	}
 }
 
-func TestWhereNodesAreIsKnownFromTheirConnections(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
+func TestIsNodeTracksPeerHosts(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
 	if a.IsNode("127.0.0.1") {
 		t.Error("there is a node before any is known")
 	}
-	a.peerAt(2, b.Addr().String())
+	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "the host is known as a node", func() bool { return a.IsNode("127.0.0.1") })
 	if b.IsNode("127.0.0.1") || a.IsNode("127.0.0.2") {
 		t.Error("there are nodes where none is known")
@@ -360,16 +362,16 @@ func TestWhereNodesAreIsKnownFromTheirConnections(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsNotTheOneMeantIsNotTalkedTo(t *testing.T) {
-	a, b := started(t, identity(1, 1, "a"), Config{}), started(t, identity(2, 1, "b"), Config{})
-	a.peerAt(3, b.Addr().String())
+func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
+	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a.setOnlyPeer(3, b.Addr().String())
 	testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().Refused(ErrWrongNode) > 0 })
 	if a.Connected(3) {
 		t.Error("connected to another node")
 	}
 }
 
-func TestConfigFaultsAreReportedTogether(t *testing.T) {
+func TestConfigReportsAllInvalidFields(t *testing.T) {
 	_, err := Listen(Config{EnvelopeBytesMax: 1, QueueBytesMax: -1, HandshakeTimeout: -1})
 	if !errors.Is(err, ErrConfig) {
 		t.Fatalf("got %v", err)
@@ -379,13 +381,13 @@ func TestConfigFaultsAreReportedTogether(t *testing.T) {
 			t.Errorf("%v: does not name %s", err, want)
 		}
 	}
-	if err := unstarted(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrConfig) {
+	if err := newUnstartedNode(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrConfig) {
 		t.Errorf("the zero identity: %v", err)
 	}
 }
 
-func TestCloseEndsEverythingAndMayBeRepeated(t *testing.T) {
-	a := started(t, identity(1, 1, "a"), Config{})
+func TestCloseIsIdempotent(t *testing.T) {
+	a := newStartedNode(t, identity(1, 1, "a"), Config{})
 	if err := a.Start(identity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrConfig) {
 		t.Errorf("second Start: %v", err)
 	}
@@ -402,7 +404,7 @@ func TestCloseEndsEverythingAndMayBeRepeated(t *testing.T) {
 	}
 }
 
-func TestBackOffDoublesToItsLimitWithJitter(t *testing.T) {
+func TestBackoffDoublesWithJitter(t *testing.T) {
 	low, high := func(uint64) uint64 { return 0 }, func(n uint64) uint64 { return n - 1 }
 	for failures, want := range map[int]int64{0: 50, 1: 100, 3: 400, 5: 1000, 1000: 1000} {
 		if got := backoffDelay(failures, backoffMax, low).Milliseconds(); got != want/2 {

@@ -6,31 +6,33 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// RequireVersion ends the Exchanges with nodes whose build does not know a version of the cluster, and lets none of them back:
-// they would skip what they can't read. When it returns no frame goes to one of them any more. What is required never falls.
+// RequireVersion disconnects the nodes whose build does not support cluster version v, and rejects
+// their reconnects, because they would silently skip data that they cannot parse. No frame is sent
+// to such a node after RequireVersion returns. The required version never decreases.
 func (t *Transport) RequireVersion(v uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.required.Store(max(t.required.Load(), v))
-	for _, x := range t.inbound { // each by itself: the order does not matter
+	t.requiredVersion.Store(max(t.requiredVersion.Load(), v))
+	for _, x := range t.inbound { // the streams are independent, so the order does not matter
 		if x.version < v {
 			x.superseded.close()
 		}
 	}
 	for _, p := range *t.peers.Load() {
-		p.queue.signal(true) // it looks at the version before it sleeps again
+		p.queue.signal(true) // wake the sender so that it checks the version again
 	}
 }
 
-// checkVersion refuses who knows less than what is required. known is what its handshake says.
+// checkVersion returns an error if known, the version in the node's handshake, is lower than the
+// required cluster version.
 func (t *Transport) checkVersion(node uint64, known uint32) error {
-	if required := t.required.Load(); known < required {
+	if required := t.requiredVersion.Load(); known < required {
 		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support", ErrOldBuild, required, node)
 	}
 	return nil
 }
 
-// admit judges a handshake by everything that this node knows.
+// admit validates the version and the incarnation in a handshake, and records the incarnation.
 func (t *Transport) admit(s *session, h *raftv1.Handshake) error {
 	if err := t.checkVersion(h.GetHeader().GetFromNode(), h.GetVersion()); err != nil {
 		return err

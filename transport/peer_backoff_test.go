@@ -8,25 +8,26 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestPeersThatWereNeverReachedShareARateOfAttempts(t *testing.T) {
+func TestUnreachedPeersShareDialRate(t *testing.T) {
 	t.Parallel()
 	var longest atomic.Uint64
-	shortest := func(n uint64) uint64 { // of a back-off, which is at most twice n
+	// Record the largest n, which is half of the backoff, and always pick the shortest delay.
+	shortest := func(n uint64) uint64 {
 		for before := longest.Load(); n > before && !longest.CompareAndSwap(before, n); before = longest.Load() {
 		}
 		return 0
 	}
-	n, other := started(t, identity(1, 1, "a"), Config{Rand: shortest}), started(t, identity(2, 1, "b"), Config{})
+	n, other := newStartedNode(t, identity(1, 1, "a"), Config{Rand: shortest}), newStartedNode(t, identity(2, 1, "b"), Config{})
 	peers := map[uint64]string{2: other.Addr().String()}
 	for node := range uint64(100) {
 		peers[node+3] = testkit.Addr(t)
 	}
 	n.SetPeers(peers)
 	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > backoffMax })
-	if most := (*n.peers.Load())[3].backoffMost(); most != 100*unreachedInterval {
+	if most := (*n.peers.Load())[3].backoffLimit(); most != 100*unreachedDialInterval {
 		t.Errorf("the back-off of one of 100 peers that were never reached is up to %v", most)
 	}
-	if most := (*n.peers.Load())[2].backoffMost(); most != backoffMax {
+	if most := (*n.peers.Load())[2].backoffLimit(); most != backoffMax {
 		t.Errorf("the back-off of a peer that was reached is up to %v", most)
 	}
 }

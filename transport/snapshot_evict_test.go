@@ -8,30 +8,31 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// A node whose disk has stalled takes chunks no longer. Snapshots for it must not hold all places, one after the other.
-func TestASnapshotOnWhichNothingMovesGivesWayToOneForAnotherNode(t *testing.T) {
+// A node with a stalled disk stops accepting chunks. Its snapshots must not keep occupying the
+// sender's slots.
+func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
-	from, to := pairFor(t, &assembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotPatiences * 500 * time.Millisecond}, "")
+	from, to := startSnapshotPair(t, &assembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleDivisor * 500 * time.Millisecond}, "")
 	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
 	}
-	third := unstarted(t, Config{})
-	third.rpc = &fakeRPC{chunk: (&assembler{}).take}
+	third := newUnstartedNode(t, Config{})
+	third.rpc = &fakeRPC{chunk: (&assembler{}).handleChunk}
 	third.start(t, identity(3, 1, "c"))
 	from.SetPeers(map[uint64]string{2: to.Addr().String(), 3: third.Addr().String()})
 
-	stuck, early, next := newContent(1, 1, 10), newContent(2, 1, 10), newContent(4, 1, 10)
+	stuck, early, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(4, 1, 10)
 	from.SendSnapshot(2, stuck)
 	from.SendSnapshot(3, early)
 	if <-early.ended; !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("while the first may still move: %v", early.err)
 	}
-	for rested := false; !rested; { // once more when it rests
-		rested = from.rests()
-		same := newContent(3, 1, 10)
+	for idle := false; !idle; { // the last iteration runs after the transfer is idle
+		idle = from.snapshotIsIdle()
+		same := newFakeSource(3, 1, 10)
 		from.SendSnapshot(2, same)
 		if <-same.ended; !errors.Is(same.err, ErrTooManySnapshots) {
 			t.Fatalf("another one to the same node: %v", same.err)
@@ -46,22 +47,22 @@ func TestASnapshotOnWhichNothingMovesGivesWayToOneForAnotherNode(t *testing.T) {
 	}
 }
 
-// rests says that nothing moves on the only snapshot.
-func (t *Transport) rests() bool {
+// snapshotIsIdle reports whether the only outgoing snapshot is idle.
+func (t *Transport) snapshotIsIdle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.snapshotsOut[0].still.Load()
+	return t.snapshotsOut[0].idle.Load()
 }
 
-func TestInTheFaultyNetworkASilentReceiverHoldsNoPlace(t *testing.T) {
-	w := newWorld(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
+	w := newSimNetwork(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	w.net.SetLimits(Limits{}, 1)
-	stuck, early, same, next := newContent(1, 1, 10), newContent(2, 1, 10), newContent(3, 1, 10), newContent(4, 1, 10)
-	w.b.ServeSnapshots(mute{})
-	w.net.Attach(identity(3, 1, "c"), &w.seen[0]).ServeSnapshots(&assembler{})
+	stuck, early, same, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(3, 1, 10), newFakeSource(4, 1, 10)
+	w.b.ServeSnapshots(silentReceiver{})
+	w.net.Attach(identity(3, 1, "c"), &w.recorders[0]).ServeSnapshots(&assembler{})
 	w.a.SendSnapshot(2, stuck)
 	w.schedule(time.Second, func() { w.a.SendSnapshot(3, early) })
-	w.schedule(snapshotStall/2, func() {
+	w.schedule(snapshotStallTimeout/2, func() {
 		w.a.SendSnapshot(2, same)
 		w.a.SendSnapshot(3, next)
 	})

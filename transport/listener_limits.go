@@ -1,0 +1,46 @@
+package transport
+
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/tap"
+
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// Errors returned for calls that exceed a limit of the peer address.
+var (
+	errTooManyCalls       = status.Error(codes.ResourceExhausted, "too many calls are in progress on this node's peer address")
+	errTooManyConnections = status.Error(codes.ResourceExhausted, "too many connections to this node's peer address")
+	errTooManyCompressed  = status.Error(codes.ResourceExhausted, "too many compressed requests are in progress on this node's peer address")
+)
+
+// guardConfig returns the resource limits for clients of the peer address. The hosts of known nodes
+// get reserved connection slots.
+func (t *Transport) guardConfig() guard.Config {
+	return guard.Config{
+		Limits: guard.Limits{
+			Connections: connectionsMax, ConnectionsPerHost: connectionsPerHostMax, Streams: streamsMax, StreamsFloor: streamsFloor,
+			ConnectionRate: connectionsPerSecond, Resets: resetsMax, ResetRate: resetsPerSecond, Offences: violationsMax, OffenceRate: violationsPerSecond,
+			PartialBytes: int64(t.cfg.PartialBytesMax), MessageBytes: t.cfg.FrameBytesMax(), InflatedBytes: min(decompressedBytesMax, t.cfg.PartialBytesMax), WriteTimeout: writeTimeout,
+		},
+		Above: guard.Above{
+			NodeConnections: nodeConnectionsMax, IsNode: t.IsNode, Refusal: errTooManyConnections,
+			Allows: func(_ *tap.Info, ofNode bool) bool { return ofNode },
+		},
+		Refusal: errTooManyCalls, NoRoom: errTooManyCompressed, Counters: &t.counters.Shed, Logger: t.cfg.Logger,
+	}
+}
+
+// IsNode reports whether this node has reached a configured peer at host, or has accepted a stream
+// from such a peer on host. host has the format that guard.Host returns.
+func (t *Transport) IsNode(host string) bool {
+	for _, p := range *t.peers.Load() {
+		for _, at := range []*string{p.dialedHost.Load(), p.inboundHost.Load()} {
+			if at != nil && *at == host {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,165 @@
+package transport
+
+import (
+	"fmt"
+	"hash/crc32"
+	"math"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+)
+
+// SnapshotSource provides the data of one outgoing snapshot. The transport calls Open, then Chunk
+// repeatedly, then Ended, and never calls them concurrently. It may request the same chunk again.
+type SnapshotSource interface {
+	// Open returns the template for all requests. The transport fills in the offset, data, done
+	// flag, checksum and node identity.
+	Open() (*raftv1.InstallSnapshotRequest, error)
+	// Chunk returns chunk i, and whether it is the last.
+	Chunk(i int) (data []byte, last bool, err error)
+	// Ended is called exactly once, with the receiver's response or the error that ended the
+	// transfer.
+	Ended(*raftv1.InstallSnapshotResponse, error)
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// snapshotTransfer is the sender's state machine for one snapshot, which may take several streams.
+// After a stream breaks, the next stream only queries the receiver's offset (see
+// resumeQueryOffset), and the stream after that resumes from there. It has no clock, lock or
+// goroutine.
+type snapshotTransfer struct {
+	source   SnapshotSource
+	header   *raftv1.Header // identifies the sending node
+	template *raftv1.InstallSnapshotRequest
+
+	// offsets holds the start offset of each chunk read so far, and of the next chunk if there is
+	// one.
+	offsets         []uint64
+	size            uint64 // total bytes; known after reading the last chunk
+	sizeKnown       bool
+	nextChunk       int // index of the next chunk to send
+	mustQueryOffset bool
+	sourceErr       error // set if reading the source failed, which is fatal
+	// retries counts the streams that have ended since the receiver last reported progress.
+	retries        int
+	furthestOffset uint64
+}
+
+// resumeQueryOffset is an offset at which no chunk starts. A request with this offset makes the
+// receiver respond with the offset that it expects next.
+const resumeQueryOffset = math.MaxUint64
+
+func newSnapshotTransfer(s SnapshotSource, node *raftv1.Header) *snapshotTransfer {
+	return &snapshotTransfer{source: s, header: node, offsets: []uint64{0}}
+}
+
+func (c *snapshotTransfer) open() (err error) {
+	if c.template, err = c.source.Open(); err != nil {
+		return err
+	}
+	h := c.template.GetHeader()
+	c.template.Header = proto.CloneOf(c.header)
+	c.template.Header.GroupId, c.template.Header.FromReplica, c.template.Header.ToReplica = h.GetGroupId(), h.GetFromReplica(), h.GetToReplica()
+	return nil
+}
+
+// nextOffset returns the byte offset of the next request.
+func (c *snapshotTransfer) nextOffset() uint64 {
+	if c.nextChunk < len(c.offsets) {
+		return c.offsets[c.nextChunk]
+	}
+	return c.size
+}
+
+// nextRequest returns the next request to send, and whether it is the last one of its stream.
+func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, last bool, err error) {
+	if c.mustQueryOffset {
+		c.mustQueryOffset = false
+		return c.newRequest(resumeQueryOffset, nil, false), true, nil
+	}
+	offset := c.nextOffset()
+	// The receiver has all the data, and only its final response is missing.
+	if c.sizeKnown && c.nextChunk == len(c.offsets) {
+		return c.newRequest(offset, nil, true), true, nil
+	}
+	data, last, err := c.source.Chunk(c.nextChunk)
+	if err != nil {
+		c.sourceErr = err
+		return nil, false, err
+	}
+	c.nextChunk++
+	switch end := offset + uint64(len(data)); {
+	case last:
+		c.size, c.sizeKnown = end, true
+	case c.nextChunk == len(c.offsets):
+		c.offsets = append(c.offsets, end)
+	}
+	return c.newRequest(offset, data, last), last, nil
+}
+
+func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *raftv1.InstallSnapshotRequest {
+	b := c.template
+	return &raftv1.InstallSnapshotRequest{
+		Header: b.GetHeader(), Term: b.GetTerm(), LeaderId: b.GetLeaderId(), LastIncludedIndex: b.GetLastIncludedIndex(),
+		LastIncludedTerm: b.GetLastIncludedTerm(), ConfState: b.GetConfState(), SnapshotId: b.GetSnapshotId(),
+		Offset: offset, Data: data, Done: done, Checksum: crc32.Checksum(data, castagnoli),
+	}
+}
+
+// handleResponse processes the receiver's response and reports whether the transfer is over. If it
+// is not, the next stream resumes at the offset in the response.
+func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) (over bool, err error) {
+	if resp.GetSuccess() || resp.GetTerm() > c.template.GetTerm() {
+		return true, nil
+	}
+	to, i := resp.GetNextOffset(), 0
+	switch at, found := slices.BinarySearch(c.offsets, to); {
+	case found:
+		i = at
+	case c.sizeKnown && to == c.size:
+		i = len(c.offsets)
+	default:
+		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotPosition, to)
+	}
+	c.nextChunk = i
+	if to > c.furthestOffset {
+		c.furthestOffset, c.retries = to, 0
+	}
+	if c.countRetry() {
+		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotPosition, snapshotRetriesMax, c.furthestOffset)
+	}
+	return false, nil
+}
+
+// handleStreamError processes a stream that ended without a response, and reports whether the
+// transfer is over.
+func (c *snapshotTransfer) handleStreamError(cause error) (over bool, err error) {
+	if c.sourceErr != nil {
+		return true, c.sourceErr
+	}
+	switch status.Code(cause) {
+	case codes.InvalidArgument, codes.FailedPrecondition, codes.NotFound, codes.Unimplemented, codes.PermissionDenied:
+		return true, cause
+	// The receiver has no free slot. Give up on a new transfer, because Raft will start another,
+	// but retry one that is in progress.
+	case codes.ResourceExhausted:
+		if c.furthestOffset == 0 && c.retries == 0 {
+			return true, cause
+		}
+	}
+	c.mustQueryOffset = c.nextChunk > 0
+	if c.countRetry() {
+		return true, cause
+	}
+	return false, nil
+}
+
+func (c *snapshotTransfer) countRetry() bool {
+	c.retries++
+	return c.retries > snapshotRetriesMax
+}

@@ -1,0 +1,39 @@
+package transport
+
+import (
+	"errors"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// TracesPerFrameMax is the maximum number of trace contexts in one frame. Further contexts are left
+// out, but their envelopes are still sent.
+const TracesPerFrameMax = 256
+
+// attachTraces adds the trace contexts of an envelope's sampled writes to its frame and ends their
+// send spans. Time spent in gRPC and on the network shows in a trace as the gap before the receive
+// span.
+func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
+	for _, c := range traces {
+		if c.Context.Valid() && len(f.Traces) < TracesPerFrameMax {
+			f.Traces = append(f.Traces, &raftv1.TraceContext{GroupId: group, Index: c.Index, Traceparent: c.Context.Traceparent()})
+		}
+		c.Sending.End()
+	}
+}
+
+// errDroppedByFate holds, for each Fate, the error recorded on the send span of a dropped message.
+var errDroppedByFate = func() (errs [fateCount]error) {
+	for f := range fateCount {
+		errs[f] = errors.New("Raft message dropped before sending: " + f.String())
+	}
+	return errs
+}()
+
+func failSendSpans(traces []trace.Carried, why Fate) {
+	for _, c := range traces {
+		c.Sending.Fail(errDroppedByFate[why])
+		c.Sending.End()
+	}
+}
