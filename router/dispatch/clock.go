@@ -8,108 +8,119 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A leader whose clock is wrong would drop, on every replica, all records that are kept for a time, and put into its
-// entries a time that the log's clock never goes back from. So leaders go by what the clocks of most of their group's
-// voters show, themselves included. Nodes say at every tick what theirs shows (KIND_ALIVE). It is kept as a distance from
-// this node's steady clock, which nobody sets, and so still holds when the others are silent, or restart: then above all
-// this node must not go by its own clock alone. It does not outlive the process, which may have been away for a weekend.
+// A leader with a wrong clock would make every replica drop all records under time-based retention,
+// and would write a timestamp into the log, whose time never moves backwards. Leaders therefore use
+// the time that a majority of their group's voters agree on, counting themselves.
+//
+// Every node sends its wall clock time at each tick (KIND_ALIVE). The receiver stores it as an
+// offset from its own monotonic clock, so the value stays usable while peers are silent or
+// restarting, which is when relying on the local clock alone is most dangerous. Offsets are not
+// persisted, because a node may have been down for days when it starts again.
 
-// clockApartMillisMax is how far clocks may be apart: more than NTP leaves, and than a tick and a frame take.
-const clockApartMillisMax = 10_000
+// clockSkewMillisMax is the largest difference at which two clocks still agree. It exceeds the
+// error that NTP leaves plus the delay of one tick and one frame.
+const clockSkewMillisMax = 10_000
 
-func apart(a, b int64) bool { return max(a, b)-min(a, b) > clockApartMillisMax }
+func skewed(a, b int64) bool { return max(a, b)-min(a, b) > clockSkewMillisMax }
 
-// heardClock is what a node's clock showed, from this node's steady clock on, and at which tick it said so.
-type heardClock struct {
-	distance int64
-	at       int
+// peerClock is a peer's wall clock as an offset in milliseconds from the local monotonic clock,
+// with the tick at which it was received.
+type peerClock struct {
+	offset     int64
+	receivedAt int
 }
 
-// clocks are distances from the steady clock. They never change once published.
-type clocks struct {
+// clockOffsets holds the wall clocks of this node and its peers as offsets from the local monotonic
+// clock. It is immutable once published.
+type clockOffsets struct {
 	own    int64
 	others map[raftcore.NodeID]int64
 }
 
-// voterClock tells the time to the replicas of partitions.
+// voterClock provides partition replicas with the time that a majority of their voters agree on.
 type voterClock struct {
 	own    actors.SteadyClock
 	self   raftcore.NodeID
 	tables *Tables
 }
 
-// time returns how late it is by the clocks of these nodes.
+// time returns the current time according to the clocks of voters.
 func (c voterClock) time(voters []raftcore.NodeID) actors.Time {
 	own := c.own.NowMillis()
 	if len(voters) == 1 && voters[0] == c.self {
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
 	live, steady := c.tables.live.Load(), c.own.SteadyMillis()
-	if live == nil || apart(own-steady, live.clocks.own) { // it has jumped: what the others show now is heard at the next tick
+	// The local clock has jumped. The time is unknown until the next tick updates the offsets.
+	if live == nil || skewed(own-steady, live.clocks.own) {
 		return actors.Time{}
 	}
-	shown := make([]int64, 0, len(voters))
+	readings := make([]int64, 0, len(voters))
 	for _, n := range voters {
-		if distance, ok := live.clocks.others[n]; ok {
-			shown = append(shown, steady+distance)
+		if offset, ok := live.clocks.others[n]; ok {
+			readings = append(readings, steady+offset)
 		} else if n == c.self {
-			shown = append(shown, own)
+			readings = append(readings, own)
 		}
 	}
-	t := timeOfMost(shown, len(voters))
-	if !apart(own, t.Millis) {
+	t := majorityTime(readings, len(voters))
+	if !skewed(own, t.Millis) {
 		t.Millis = own
 	}
 	return t
 }
 
-// timeOfMost judges what the clocks show of those voters who have told. Where more than half of all are close together, the
-// one in the middle is among them; of two that are apart it is the later one, by which no record looks older than it is.
-func timeOfMost(shown []int64, voters int) actors.Time {
-	most := voters/2 + 1
-	if len(shown) < most {
+// majorityTime computes the time from the clock readings, which may cover only some of the
+// voters. It takes the median: if a majority of the clocks agree, the median is one of them. Of two
+// readings it takes the later one.
+func majorityTime(readings []int64, voters int) actors.Time {
+	quorum := voters/2 + 1
+	if len(readings) < quorum {
 		return actors.Time{}
 	}
-	slices.Sort(shown)
-	t := actors.Time{Millis: shown[len(shown)/2], Known: true, Final: len(shown) == voters}
-	for i, first := range shown[:len(shown)-most+1] {
-		t.Agreed = t.Agreed || !apart(first, shown[i+most-1])
+	slices.Sort(readings)
+	t := actors.Time{Millis: readings[len(readings)/2], Known: true, Final: len(readings) == voters}
+	for i, first := range readings[:len(readings)-quorum+1] {
+		t.Agreed = t.Agreed || !skewed(first, readings[i+quorum-1])
 	}
 	return t
 }
 
-// hearClock takes note of what a node's clock shows. The first time counts at once: a leader may wait for it.
-func (h *hearing) hearClock(n raftcore.NodeID, millis int64) {
-	if millis <= 0 { // not told
+// recordClock stores a peer's clock reading. The first reading from a peer is published
+// immediately, because a leader may be waiting for it.
+func (h *livenessTracker) recordClock(n raftcore.NodeID, millis int64) {
+	if millis <= 0 { // the peer did not send its time
 		return
 	}
 	_, known := h.clocks[n]
-	h.clocks[n] = heardClock{millis - h.cfg.clock.SteadyMillis(), h.now}
+	h.clocks[n] = peerClock{millis - h.cfg.clock.SteadyMillis(), h.now}
 	if before := h.cfg.Tables.live.Load(); before != nil && !known {
 		live := *before
-		live.clocks = h.distances()
+		live.clocks = h.offsets()
 		h.cfg.Tables.live.Store(&live)
 	}
 }
 
-// distances returns what is known of the others' clocks. When this node's own has jumped, the machine may have slept, and its
-// steady clock with it: for half an election timeout, which is less than leaders wait, only those count that it has heard since.
-func (h *hearing) distances() clocks {
+// offsets returns the known clock offsets. A jump of the local wall clock may mean that the machine
+// was suspended and its monotonic clock stood still. So for half an election timeout after a jump,
+// which is less than leaders wait for the time, only readings received since the jump are used.
+func (h *livenessTracker) offsets() clockOffsets {
 	own := h.cfg.clock
-	c := clocks{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.clocks))}
-	if apart(c.own, h.own) {
-		h.jumped = h.now
+	c := clockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.clocks))}
+	if skewed(c.own, h.ownOffset) {
+		h.jumpedAt = h.now
 	}
-	h.own = c.own
-	for n, heard := range h.clocks { // each by itself: the order does not matter
-		if heard.at >= h.jumped || h.now-h.jumped >= h.electionTicks()/2 {
-			c.others[n] = heard.distance
+	h.ownOffset = c.own
+	for n, peer := range h.clocks { // entries are independent, so order does not matter
+		if peer.receivedAt >= h.jumpedAt || h.now-h.jumpedAt >= h.electionTicks()/2 {
+			c.others[n] = peer.offset
 		}
 	}
 	return c
 }
 
-// Time returns how late it is by the clocks of most nodes, as a leader here goes by it.
+// Time returns the time that a majority of the cluster's nodes agree on, computed as a leader on
+// this node would.
 func (c *Core) Time() actors.Time {
 	return voterClock{c.cfg.clock, c.cfg.Replica.Node, c.cfg.Tables}.time(nodesOf(c.Table().Meta))
 }
@@ -121,16 +132,16 @@ func nodesOf(meta *metadata.State) (nodes []raftcore.NodeID) {
 	return nodes
 }
 
-// watchClock says so when this node's clock has been far from those of most nodes for an election timeout, or there is no
-// telling which one is right.
-func (h *hearing) watchClock() {
+// warnOnClockSkew logs a warning once the local clock has disagreed with the majority for an
+// election timeout, or no majority has agreed for that long.
+func (h *livenessTracker) warnOnClockSkew() {
 	own := h.cfg.Replica.Clock.NowMillis()
 	t := voterClock{h.cfg.clock, h.cfg.Replica.Node, h.cfg.Tables}.time(nodesOf(h.meta))
-	if !t.Known || t.Agreed && !apart(own, t.Millis) {
-		h.apart = 0
+	if !t.Known || t.Agreed && !skewed(own, t.Millis) {
+		h.skewedTicks = 0
 		return
 	}
-	if h.apart++; h.apart != h.electionTicks() {
+	if h.skewedTicks++; h.skewedTicks != h.electionTicks() {
 		return
 	}
 	if !t.Agreed {

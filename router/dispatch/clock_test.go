@@ -13,7 +13,7 @@ const (
 	todayMillis = 56 * yearMillis
 )
 
-func TestTheTimeIsThatOfMostVoters(t *testing.T) {
+func TestMajorityTime(t *testing.T) {
 	const now = todayMillis
 	agreed, open := actors.Time{Millis: now, Known: true, Agreed: true, Final: true}, actors.Time{Millis: now, Known: true, Agreed: true}
 	for _, c := range []struct {
@@ -34,48 +34,49 @@ func TestTheTimeIsThatOfMostVoters(t *testing.T) {
 		{"and nobody else is there to tell", []int64{now - yearMillis, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
 		{"three of five, one of which is off", []int64{now, now, now + yearMillis}, 5, actors.Time{Millis: now, Known: true}},
 	} {
-		if got := timeOfMost(c.shown, c.voters); got != c.want {
+		if got := majorityTime(c.shown, c.voters); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }
 
-// clockRig is node 1 of four, with a clock that can be set.
-type clockRig struct{ *moveRig }
+// clockFixture is node 1 of a four-node cluster, with clocks that the test sets.
+type clockFixture struct{ *clusterFixture }
 
-func newClockRig(t *testing.T) *clockRig {
-	r := &clockRig{newMoveRig(t)}
+func newClockFixture(t *testing.T) *clockFixture {
+	r := &clockFixture{newClusterFixture(t)}
 	r.wall = todayMillis
 	r.tick(electionTicksDefault)
 	return r
 }
 
-// pass lets time pass on both of the node's clocks.
-func (r *clockRig) pass(ticks int) {
+// advance advances both the wall clock and the monotonic clock.
+func (r *clockFixture) advance(ticks int) {
 	for range ticks {
 		r.wall, r.steady = r.wall+100, r.steady+100
 		r.tick(1)
 	}
 }
 
-// says lets a node say that it is there, and what its clock shows.
-func (r *clockRig) says(n uint64, millis int64) {
+// receiveClock delivers heartbeats from node n with the given wall clock time.
+func (r *clockFixture) receiveClock(n uint64, millis int64) {
 	for _, kind := range []raftv1.Control_Kind{raftv1.Control_KIND_STOPPING, raftv1.Control_KIND_ALIVE} {
 		r.core.Frame(n, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: kind, TimeMs: millis}}})
 	}
 	r.run()
 }
 
-func (r *clockRig) time(voters ...raftcore.NodeID) actors.Time {
+func (r *clockFixture) time(voters ...raftcore.NodeID) actors.Time {
 	return voterClock{r, 1, r.core.cfg.Tables}.time(voters)
 }
 
-// A year's jump of one clock, and a restart of its peers, dropped records that were seconds old.
-func TestAClockIsNotBelievedWhileTheOthersAreSilent(t *testing.T) {
-	r := newClockRig(t)
-	r.says(2, todayMillis+70)
-	r.says(3, todayMillis-70)
-	r.pass(1)
+// If the local clock jumps by a year while the peers restart, retention must not drop recent
+// records.
+func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
+	r := newClockFixture(t)
+	r.receiveClock(2, todayMillis+70)
+	r.receiveClock(3, todayMillis-70)
+	r.advance(1)
 	r.wall += yearMillis
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("the clock has jumped, and before the next tick it is %+v", got)
@@ -83,45 +84,46 @@ func TestAClockIsNotBelievedWhileTheOthersAreSilent(t *testing.T) {
 	if got := r.time(1); !got.Agreed || got.Millis != r.NowMillis() {
 		t.Errorf("of an only voter: %+v", got)
 	}
-	r.pass(electionTicksDefault)
+	r.advance(electionTicksDefault)
 	for range 3 {
-		r.pass(4 * electionTicksDefault) // so long that the others count as dead
-		if got, want := r.time(1, 2, 3), todayMillis+70+r.steady; !got.Agreed || apart(got.Millis, want) {
+		r.advance(4 * electionTicksDefault) // long enough for the peers to count as dead
+		if got, want := r.time(1, 2, 3), todayMillis+70+r.steady; !got.Agreed || skewed(got.Millis, want) {
 			t.Errorf("after %d ms in which nobody was heard: %+v, want about %d", r.steady, got, want)
 		}
 	}
 }
 
-func TestWhatTheOthersClocksShowIsLearntAnewAfterAStart(t *testing.T) {
-	r := newClockRig(t)
-	r.says(2, todayMillis)
+func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
+	r := newClockFixture(t)
+	r.receiveClock(2, todayMillis)
 	r.startCore()
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("nobody was heard: %+v", got)
 	}
-	r.says(2, 0) // it does not tell
+	r.receiveClock(2, 0) // a heartbeat without a time
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("nobody has told: %+v", got)
 	}
-	r.says(2, todayMillis+3) // counts before the next tick
+	r.receiveClock(2, todayMillis+3) // takes effect before the next tick
 	if got := r.time(1, 2, 3); !got.Agreed || got.Final || got.Millis != r.NowMillis() {
 		t.Errorf("one of the others was heard: %+v", got)
 	}
 }
 
-// A machine that wakes after a weekend has clocks that disagree about how long it was: the steady one stood still.
-func TestAfterALongSleepOnlyWhatIsHeardThenCounts(t *testing.T) {
-	r := newClockRig(t)
-	r.says(2, todayMillis)
-	r.says(3, todayMillis)
-	r.pass(1)
+// After a machine was suspended for a weekend, its wall clock has advanced but its monotonic clock
+// has not, so the stored offsets are wrong.
+func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
+	r := newClockFixture(t)
+	r.receiveClock(2, todayMillis)
+	r.receiveClock(3, todayMillis)
+	r.advance(1)
 	const weekend = 60 * 3600 * 1000
 	r.wall += weekend
 	r.tick(1)
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("before anybody is heard it is %+v", got)
 	}
-	r.says(3, todayMillis+weekend)
+	r.receiveClock(3, todayMillis+weekend)
 	r.tick(1)
 	if got := r.time(1, 2, 3); !got.Agreed || got.Millis != r.NowMillis() {
 		t.Errorf("%+v, want %d", got, r.NowMillis())

@@ -15,47 +15,53 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Sender takes what goes to other nodes. It may drop, and never blocks.
+// Sender sends messages to other nodes. It may drop messages and never blocks.
 type Sender interface {
 	actors.Sender
-	// SendReport sets what a node is told next of this one; the newest counts.
+	// SendReport sets the next status report to send to a node, replacing any unsent one.
 	SendReport(to raftcore.NodeID, r *raftv1.NodeReport)
 }
 
-// Config says what a Router works with. Replica is the template for the replicas that it spawns: Group,
-// Incarnation, OpenMachine, Writer, Vouch, Gone, Leaving, Silent, Returned, OnApplied, Campaign, Board, Ticks, Time and
-// AskSettings are filled in for each.
+// Config configures a Router. Replica is the template for the replicas that it spawns: Group,
+// Incarnation, OpenMachine, Writer, Vouch, Gone, Leaving, Silent, Returned, OnApplied, Campaign,
+// Board, Ticks, Time and AskSettings are filled in for each.
 type Config struct {
 	Replica  actors.ReplicaConfig
 	Sender   Sender
 	Tables   *Tables
 	Counters *Counters
 	Writer   actors.LogWriterConfig
-	// Controller says how the cluster is kept; the Router fills in what it knows itself.
+	// Controller configures the cluster controller. The Router fills in the node ID, logger and
+	// other fields that it knows.
 	Controller actors.ControllerConfig
-	Props      []actor.PropsOption // the dispatcher of all actors; empty = protoactor's default
-	// WriterProps come after Props for the LogWriter, PartitionProps for the replicas of all groups but the metadata's.
+	// Sets the dispatcher of all actors; empty means protoactor's default.
+	Props []actor.PropsOption
+	// WriterProps are applied after Props for the LogWriter, and PartitionProps for the replicas of
+	// all groups except the metadata group.
 	WriterProps, PartitionProps []actor.PropsOption
-	// KnownSince is since when the node has been running builds that know what this one knows, in seconds since 1970; 0 = it
-	// does not say.
+	// KnownSince is the Unix time in seconds since which the node has run builds that support this
+	// build's version. If it is 0, the node does not report it.
 	KnownSince int64
-	// MetadataKeep is what the metadata group's log keeps of what is applied; zero = 4096 entries or 16 MiB.
+	// MetadataKeep is how much applied log the metadata group retains. Zero means 4096 entries or
+	// 16 MiB.
 	MetadataKeep actors.Keep
 	Limits       Limits
-	// InformedMax is for how long a node goes by metadata of which it knew that they were the latest; 0 = it does not ask whether they are.
+	// InformedMax is how long a node trusts its metadata after confirming with the metadata leader
+	// that it is current. If it is 0, the node does not ask periodically.
 	InformedMax time.Duration
-	Partitions  partition.Limits // the same on all nodes
-	// OpenMachine opens the state machine of a group; nil = this build's. The metadata group's has to be a Describer.
+	Partitions  partition.Limits // must be the same on all nodes
+	// OpenMachine opens the state machine of a group; nil selects the built-in ones. The machine of
+	// the metadata group must implement Describer.
 	OpenMachine func(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error)
 
-	clock   actors.SteadyClock // Replica.Clock
+	clock   actors.SteadyClock // monotonic view of Replica.Clock
 	stopped func()             // called once, after the last of the Router's children has stopped
 }
 
-// Describer is the state machine of the metadata group as the rest of a node sees it.
+// Describer gives read access to the state machine of the metadata group.
 type Describer interface{ State() *metadata.State }
 
-// openMachine opens the state machine of a group as this build has it.
+// openMachine opens the built-in state machine of group g.
 func (c *Config) openMachine(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error) {
 	if g == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
@@ -68,15 +74,19 @@ func (c *Config) openMachine(g raftcore.GroupID, v store.View, prefix []byte) (a
 	return partition.Open(v, prefix, c.Partitions)
 }
 
-// Limits bound what a node does at once for the sake of many groups; what is left over comes next. Zero = the default.
+// Limits bound how much per-group work a node does at a time; the remainder is done later. A zero
+// field selects its default.
 type Limits struct {
-	StartingMax         int // stored replicas without a leader that take ticks at the same time; 0 = 500
-	WakesPerTick        int // of quiet leaders, which only look after a member; 0 = 100
-	ElectionsPerTick    int // of groups whose leader's node is gone, on each node that is left; 0 = 400
-	LedPerReportMax     int // groups; a node that leads more tells of them in turn; 0 = 1000
-	FailedPerReportMax  int // 0 = 1000
-	DeletedPerReportMax int // 0 = 1000
-	LeadsToldMax        int // groups that a node has begun to lead, and says so; 0 = 2000
+	// Leaderless replicas that receive ticks concurrently at startup; default 500.
+	StartingMax int
+	// Quiesced replicas notified per tick about a peer that is not their leader; default 100.
+	WakesPerTick int
+	// Elections that each surviving node starts per tick after a leader's node fails; default 400.
+	ElectionsPerTick    int
+	LedPerReportMax     int // led groups per report, rotating if there are more; default 1000
+	FailedPerReportMax  int // default 1000
+	DeletedPerReportMax int // default 1000
+	LeadsToldMax        int // new leaderships per announcement to other nodes; default 2000
 }
 
 func (l Limits) withDefaults() Limits {
@@ -84,10 +94,10 @@ func (l Limits) withDefaults() Limits {
 		StartingMax: cmp.Or(l.StartingMax, startingMax), WakesPerTick: cmp.Or(l.WakesPerTick, wakesPerTick),
 		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTick), LedPerReportMax: cmp.Or(l.LedPerReportMax, ledPerReportMax),
 		FailedPerReportMax: cmp.Or(l.FailedPerReportMax, failedPerReportMax), DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedPerReportMax),
-		LeadsToldMax: cmp.Or(l.LeadsToldMax, leadsToldMax),
+		LeadsToldMax: cmp.Or(l.LeadsToldMax, announceNewMax),
 	}
 }
 
-// metadataKeepDefault bounds the metadata group's log, which no command truncates: enough for a node that is away
-// for a while, with ten changes a second for seven minutes.
+// metadataKeepDefault bounds the metadata group's log, which no command truncates. At ten changes a
+// second it lets a node catch up from the log after seven minutes away.
 var metadataKeepDefault = actors.Keep{Entries: 4096, Bytes: 16 << 20}

@@ -10,10 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// startController spawns the Controller. Every node has one; that of the node which leads the metadata group acts.
-func (r *reports) startController(ctx actor.Context) {
+// startController spawns the Controller. Every node has one, but only the one on the metadata
+// leader acts.
+func (r *reporter) startController(ctx actor.Context) {
 	if r.cfg.KnownSince > 0 {
-		r.started = r.cfg.clock.SteadyMillis()
+		r.startedAt = r.cfg.clock.SteadyMillis()
 	}
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTicks(), r.cfg.Replica.Logger
@@ -21,12 +22,12 @@ func (r *reports) startController(ctx actor.Context) {
 	r.controller = ctx.SpawnPrefix(actors.ControllerProps(cfg, r.cfg.Props...), "controller")
 }
 
-// watch gives the Controller its tick, with what this node knows.
-func (r *reports) watch(ctx actor.Context, live *Liveness) {
+// tickController sends the Controller a tick with this node's view of the cluster.
+func (r *reporter) tickController(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
-	w := &actors.Watch{Meta: r.meta, Silence: live.silence, SilenceMax: live.max, Leaving: live.leaving, Absent: slices.Concat(live.silent, live.returned), Version: r.cfg.Replica.Gate.Version()}
+	w := &actors.Watch{Meta: r.meta, Silence: live.silence, SilenceMax: live.silenceMax, Leaving: live.leaving, Absent: slices.Concat(live.silent, live.returned), Version: r.cfg.Replica.Gate.Version()}
 	if len(r.meta.Deleted()) > 0 {
 		w.Time = voterClock{r.cfg.clock, r.cfg.Replica.Node, r.cfg.Tables}.time(nodesOf(r.meta))
 	}
@@ -36,7 +37,7 @@ func (r *reports) watch(ctx actor.Context, live *Liveness) {
 	ctx.Send(r.controller, w)
 }
 
-// askTransfer passes on that a group should be led elsewhere, to whoever leads it.
+// askTransfer forwards a leadership transfer request to the group's current leader.
 func (r *Router) askTransfer(ctx actor.Context, m *actors.AskTransfer) {
 	if m.Node != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.Node, &raftv1.Control{
@@ -48,19 +49,19 @@ func (r *Router) askTransfer(ctx actor.Context, m *actors.AskTransfer) {
 	}
 }
 
-// control takes note of what a peer says about its replicas. A group unknown there, or a failed replica, is
-// what Raft already sees as silence, unless it is quiet itself.
+// control handles a control message from a peer. An unknown group or a failed replica on the peer
+// needs little action: Raft sees both as silence, unless the group is quiesced.
 func (r *Router) control(ctx actor.Context, from raftcore.NodeID, c *raftv1.Control) {
 	switch c.GetKind() {
 	case raftv1.Control_KIND_GROUP_UNKNOWN:
 		r.cfg.Counters.PeerGroupUnknown.Add(1)
 	case raftv1.Control_KIND_ALIVE:
-		r.hearing.speaks(from, c)
+		r.liveness.handleAlive(from, c)
 	case raftv1.Control_KIND_STOPPING:
-		r.hearing.speaks(from, c)
-		r.hearing.leaves(from)
+		r.liveness.handleAlive(from, c)
+		r.liveness.markLeaving(from)
 	case raftv1.Control_KIND_DISK_FULL:
-		r.peerFull(from)
+		r.markPeerFull(from)
 	case raftv1.Control_KIND_REPLICA_FAILED:
 		r.cfg.Counters.PeerReplicaFailed.Add(1)
 		r.peerFailed(from, raftcore.GroupID(c.GetGroupId()))
@@ -72,9 +73,9 @@ func (r *Router) control(ctx actor.Context, from raftcore.NodeID, c *raftv1.Cont
 	case raftv1.Control_KIND_WAKE:
 		r.wake(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_ASK_METADATA:
-		r.inquiry.confirmMetadata(ctx, from, c.GetQuestion())
+		r.query.confirmMetadata(ctx, from, c.GetQuestion())
 	case raftv1.Control_KIND_METADATA:
-		r.inquiry.confirmed(c)
+		r.query.handleResponse(c)
 	case raftv1.Control_KIND_LEADS:
 		r.cfg.Tables.Leaders.learn(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
 	case raftv1.Control_KIND_TRANSFER:

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// slowKV has a disk that takes its time.
+// slowKV blocks each commit until the test releases it.
 type slowKV struct {
 	store.KV
 	began, end chan struct{}
@@ -24,13 +24,13 @@ func (k slowKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-func TestStopWaitsForACommitHoweverLongItTakes(t *testing.T) {
+func TestStopWaitsForSlowCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := slowKV{store.NewMem(), make(chan struct{}), make(chan struct{})}
 		b := new(store.Batch)
 		store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 		must(t, kv.KV.Commit(b, true))
-		r := &coreRig{t: t}
+		r := &coreFixture{t: t}
 		core := StartCore(Config{
 			Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler)},
 			Sender:  r, Tables: NewTables(), Counters: &r.counters, Writer: actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
@@ -48,11 +48,11 @@ func TestStopWaitsForACommitHoweverLongItTakes(t *testing.T) {
 		select {
 		case <-stopped:
 			t.Error("Stop has returned while the log was being written")
-		case <-time.After(time.Hour): // the clock is synctest's
+		case <-time.After(time.Hour): // synctest's fake clock
 		}
 		close(kv.end)
 		go func() {
-			for range kv.began { // what else is written
+			for range kv.began { // drain any further commits
 			}
 		}()
 		<-stopped
@@ -60,8 +60,9 @@ func TestStopWaitsForACommitHoweverLongItTakes(t *testing.T) {
 	})
 }
 
-// stopAfter lets the actors have so many turns, and stops the Core. It says whether they had more to do.
-func (r *coreRig) stopAfter(turns int) (early bool) {
+// stopAfter runs the given number of actor steps and stops the Core. It reports whether work was
+// still queued.
+func (r *coreFixture) stopAfter(turns int) (early bool) {
 	for ; turns > 0 && len(r.queue) > 0; turns-- {
 		r.step()
 	}
@@ -70,11 +71,11 @@ func (r *coreRig) stopAfter(turns int) (early bool) {
 	return early
 }
 
-func TestACoreStopsAtAnyMomentOfATopicsBirth(t *testing.T) {
+func TestStopDuringTopicCreation(t *testing.T) {
 	create := &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 4, Replicas: 1, RequestId: []byte("0123456789abcdef")}}}
 	for turns, early := 0, true; early; turns++ {
-		r, answer := newMoveRig(t), make(proposed, 1)
+		r, answer := newClusterFixture(t), make(replyChan, 1)
 		r.core.Dispatch(Routed{raftcore.MetadataGroup, &actors.Propose{Payload: marshal(t, create), Reply: answer}})
 		early = r.stopAfter(turns)
 		r.run()

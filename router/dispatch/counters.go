@@ -8,9 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Counters count what the router of one node did.
+// Counters holds the router metrics of one node.
 type Counters struct {
-	// Nanos is the same clock as in actors.Counters; nil = appends are not timed.
+	// Nanos is the same clock as in actors.Counters. If it is nil, appends are not timed.
 	Nanos func() int64
 
 	UnknownGroup      atomic.Uint64
@@ -25,12 +25,12 @@ type Counters struct {
 	ReadBatches       atomic.Uint64
 	ReadBytes         atomic.Uint64
 	Abandoned         atomic.Uint64
-	// Shed is what was kept out of the client address to bound memory.
+	// Shed counts what the client listener rejected to bound memory use.
 	Shed guard.Counters
 
-	Append  measure.Durations // from admission to the receipt
-	Read    measure.Durations // of one chunk from the store
-	ReadEnd measure.Durations // of one linearizable end
+	Append  measure.Durations // from admission to acknowledgment
+	Read    measure.Durations // one chunk read from the store
+	ReadEnd measure.Durations // one linearizable lookup of a log end offset
 }
 
 func (c *Counters) Now() int64 {

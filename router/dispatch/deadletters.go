@@ -7,10 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 )
 
-// ownDeadLetters makes requests end that were sent to an actor which is gone. It takes the place of protoactor's subscribers,
-// whose throttle starts a goroutine with a timer for the first dead letter of each second: a Core starts none. Their other
-// duty is kept: an actor that watches one that is gone is told so.
-func ownDeadLetters(system *actor.ActorSystem) {
+// handleDeadLetters fails requests that were sent to a stopped actor. It replaces protoactor's dead
+// letter subscribers, because their throttle starts a goroutine and a timer, which a Core must not
+// do. Like them, it sends Terminated to an actor that watches a stopped one.
+func handleDeadLetters(system *actor.ActorSystem) {
 	system.EventStream = eventstream.NewEventStream()
 	system.EventStream.Subscribe(func(event any) {
 		letter, ok := event.(*actor.DeadLetterEvent)
@@ -19,15 +19,15 @@ func ownDeadLetters(system *actor.ActorSystem) {
 		}
 		watch, ok := letter.Message.(*actor.Watch)
 		if !ok {
-			refuse(letter.Message)
+			failRequests(letter.Message)
 		} else if watcher, ok := system.ProcessRegistry.Get(watch.Watcher); ok {
 			watcher.SendSystemMessage(watch.Watcher, &actor.Terminated{Who: letter.PID, Why: actor.TerminatedReason_NotFound})
 		}
 	})
 }
 
-// refuse ends the requests in a message that its actor will not handle.
-func refuse(msg any) {
+// failRequests fails the requests in a message that its actor will never handle.
+func failRequests(msg any) {
 	switch m := msg.(type) {
 	case *Frame:
 		if m.Done != nil {

@@ -22,17 +22,18 @@ func (r *Router) dispatch(ctx actor.Context, items []Routed) {
 			continue
 		}
 		if p, ok := it.Msg.(*actors.Propose); ok && p.Wait != nil {
-			r.nextWait(p)
+			r.startMailboxSpan(p)
 		}
 		ctx.Send(h.PID, it.Msg)
 	}
 }
 
-// frame splits a peer's frame into one message per group, in the order in which the groups come up.
+// frame splits a peer's frame into one message per group, and sends them in the order in which the
+// groups first appear.
 func (r *Router) frame(ctx actor.Context, m *Frame) {
 	_, member := r.meta.Node(m.From)
 	if member {
-		r.hearing.hear(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
+		r.liveness.handleFrame(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
 	}
 	for _, h := range m.Frame.GetHeartbeats() {
 		if in := r.inboundOf(ctx, m.From, h.GetGroupId()); in != nil {
@@ -47,11 +48,11 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 			in.Envelopes = append(in.Envelopes, e)
 		}
 	}
-	if m.receiving != nil {
-		r.received(m.receiving)
+	if m.spans != nil {
+		r.endReceiveSpans(m.spans)
 	}
-	whole := &parts{done: m.Done}
-	whole.left.Store(1 + int32(len(r.order)))
+	whole := &frameParts{done: m.Done}
+	whole.left.Store(1 + int32(len(r.inboundOrder)))
 	if repairs != nil {
 		in := &actors.Inbound{From: m.From, Envelopes: repairs}
 		if m.Done != nil {
@@ -60,7 +61,7 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 		}
 		r.toRepairer(ctx, in)
 	}
-	for _, h := range r.order {
+	for _, h := range r.inboundOrder {
 		in := r.inbound[h.Group]
 		if m.Done != nil {
 			in.Done = whole.finish
@@ -68,21 +69,22 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 		ctx.Send(h.PID, in)
 	}
 	clear(r.inbound)
-	clear(r.order)
-	r.order = r.order[:0]
+	clear(r.inboundOrder)
+	r.inboundOrder = r.inboundOrder[:0]
 	for _, c := range m.Frame.GetControls() {
 		r.control(ctx, m.From, c)
 	}
 	if rep := m.Frame.GetReport(); rep != nil {
-		r.reports.reported(ctx, m.From, rep)
+		r.reporter.forwardToController(ctx, m.From, rep)
 	}
 	if m.Done != nil {
 		whole.finish()
 	}
 }
 
-// inboundOf returns where this frame's messages for a group are collected. For a group that has no replica
-// here it counts, tells the sender, and allocates nothing.
+// inboundOf returns the message that collects the current frame's contents for a group. If the
+// group has no local replica, it counts that, notifies the sender and returns nil without keeping
+// any state.
 func (r *Router) inboundOf(ctx actor.Context, from raftcore.NodeID, group uint64) *actors.Inbound {
 	g := raftcore.GroupID(group)
 	if in, ok := r.inbound[g]; ok {
@@ -91,18 +93,19 @@ func (r *Router) inboundOf(ctx actor.Context, from raftcore.NodeID, group uint64
 	h, ok := r.groups[g]
 	if !ok {
 		r.cfg.Counters.UnknownGroup.Add(1)
-		if !r.births.birth[g] { // about to be here: the sender need not know
+		if !r.reconciler.creating[g] { // no need to notify the sender if the replica is being created
 			r.cfg.Sender.SendControl(from, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group})
 		}
 		return nil
 	}
 	in := &actors.Inbound{From: from}
 	r.inbound[g] = in
-	r.order = append(r.order, h)
+	r.inboundOrder = append(r.inboundOrder, h)
 	return in
 }
 
-// peerFailed logs that a member's replica has failed: once, however often it is said, and of members only.
+// peerFailed logs that the replica on node n has failed. It logs once per node, and only if n is a
+// member of the group.
 func (r *Router) peerFailed(n raftcore.NodeID, g raftcore.GroupID) {
 	h, ok := r.groups[g]
 	if !ok || slices.Contains(h.peersFailed, n) {
@@ -123,11 +126,12 @@ func (r *Router) lost(ctx actor.Context, m *Lost) {
 	}
 }
 
-// nodeGone tells the groups that the node led, in ascending order. For all others it counts as silent for an election
-// timeout from the next tick on: they need not find out for themselves, and leaders do not wait for their members there.
-func (h *hearing) nodeGone(ctx actor.Context, n raftcore.NodeID) {
+// nodeGone handles the exit of node n's process. It immediately notifies the groups that n led, in
+// ascending order. From the next tick, n also counts as silent for a full election timeout, so the
+// other groups need not detect the failure and leaders do not wait for their followers on n.
+func (h *livenessTracker) nodeGone(ctx actor.Context, n raftcore.NodeID) {
 	h.markGone(n, h.electionTicks())
-	h.showMissing()
+	h.publishUnavailable()
 	led := 0
 	for _, g := range h.ids {
 		to := h.groups[g]

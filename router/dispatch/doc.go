@@ -1,28 +1,34 @@
-// Package dispatch is the Router actor, which brings messages to replicas, and Core, the deterministic part of a node around it.
+// Package dispatch contains the Router actor, which routes messages to replicas, and Core, the
+// deterministic part of a node that is built around it.
 //
-// The Router owns the table group -> mailbox: it spawns the replicas that are stored here, gives birth
-// to those that metadata places here, deletes those that metadata order deleted (reconcile.go), marks those that
-// fail, and publishes the table copy-on-write, so that services look things up without asking it. It never waits
-// for Raft or the disk.
+// The Router owns the table that maps each Raft group to its replica's mailbox. It spawns the
+// stored replicas, creates and deletes replicas as the metadata orders (reconcile.go), and marks
+// those that fail. It publishes the table copy-on-write, so services look up replicas without
+// sending it a message. It never waits for Raft or the disk.
 //
-// It is made of parts over one roster, the replicas that are here and what metadata say (which of them lead or have failed: census.go):
+// The Router consists of components that share one routerState, which holds the local replicas and
+// the cluster metadata:
 //
-//	births    replicas are made, aimed at their group's members, and deleted
-//	hearing   who is there: other nodes, their clocks, and what falls silent
-//	pace      ticks and news go to many replicas some at a time
-//	reports   the Controller hears of this node
-//	inquiry   whether the metadata here are the latest
-//	leading   all nodes hear which groups this one leads
+//	reconciler       creates and deletes replicas, and sends them their target membership
+//	livenessTracker  tracks which nodes are alive, and their clocks
+//	pacer            limits how many replicas are started or woken at a time
+//	reporter         sends this node's status to the Controller
+//	metadataQuery    confirms that the local metadata is current
+//	leaderAnnouncer  announces to all nodes which groups this node leads
 //
-// Nodes tell each other at every tick that they are there, and what their clocks show: liveness.go, clock.go. The Router asks
-// the metadata group whether this node has the latest settings of topics, for replicas that lead, and the latest rules: settings.go.
+// At every tick, nodes send each other a heartbeat with their wall clock time (liveness.go,
+// clock.go). The Router asks the metadata leader whether this node has the latest topic settings,
+// which partition leaders need, and the latest ACLs (metadata_query.go).
 //
-// Who leads a group is known on every node without asking, since clients that look for leaders come by the thousand when a node has
-// died. Reports tell it to the leader of the metadata group alone, and are too long for everybody. So each node says it to all others
-// itself, in one small message when its leadership begins, and again in turn, since messages get lost: leaders.go.
+// Every node knows the leader of every group without asking, because thousands of clients look for
+// leaders when a node dies. Status reports go only to the metadata leader and are too large to
+// broadcast. So each node announces a new leadership to all others in a small message, and repeats
+// its announcements in rotation because messages can be lost (leaders.go).
 //
-// A message to an actor that is gone comes back as a dead letter and is refused: every request ends.
+// A message to a stopped actor becomes a dead letter and its request fails, so every request
+// completes.
 //
-// The package starts no goroutine, knows no clock and no gRPC: it runs in the simulator. It does not know connections between
-// peers (transport), and does not decide about membership (the Controller in actors does).
+// The package starts no goroutine and uses neither the system clock nor gRPC, so that it can run in
+// the simulator. Connections between peers belong to package transport, and membership decisions to
+// the Controller.
 package dispatch

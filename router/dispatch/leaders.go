@@ -9,46 +9,49 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// How many groups a node names at once, to each other node: a part of the controls that may wait for one.
+// Limits on the groups in one announcement to a peer. They keep it to a fraction of the control
+// messages that can be queued for that peer.
 const (
-	leadsToldMax   = 2000 // that it has begun to lead, as far as Limits do not say otherwise
-	leadsRepeatMax = 50   // in turn, of all that it leads
+	announceNewMax    = 2000 // new leaderships; default of Limits.LeadsToldMax
+	announceRepeatMax = 50   // repeated announcements, rotating through all local groups
 )
 
-// Leader is who leads a group, and in which term; node 0 = nobody, or nobody knows.
+// Leader identifies the leader of a group and its term. Node is 0 if there is no known leader.
 type Leader struct {
 	Node raftcore.NodeID
 	Term uint64
 }
 
-// Leaders is what other nodes say that they lead. The zero value knows nobody.
+// Leaders caches the leaderships that other nodes have announced. The zero value is an empty cache.
 type Leaders struct {
-	mu sync.RWMutex
-	of map[raftcore.GroupID]Leader
+	mu      sync.RWMutex
+	byGroup map[raftcore.GroupID]Leader
 }
 
-// learn takes note of a leader. An earlier one may speak last. A group need not be in the metadata here yet; where there are more
-// groups than can be, those that are not make room.
+// learn records an announced leader, unless one with a later term is known: announcements can
+// arrive out of order. The group need not be in the local metadata yet. When the cache is full,
+// groups that are not in the metadata are evicted.
 func (l *Leaders) learn(g raftcore.GroupID, by Leader, meta *metadata.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.of == nil {
-		l.of = map[raftcore.GroupID]Leader{}
+	if l.byGroup == nil {
+		l.byGroup = map[raftcore.GroupID]Leader{}
 	}
-	known, ok := l.of[g]
-	if !ok && len(l.of) >= metadata.GroupsMax {
-		maps.DeleteFunc(l.of, func(g raftcore.GroupID, _ Leader) bool { _, _, exists := meta.Partition(g); return !exists })
+	known, ok := l.byGroup[g]
+	if !ok && len(l.byGroup) >= metadata.GroupsMax {
+		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ Leader) bool { _, _, exists := meta.Partition(g); return !exists })
 	}
-	if by.Term >= known.Term && (ok || len(l.of) < metadata.GroupsMax) {
-		l.of[g] = by
+	if by.Term >= known.Term && (ok || len(l.byGroup) < metadata.GroupsMax) {
+		l.byGroup[g] = by
 	}
 }
 
-// Leader returns who leads a group: by the replica here, if there is one, or by what others say. Who has not been heard of lately leads
-// nothing.
+// Leader returns the leader of group g according to the local replica or to the peers'
+// announcements, whichever has the later term. A leader whose node is not alive is returned as node
+// 0.
 func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	t.Leaders.mu.RLock()
-	l := t.Leaders.of[g]
+	l := t.Leaders.byGroup[g]
 	t.Leaders.mu.RUnlock()
 	if h, ok := t.Load().Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
@@ -61,39 +64,39 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	return l
 }
 
-// telling is what all nodes were told of a group: that it is led here in a term, in a round.
-type telling struct {
+// announcement records the term and round in which a leadership was last announced as new.
+type announcement struct {
 	term  uint64
 	round int
 }
 
-// leading tells all other nodes which groups this one leads.
-type leading struct {
-	*roster
-	hearing *hearing
-	starts  map[raftcore.NodeID]uint64 // of the nodes that were told
-	round   int                        // another one begins when somebody may have heard nothing
-	last    int                        // tick
-	from    int                        // where the repetitions go on among the groups here
+// leaderAnnouncer announces to all other nodes which groups this node leads.
+type leaderAnnouncer struct {
+	*routerState
+	liveness     *livenessTracker
+	startNumbers map[raftcore.NodeID]uint64 // of each peer, as of the last announcement
+	round        int                        // incremented to announce all groups again
+	lastTick     int                        // tick of the last announcement
+	cursor       int                        // index in ids at which the repeats continue
 }
 
-// tell goes as often as reports do.
-func (l *leading) tell() {
-	if l.hearing.now%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
+// announce sends the new leaderships and some repeats, at the same interval as status reports.
+func (l *leaderAnnouncer) announce() {
+	if l.liveness.now%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
 		return
 	}
-	l.look()
+	l.updateRound()
 	var news []*raftv1.Control
-	for _, h := range l.counted().led {
+	for _, h := range l.summarize().led {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
-		if now := (telling{h.term, l.round}); h.told != now && h.Group != raftcore.MetadataGroup {
-			h.told = now
+		if now := (announcement{h.term, l.round}); h.announced != now && h.Group != raftcore.MetadataGroup {
+			h.announced = now
 			news = append(news, leadsControl(h.Group, h.term))
 		}
 	}
-	news = l.repeat(news)
+	news = l.appendRepeats(news)
 	for _, n := range l.meta.Nodes() {
 		for _, c := range news {
 			if id := raftcore.NodeID(n.GetNodeId()); id != l.cfg.Replica.Node {
@@ -103,30 +106,31 @@ func (l *leading) tell() {
 	}
 }
 
-// look begins another round when a node has started, or was silent, since the last look.
-func (l *leading) look() {
-	anew := false
+// updateRound starts a new round if a peer has started or returned from silence since the last
+// call, because that peer may have missed earlier announcements.
+func (l *leaderAnnouncer) updateRound() {
+	missed := false
 	for _, n := range l.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if start := l.hearing.starts[id]; start != l.starts[id] || l.hearing.back[id] > l.last {
-			l.starts[id], anew = start, true
+		if start := l.liveness.startNumbers[id]; start != l.startNumbers[id] || l.liveness.returnedAt[id] > l.lastTick {
+			l.startNumbers[id], missed = start, true
 		}
 	}
-	if l.last = l.hearing.now; anew {
+	if l.lastTick = l.liveness.now; missed {
 		l.round++
 	}
 }
 
-// repeat adds the groups whose turn it is. Where all have a turn, it begins with another one each time: when there is no room, it is the
-// last ones that are lost.
-func (l *leading) repeat(news []*raftv1.Control) []*raftv1.Control {
-	if len(l.ids) <= leadsRepeatMax {
-		l.from++
+// appendRepeats appends the next groups of the rotation to news. If all groups fit, it starts with
+// a different one each time, because a full send queue drops the last ones.
+func (l *leaderAnnouncer) appendRepeats(news []*raftv1.Control) []*raftv1.Control {
+	if len(l.ids) <= announceRepeatMax {
+		l.cursor++
 	}
-	for range min(leadsRepeatMax, len(l.ids)) {
-		l.from = (l.from + 1) % len(l.ids)
-		if g := l.ids[l.from]; leads(l.groups[g]) != 0 {
-			news = append(news, leadsControl(g, leads(l.groups[g])))
+	for range min(announceRepeatMax, len(l.ids)) {
+		l.cursor = (l.cursor + 1) % len(l.ids)
+		if g := l.ids[l.cursor]; leaderTerm(l.groups[g]) != 0 {
+			news = append(news, leadsControl(g, leaderTerm(l.groups[g])))
 		}
 	}
 	return news

@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// leadsTold counts how often other nodes were told of each group that it is led here.
-func (r *coreRig) leadsTold(ticks int) map[uint64]int {
+// countAnnouncements runs the given number of ticks and counts the leadership announcements for
+// each group.
+func (r *coreFixture) countAnnouncements(ticks int) map[uint64]int {
 	r.controls = nil
 	r.tick(ticks)
 	told := map[uint64]int{}
@@ -21,31 +22,32 @@ func (r *coreRig) leadsTold(ticks int) map[uint64]int {
 	return told
 }
 
-func TestOtherNodesHearWhatANodeLeadsAtOnceAndAgainInTurn(t *testing.T) {
-	r := newCoreRig(t)
+func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
-	r.createTopic("t", 6*leadsRepeatMax) // half of them on node 2
+	r.createTopic("t", 6*announceRepeatMax) // half of them are placed on node 2
 	r.tick(4 * electionTicksDefault)
 	groups := len(r.core.Table().Groups()) - 1
 	r.core.Frame(2, frameOf(2, 1).Frame)
 	const turn = electionTicksDefault / reportsPerElectionTimeout
-	if told := r.leadsTold(turn); len(told) != groups || told[1] != 0 {
+	if told := r.countAnnouncements(turn); len(told) != groups || told[1] != 0 {
 		t.Errorf("a node that has come is told of %d groups, of %d", len(told), groups)
 	}
-	if told := r.leadsTold(turn); len(told) > leadsRepeatMax || len(told) < leadsRepeatMax-1 { // the metadata group may have had a turn
-		t.Errorf("then it is told of %d groups in a turn, want %d", len(told), leadsRepeatMax)
+	// The metadata group may have used up one place in the rotation.
+	if told := r.countAnnouncements(turn); len(told) > announceRepeatMax || len(told) < announceRepeatMax-1 {
+		t.Errorf("then it is told of %d groups in a turn, want %d", len(told), announceRepeatMax)
 	}
-	if told := r.leadsTold(4 * turn); groups != 3*leadsRepeatMax || len(told) != groups {
+	if told := r.countAnnouncements(4 * turn); groups != 3*announceRepeatMax || len(told) != groups {
 		t.Errorf("in 4 turns it is told of %d groups again", len(told))
 	}
 	r.core.Frame(2, frameOf(2, 2).Frame)
-	if told := r.leadsTold(turn); len(told) != groups {
+	if told := r.countAnnouncements(turn); len(told) != groups {
 		t.Errorf("after it has started again it is told of %d groups", len(told))
 	}
 }
 
-func TestALeaderElsewhereIsKnownWhileItsNodeIsThere(t *testing.T) {
-	r := newCoreRig(t)
+func TestRemoteLeaderKnownWhileAlive(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	says := func(group, term uint64) {
 		r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_LEADS, GroupId: group, Term: term}}})
@@ -71,12 +73,12 @@ func TestALeaderElsewhereIsKnownWhileItsNodeIsThere(t *testing.T) {
 	}
 }
 
-func TestGroupsThatThereAreNotMakeRoomForOthers(t *testing.T) {
+func TestLeadersEvictsUnknownGroups(t *testing.T) {
 	var l Leaders
 	for g := range metadata.GroupsMax + 10 {
 		l.learn(raftcore.GroupID(g+2), Leader{2, 1}, metadata.Empty())
 	}
-	if len(l.of) != 10 {
-		t.Errorf("%d leaders are known", len(l.of))
+	if len(l.byGroup) != 10 {
+		t.Errorf("%d leaders are known", len(l.byGroup))
 	}
 }

@@ -11,33 +11,36 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Every node says at each tick to every other one that it is there, on the connection that they have. Whatever
-// comes from a node says so too. It is what health, the Controller, a node's drain and quiet groups go by; groups that
-// are awake have Raft's own means and do not look at it.
+// At each tick, every node sends every other node a heartbeat (KIND_ALIVE) over their existing
+// connection. Any other frame also shows that its sender is alive. Health checks, the Controller,
+// node draining and quiesced groups rely on this. Active groups use Raft's own heartbeats.
 
-// A node that is about to stop says that in its place, and no leadership is handed to it. Nor to one that may be down: whoever
-// hands it over answers no appends until somebody has taken it, or an election timeout has passed.
+// A node that is about to stop sends KIND_STOPPING instead. Leadership is never transferred to such
+// a node, or to one that may be down, because a leader accepts no appends during a transfer until
+// it completes or an election timeout passes.
 
-// silenceMax is how long, in halves of an election timeout, a node may be silent and still count as alive: what
-// shows it must do so within two election timeouts.
+// silenceMaxHalves is how long a node may be silent and still count as alive, in halves of an
+// election timeout. A failure must become visible within two election timeouts.
 const silenceMaxHalves = 3
 
-// silentTicksMax is for how many ticks a node may be silent and still be given leadership. The one that has just been heard counts
-// as silent for one: so two may be missing.
+// silentTicksMax is the silence, in ticks, at which a node no longer receives leadership. A node
+// whose frame has just arrived has a silence of one tick, so this means two missed heartbeats.
 const silentTicksMax = 3
 
-// Liveness says how long ago the nodes of the cluster were heard. It never changes once published.
+// Liveness records how long each node of the cluster has been silent. It is immutable once
+// published.
 type Liveness struct {
-	tick    int
-	silence map[raftcore.NodeID]int
-	max     int
-	leaving []raftcore.NodeID // ascending; this one too
-	// silent are the nodes that are not to lead, returned those that have been back for less than an election timeout.
+	tick       int
+	silence    map[raftcore.NodeID]int
+	silenceMax int
+	leaving    []raftcore.NodeID // ascending; may include this node
+	// silent lists the nodes that may be down and must not receive leadership. returned lists those
+	// that came back less than an election timeout ago.
 	silent, returned []raftcore.NodeID // ascending
-	clocks           clocks
+	clocks           clockOffsets
 }
 
-// Tick counts those of the Router's clock; 0 before the first.
+// Tick returns the number of ticks that the Router had handled when it published l.
 func (l *Liveness) Tick() int {
 	if l == nil {
 		return 0
@@ -45,8 +48,8 @@ func (l *Liveness) Tick() int {
 	return l.tick
 }
 
-// Silence returns for how many ticks nothing was heard of a node; since this one started, if nothing ever was.
-// known is false for a node that is not in the metadata, or is this one.
+// Silence returns the number of ticks since the last frame from n, or since this node started if
+// none has arrived. known is false for this node and for nodes that are not in the metadata.
 func (l *Liveness) Silence(n raftcore.NodeID) (ticks int, known bool) {
 	if l == nil {
 		return 0, false
@@ -55,81 +58,85 @@ func (l *Liveness) Silence(n raftcore.NodeID) (ticks int, known bool) {
 	return ticks, known
 }
 
-// Alive says whether a node was heard of lately, or nothing is known against it.
+// Alive reports whether n has sent a frame recently. A node whose silence is unknown counts as
+// alive.
 func (l *Liveness) Alive(n raftcore.NodeID) bool {
 	ticks, known := l.Silence(n)
-	return !known || ticks < l.max
+	return !known || ticks < l.silenceMax
 }
 
-// Hears says whether a node was heard of just now: within half an election timeout.
+// Hears reports whether a frame from n arrived within the last half election timeout.
 func (l *Liveness) Hears(n raftcore.NodeID) bool {
 	ticks, known := l.Silence(n)
-	return known && ticks <= l.max/silenceMaxHalves
+	return known && ticks <= l.silenceMax/silenceMaxHalves
 }
 
-// Leaving says that a node is about to stop, and hands over what it leads.
+// Leaving reports whether n is about to stop and is transferring its leaderships.
 func (l *Liveness) Leaving(n raftcore.NodeID) bool { return l != nil && slices.Contains(l.leaving, n) }
 
-// silentNow says that a node may be down: nothing came for some ticks, or its port refuses.
-func (l *Liveness) silentNow(n raftcore.NodeID) bool { return l != nil && slices.Contains(l.silent, n) }
+// isSilent reports whether n may be down: it has missed some heartbeats or refuses connections.
+func (l *Liveness) isSilent(n raftcore.NodeID) bool { return l != nil && slices.Contains(l.silent, n) }
 
-// MayBeDown says that a node may be down, or is about to stop: what it leads is soon led by others.
-func (l *Liveness) MayBeDown(n raftcore.NodeID) bool { return l.Leaving(n) || l.silentNow(n) }
+// MayBeDown reports whether n may be down or is about to stop. Either way, the groups that it leads
+// will soon have other leaders.
+func (l *Liveness) MayBeDown(n raftcore.NodeID) bool { return l.Leaving(n) || l.isSilent(n) }
 
-// returnedNow says that a node was silent, or started, less than an election timeout ago.
-func (l *Liveness) returnedNow(n raftcore.NodeID) bool {
+// hasReturned reports whether n restarted or ended a silence less than an election timeout ago.
+func (l *Liveness) hasReturned(n raftcore.NodeID) bool {
 	return l != nil && slices.Contains(l.returned, n)
 }
 
-// hearing is the Router's own account of it, in ticks of its clock.
-type hearing struct {
-	*roster
-	pace *pace
+// livenessTracker is the Router's mutable state from which Liveness is built. All times are in
+// ticks.
+type livenessTracker struct {
+	*routerState
+	pacer *pacer
 
-	now     int
-	heard   map[raftcore.NodeID]int
-	starts  map[raftcore.NodeID]uint64 // start numbers in the latest frames
-	leaving map[raftcore.NodeID]int    // when they said so last
-	back    map[raftcore.NodeID]int    // when they were heard again, having been silent or having started anew
-	mute    map[raftcore.NodeID]bool   // builds from before KIND_ASK_METADATA
+	now           int
+	lastSeen      map[raftcore.NodeID]int
+	startNumbers  map[raftcore.NodeID]uint64 // from each node's latest frame
+	leaving       map[raftcore.NodeID]int    // when each node last announced that it is stopping
+	returnedAt    map[raftcore.NodeID]int    // when each node restarted or ended a silence
+	cannotConfirm map[raftcore.NodeID]bool   // nodes whose build predates KIND_ASK_METADATA
 
-	clocks map[raftcore.NodeID]heardClock
-	own    int64 // what this node's clock showed at the last tick, from the steady one on
-	jumped int   // when it last did
-	apart  int   // for so many ticks this node's clock has been far from that of most
+	clocks      map[raftcore.NodeID]peerClock
+	ownOffset   int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
+	jumpedAt    int   // when the local wall clock last jumped
+	skewedTicks int   // how long the local clock has disagreed with the majority
 }
 
-func newHearing(r *roster, p *pace) hearing {
-	return hearing{roster: r, pace: p, heard: map[raftcore.NodeID]int{}, starts: map[raftcore.NodeID]uint64{}, leaving: map[raftcore.NodeID]int{}, back: map[raftcore.NodeID]int{}, mute: map[raftcore.NodeID]bool{}, clocks: map[raftcore.NodeID]heardClock{}}
+func newLivenessTracker(r *routerState, p *pacer) livenessTracker {
+	return livenessTracker{routerState: r, pacer: p, lastSeen: map[raftcore.NodeID]int{}, startNumbers: map[raftcore.NodeID]uint64{}, leaving: map[raftcore.NodeID]int{}, returnedAt: map[raftcore.NodeID]int{}, cannotConfirm: map[raftcore.NodeID]bool{}, clocks: map[raftcore.NodeID]peerClock{}}
 }
 
-// from takes note of a frame, and reports whether its sender has started anew since the one before, and for how many
-// ticks nothing had been heard of it.
-func (h *hearing) from(n raftcore.NodeID, start uint64) (anew bool, silence int) {
-	before, known := h.starts[n]
-	if last, ok := h.heard[n]; ok {
+// recordFrame records a frame from n. It reports whether n has restarted since its previous frame,
+// and for how many ticks it had been silent.
+func (h *livenessTracker) recordFrame(n raftcore.NodeID, start uint64) (restarted bool, silence int) {
+	before, known := h.startNumbers[n]
+	if last, ok := h.lastSeen[n]; ok {
 		silence = h.now - last
 	}
-	h.heard[n], h.starts[n] = h.now, start
-	if anew = known && start != before; anew {
+	h.lastSeen[n], h.startNumbers[n] = h.now, start
+	if restarted = known && start != before; restarted {
 		delete(h.leaving, n)
 	}
-	if anew || silence >= silentTicksMax {
-		h.back[n] = h.now
+	if restarted || silence >= silentTicksMax {
+		h.returnedAt[n] = h.now
 	}
-	return anew, silence
+	return restarted, silence
 }
 
-// markGone lets a node be silent for so many ticks at the next one.
-func (h *hearing) markGone(n raftcore.NodeID, ticks int) {
-	if last, ok := h.heard[n]; ok {
-		h.heard[n] = min(last, h.now+1-ticks)
+// markGone backdates the last frame from n, so that at the next tick n has been silent for at least
+// the given number of ticks.
+func (h *livenessTracker) markGone(n raftcore.NodeID, ticks int) {
+	if last, ok := h.lastSeen[n]; ok {
+		h.lastSeen[n] = min(last, h.now+1-ticks)
 	}
 }
 
-// silent returns the nodes that are not to lead.
-func (h *hearing) silent() (nodes []raftcore.NodeID) {
-	for n, last := range h.heard { // sorted below: the order of the map must not show
+// silent returns the nodes that may be down and must not receive leadership.
+func (h *livenessTracker) silent() (nodes []raftcore.NodeID) {
+	for n, last := range h.lastSeen { // sorted below, so map order does not matter
 		if h.now-last >= silentTicksMax {
 			nodes = append(nodes, n)
 		}
@@ -138,50 +145,51 @@ func (h *hearing) silent() (nodes []raftcore.NodeID) {
 	return nodes
 }
 
-// returned forgets who has been back for some ticks, and returns the others.
-func (h *hearing) returned(ticks int) []raftcore.NodeID {
-	maps.DeleteFunc(h.back, func(_ raftcore.NodeID, since int) bool { return h.now-since >= ticks })
-	return slices.Sorted(maps.Keys(h.back))
+// returned returns the nodes that came back within the given number of ticks, and drops older
+// entries.
+func (h *livenessTracker) returned(ticks int) []raftcore.NodeID {
+	maps.DeleteFunc(h.returnedAt, func(_ raftcore.NodeID, since int) bool { return h.now-since >= ticks })
+	return slices.Sorted(maps.Keys(h.returnedAt))
 }
 
 func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
-	r.hearing.now++
-	live := &Liveness{tick: r.hearing.now, silence: make(map[raftcore.NodeID]int, len(r.meta.Nodes())), max: r.electionTicks() * silenceMaxHalves / 2}
+	r.liveness.now++
+	live := &Liveness{tick: r.liveness.now, silence: make(map[raftcore.NodeID]int, len(r.meta.Nodes())), silenceMax: r.electionTicks() * silenceMaxHalves / 2}
 	for _, n := range r.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if id == r.cfg.Replica.Node {
 			continue
 		}
-		last, ok := r.hearing.heard[id]
-		if !ok { // its time begins now
-			last = r.hearing.now
-			r.hearing.heard[id] = last
+		last, ok := r.liveness.lastSeen[id]
+		if !ok { // a new node's silence starts now
+			last = r.liveness.now
+			r.liveness.lastSeen[id] = last
 		}
-		if live.silence[id] = r.hearing.now - last; live.silence[id] == r.electionTicks() {
-			r.hearing.suspect(ctx, id)
+		if live.silence[id] = r.liveness.now - last; live.silence[id] == r.electionTicks() {
+			r.liveness.suspect(ctx, id)
 		}
-		r.hearing.sayAlive(id)
+		r.liveness.sendAlive(id)
 	}
-	live.leaving, live.clocks = r.hearing.stillLeaving(), r.hearing.distances()
-	live.silent, live.returned = r.hearing.silent(), r.hearing.returned(r.electionTicks())
+	live.leaving, live.clocks = r.liveness.stillLeaving(), r.liveness.offsets()
+	live.silent, live.returned = r.liveness.silent(), r.liveness.returned(r.electionTicks())
 	r.cfg.Tables.live.Store(live)
 	ctx.Send(r.clock, m)
 	if r.repairer != nil {
 		ctx.Send(r.repairer, m)
 	}
-	r.hearing.watchClock()
-	r.inquiry.inquire(ctx)
-	r.pace.startSome(ctx)
-	r.pace.tellSome(ctx)
-	r.tellSpace()
-	r.hearing.tellFailed()
-	r.reports.report(ctx)
-	r.leading.tell()
-	r.reports.watch(ctx, live)
+	r.liveness.warnOnClockSkew()
+	r.query.tick(ctx)
+	r.pacer.startNextReplicas(ctx)
+	r.pacer.sendQueuedNotices(ctx)
+	r.tickDiskSpace()
+	r.liveness.announceFailedReplicas()
+	r.reporter.report(ctx)
+	r.announcer.announce()
+	r.reporter.tickController(ctx, live)
 }
 
-// sayAlive says to a node that this one is there, or that it is about to stop.
-func (h *hearing) sayAlive(n raftcore.NodeID) {
+// sendAlive sends n a heartbeat, which also shows whether this node is about to stop.
+func (h *livenessTracker) sendAlive(n raftcore.NodeID) {
 	kind := raftv1.Control_KIND_ALIVE
 	if _, leaving := h.leaving[h.cfg.Replica.Node]; leaving {
 		kind = raftv1.Control_KIND_STOPPING
@@ -189,15 +197,16 @@ func (h *hearing) sayAlive(n raftcore.NodeID) {
 	h.cfg.Sender.SendControl(n, &raftv1.Control{Kind: kind, TimeMs: h.cfg.Replica.Clock.NowMillis(), Answers: true})
 }
 
-// speaks takes note of what a node says with KIND_ALIVE.
-func (h *hearing) speaks(n raftcore.NodeID, c *raftv1.Control) {
-	h.mute[n] = !c.GetAnswers()
-	h.hearClock(n, c.GetTimeMs())
+// handleAlive records the contents of a heartbeat from n.
+func (h *livenessTracker) handleAlive(n raftcore.NodeID, c *raftv1.Control) {
+	h.cannotConfirm[n] = !c.GetAnswers()
+	h.recordClock(n, c.GetTimeMs())
 }
 
-// leaves takes note that a node, or this one, is about to stop. The leaderships that it hands over at once should go to nobody
-// who does the same, so this does not wait for the next tick.
-func (h *hearing) leaves(n raftcore.NodeID) {
+// markLeaving records that n, which may be this node, is about to stop. It takes effect without
+// waiting for the next tick, because n starts transferring leadership immediately and must not pick
+// another stopping node.
+func (h *livenessTracker) markLeaving(n raftcore.NodeID) {
 	_, known := h.leaving[n]
 	h.leaving[n] = h.now
 	if known {
@@ -206,15 +215,15 @@ func (h *hearing) leaves(n raftcore.NodeID) {
 	if n == h.cfg.Replica.Node {
 		for _, peer := range h.meta.Nodes() {
 			if id := raftcore.NodeID(peer.GetNodeId()); id != n {
-				h.sayAlive(id)
+				h.sendAlive(id)
 			}
 		}
 	}
-	h.showMissing()
+	h.publishUnavailable()
 }
 
-// showMissing publishes at once who is not to be given leadership.
-func (h *hearing) showMissing() {
+// publishUnavailable immediately publishes which nodes must not receive leadership.
+func (h *livenessTracker) publishUnavailable() {
 	if before := h.cfg.Tables.live.Load(); before != nil {
 		live := *before
 		live.leaving, live.silent = h.stillLeaving(), h.silent()
@@ -222,20 +231,21 @@ func (h *hearing) showMissing() {
 	}
 }
 
-// stillLeaving forgets nodes that have not said it for an election timeout, and returns the others.
-func (h *hearing) stillLeaving() []raftcore.NodeID {
-	maps.DeleteFunc(h.leaving, func(n raftcore.NodeID, said int) bool {
-		return n != h.cfg.Replica.Node && h.now-said >= h.electionTicks()
+// stillLeaving returns the nodes that are about to stop. It first drops peers that have not
+// repeated their announcement for an election timeout.
+func (h *livenessTracker) stillLeaving() []raftcore.NodeID {
+	maps.DeleteFunc(h.leaving, func(n raftcore.NodeID, announcedAt int) bool {
+		return n != h.cfg.Replica.Node && h.now-announcedAt >= h.electionTicks()
 	})
 	return slices.Sorted(maps.Keys(h.leaving))
 }
 
-func (r *roster) electionTicks() int {
+func (r *routerState) electionTicks() int {
 	if n := r.cfg.Replica.ElectionTicks; n > 0 {
 		return n
 	}
 	return electionTicksDefault
 }
 
-// electionTicksDefault is the replicas' own.
+// electionTicksDefault must match the default that replicas use.
 const electionTicksDefault = 10

@@ -11,19 +11,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func (r *coreRig) tick(n int) {
+func (r *coreFixture) tick(n int) {
 	for range n {
 		r.core.Tick()
 		r.run()
 	}
 }
 
-// join makes node 2 a member, beside this node.
-func (r *coreRig) join(t *testing.T) {
+// join adds node 2 to the cluster.
+func (r *coreFixture) join(t *testing.T) {
 	t.Helper()
 	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
-	r.tick(4 * electionTicksDefault) // the controller records who votes
+	r.tick(4 * electionTicksDefault) // lets the Controller record the voters
 	res := r.command(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
 		t.Fatalf("%+v", res)
@@ -31,8 +31,8 @@ func (r *coreRig) join(t *testing.T) {
 	r.run()
 }
 
-func TestASilentNodeIsNoLongerAliveWithinTwoElectionTimeouts(t *testing.T) {
-	r := newCoreRig(t)
+func TestLivenessDetectsSilentNode(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	live := func() *Liveness { return r.core.cfg.Tables.Liveness() }
 	r.tick(1)
@@ -56,8 +56,8 @@ func TestASilentNodeIsNoLongerAliveWithinTwoElectionTimeouts(t *testing.T) {
 	}
 }
 
-func TestANodeSaysAtEachTickThatItIsAlive(t *testing.T) {
-	r := newCoreRig(t)
+func TestLivenessHeartbeatEveryTick(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	r.controls = nil
 	r.tick(3)
@@ -72,8 +72,8 @@ func TestANodeSaysAtEachTickThatItIsAlive(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsAboutToStopSaysSoAtOnceAndAtEachTickAndIsBelievedUntilItStartsAgain(t *testing.T) {
-	r := newCoreRig(t)
+func TestLivenessTracksLeavingNode(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	live := r.core.Liveness
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}})
@@ -114,15 +114,15 @@ func TestANodeThatIsAboutToStopSaysSoAtOnceAndAtEachTickAndIsBelievedUntilItStar
 	}
 }
 
-func TestANodeIsNotToLeadWhileItMayBeDownNorWhenItIsJustBack(t *testing.T) {
-	r := newCoreRig(t)
+func TestLivenessTracksSilentAndReturned(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	live := r.core.Liveness
 	frame := func(start uint64) { r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: start}}) }
 	state := func(what string, silent, returned bool) {
 		t.Helper()
-		if r.run(); live().silentNow(2) != silent || live().returnedNow(2) != returned {
-			t.Fatalf("%s: silent %v, returned %v", what, live().silentNow(2), live().returnedNow(2))
+		if r.run(); live().isSilent(2) != silent || live().hasReturned(2) != returned {
+			t.Fatalf("%s: silent %v, returned %v", what, live().isSilent(2), live().hasReturned(2))
 		}
 	}
 	for range 2 * electionTicksDefault {
@@ -154,11 +154,11 @@ func TestANodeIsNotToLeadWhileItMayBeDownNorWhenItIsJustBack(t *testing.T) {
 	state("its port refuses", true, false)
 }
 
-func TestAReportNamesTheGroupsThatANodeLeadsInTurnWhenTheyAreMany(t *testing.T) {
-	r := newCoreRig(t, 7)
+func TestReportRotatesLedGroups(t *testing.T) {
+	r := newCoreFixture(t, 7)
 	core := newRouter(r.core.cfg)
 	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
-	rep := core.reports.nodeReport()
+	rep := core.reporter.nodeReport()
 	led := map[uint64]*raftv1.LedGroup{}
 	for _, g := range rep.GetLed() {
 		led[g.GetGroupId()] = g
@@ -174,12 +174,12 @@ func TestAReportNamesTheGroupsThatANodeLeadsInTurnWhenTheyAreMany(t *testing.T) 
 	for g := range raftcore.GroupID(ledPerReportMax + 10) {
 		many = append(many, g+2)
 	}
-	r = newCoreRig(t, many...)
+	r = newCoreFixture(t, many...)
 	core = newRouter(r.core.cfg)
 	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
 	seen := map[uint64]bool{}
 	for range 2 {
-		rep := core.reports.nodeReport()
+		rep := core.reporter.nodeReport()
 		if len(rep.GetLed()) != ledPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
 			t.Fatalf("%d of %d groups in one report", len(rep.GetLed()), rep.GetLedCount())
 		}
@@ -192,8 +192,8 @@ func TestAReportNamesTheGroupsThatANodeLeadsInTurnWhenTheyAreMany(t *testing.T) 
 	}
 }
 
-func TestAReportNamesFailedReplicasInTurnWhenTheyAreMany(t *testing.T) {
-	r := newCoreRig(t, 2, 3, 4)
+func TestReportRotatesFailedReplicas(t *testing.T) {
+	r := newCoreFixture(t, 2, 3, 4)
 	core := newRouter(r.core.cfg)
 	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
 	core.cfg.Limits.FailedPerReportMax = 2
@@ -202,7 +202,7 @@ func TestAReportNamesFailedReplicasInTurnWhenTheyAreMany(t *testing.T) {
 	}
 	seen := map[uint64]int{}
 	for range 3 {
-		rep := core.reports.nodeReport()
+		rep := core.reporter.nodeReport()
 		if len(rep.GetFailed()) != 2 || rep.GetFailedCount() != 3 {
 			t.Fatalf("%v", rep)
 		}
@@ -215,8 +215,8 @@ func TestAReportNamesFailedReplicasInTurnWhenTheyAreMany(t *testing.T) {
 	}
 }
 
-func TestATransferIsAskedForOnlyByMembersOfTheCluster(t *testing.T) {
-	r := newCoreRig(t)
+func TestTransferFromNonMemberIgnored(t *testing.T) {
+	r := newCoreFixture(t)
 	r.join(t)
 	var got []*actors.Transfer
 	opts := []actor.PropsOption{actor.WithDispatcher(r)}

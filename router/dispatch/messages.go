@@ -9,61 +9,64 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// ErrNotHosted: the group has no replica on this node.
+// ErrNotHosted means that the group has no replica on this node.
 var ErrNotHosted = errors.New("the Raft group has no replica on this node")
 
-// Frame is a frame from a peer whose connection passed the handshake. Done, unless it is nil, is called once,
-// when nothing of the frame is in a mailbox any more; not by a Router that has been stopped.
+// Frame is a frame from a peer whose connection passed the handshake. If Done is not nil, it is
+// called once, when no part of the frame is left in a mailbox. A stopped Router does not call it;
+// the dead letter handler does.
 type Frame struct {
 	From  raftcore.NodeID
 	Frame *raftv1.Frame
 	Done  func()
 
-	receiving []receiving
+	spans []receiveSpan
 }
 
-// parts counts what is left of a frame that was split up.
-type parts struct {
+// frameParts counts the unprocessed parts of a frame that was split by group.
+type frameParts struct {
 	left atomic.Int32
 	done func()
 }
 
-func (p *parts) finish() {
+func (p *frameParts) finish() {
 	if p.left.Add(-1) == 0 {
 		p.done()
 	}
 }
 
-// Lost says that appends of these groups to a node were lost.
+// Lost notifies the Router that Raft appends of these groups to a node were dropped.
 type Lost struct {
 	Node   raftcore.NodeID
 	Groups []uint64
 }
 
-// NodeGone says that a node's process has ended.
+// NodeGone notifies the Router that a peer's process has exited.
 type NodeGone struct{ Node raftcore.NodeID }
 
-// Dispatch carries messages for replicas: what was waiting on one client stream, in order.
+// Dispatch carries a batch of messages for replicas, in the order in which they arrived on one
+// client stream.
 type Dispatch struct{ Items []Routed }
 
-// Routed is a message for the replica of a group: *actors.Propose, ReadEnd, WaitReadable, CancelWait or
-// Unary. When the group has no replica here, its reply ends with ErrNotHosted.
+// Routed is a message for the replica of a group: *actors.Propose, ReadEnd, WaitReadable,
+// CancelWait or Unary. If the group has no local replica, the request fails with ErrNotHosted.
 type Routed struct {
 	Group raftcore.GroupID
 	Msg   any
 }
 
-// MetadataApplied says that the metadata replica of this node has applied entries.
+// MetadataApplied notifies the Router that the local metadata replica has applied entries.
 type MetadataApplied struct{ State *metadata.State }
 
-// publish is what the Router sends itself to show births and deaths.
+// publish is sent by the Router to itself to publish the table after replicas were added or
+// removed.
 type publish struct{}
 
-// leave says that this node is about to stop.
+// leave notifies the Router that this node is about to stop.
 type leave struct{}
 
-// born says that the first batch of a new replica is durable.
-type born struct {
+// replicaCreated notifies the Router that the initial state of a new replica is durable.
+type replicaCreated struct {
 	group    raftcore.GroupID
 	replica  raftcore.ReplicaID
 	campaign bool

@@ -16,69 +16,73 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// This file makes the replicas here those that metadata want here. It compares states: after each applied entry, after a
-// snapshot of the metadata and after a restart it looks at what there is and goes on from there.
+// This file reconciles the local replicas with the cluster metadata. It compares the desired and
+// actual state after each applied entry, metadata snapshot and restart, so it does not depend on
+// seeing every change.
 //
-//	placed here, nothing stored  --> birth, synced          --> spawned
-//	a target                     --> told to the replica, which steers its group when it leads
-//	ordered deleted              --> stopped, has ended     --> tombstone, synced --> reported until confirmed
-//	a later replica placed here  --> stopped, has ended     --> birth of the later one, beside the old data
+//	assigned here, not stored --> initial state synced --> spawned
+//	target membership --> sent to the replica, which reconfigures its group when it leads
+//	deletion ordered --> actor stopped --> tombstone synced --> reported until confirmed
+//	newer replica assigned here --> actor stopped --> new replica created beside the old data
 //
-// Rule: a replica is deleted because a record orders it, and never because something is not mentioned.
+// Invariant: a replica is deleted only on an explicit order, never because the metadata does not
+// mention it.
 
-// buried says that the tombstone of a replica is durable.
-type buried struct{ metadata.Removal }
+// tombstoneDurable notifies the Router that a replica's tombstone has been fsynced.
+type tombstoneDurable struct{ metadata.Removal }
 
-// phase is how far the deletion of a replica has come.
-type phase uint8
+// removalPhase is the progress of a replica's deletion.
+type removalPhase uint8
 
 const (
-	beingStopped phase = iota // its actor has been told to stop, and may still write
-	beingBuried               // the tombstone is on its way to the disk
-	deletedHere               // nothing is left of it; metadata do not know yet
+	phaseStopping    removalPhase = iota // the actor is stopping and may still write
+	phaseTombstoning                     // the tombstone is being written
+	phaseDeleted                         // deleted, but not yet confirmed in the metadata
 )
 
-// removing is a deletion on its way.
-type removing struct {
+// pendingRemoval is a replica deletion in progress.
+type pendingRemoval struct {
 	metadata.Removal
-	phase phase
+	phase removalPhase
 }
 
-// births makes replicas, and deletes them.
-type births struct {
-	*roster
-	pace *pace
+// reconciler creates and deletes local replicas to match the cluster metadata.
+type reconciler struct {
+	*routerState
+	pacer *pacer
 
-	birth map[raftcore.GroupID]bool // the first batch is on its way to the disk
-	// buried are the replicas that were deleted here, of each group the latest. Born again, it would vote twice.
-	buried   map[raftcore.GroupID]raftcore.ReplicaID
-	removing map[raftcore.GroupID]*removing
-	resting  map[raftcore.GroupID]resting // replicas of deleted topics that can be taken back
-	roused   map[raftcore.GroupID]uint64  // how often they have been started again
-	spawned  uint64
+	creating map[raftcore.GroupID]bool // groups whose initial state is being written
+	// tombstoned holds the latest deleted replica of each group. It must never be created again, or
+	// it could vote twice in one term.
+	tombstoned  map[raftcore.GroupID]raftcore.ReplicaID
+	removing    map[raftcore.GroupID]*pendingRemoval
+	parked      map[raftcore.GroupID]parkedReplica // stopped replicas of topics that can be undeleted
+	unparkCount map[raftcore.GroupID]uint64        // how often each group's parked replica was restarted
+	spawned     uint64
 }
 
-func (b *births) metadataApplied(ctx actor.Context, s *metadata.State) {
+func (b *reconciler) metadataApplied(ctx actor.Context, s *metadata.State) {
 	before := b.meta
 	b.meta = s
 	self := b.cfg.Replica.Node
-	for g, rm := range b.removing { // each by itself: the order does not matter
-		if rm.phase == deletedHere && !s.Removes(self, rm.Removal) { // confirmed
+	for g, rm := range b.removing { // entries are independent, so order does not matter
+		// The metadata has confirmed it.
+		if rm.phase == phaseDeleted && !s.Removes(self, rm.Removal) {
 			delete(b.removing, g)
 		}
 	}
 	b.publish()
-	b.retain(ctx, before)
-	b.restDeleted(ctx, before)
-	changedPartitions(before, s, func(p *metav1.Partition) { b.place(ctx, p) })
-	b.aim(ctx, raftcore.MetadataGroup)
+	b.sendRetention(ctx, before)
+	b.parkDeletedTopics(ctx, before)
+	changedPartitions(before, s, func(p *metav1.Partition) { b.reconcilePartition(ctx, p) })
+	b.sendTarget(ctx, raftcore.MetadataGroup)
 	for _, order := range s.Removals(self) {
 		b.remove(ctx, order)
 	}
 }
 
-// changedPartitions calls f for the partitions of after, and its coordinators, that are not the same in before. States share what
-// has not changed, so that this compares pointers.
+// changedPartitions calls f for each partition of after, including the coordinators, that differs
+// from before. States share their unchanged parts, so comparing pointers is enough.
 func changedPartitions(before, after *metadata.State, f func(*metav1.Partition)) {
 	old := before.Topics()
 	for _, t := range after.Topics() {
@@ -106,21 +110,22 @@ func changedIn(before, after *metav1.Topic, f func(*metav1.Partition)) {
 	}
 }
 
-// place gives birth to the replica that a partition should have here, and tells the one that it has where its
-// group is to go. Initial replicas are born with the initial membership, later ones empty: a snapshot fills them.
-func (b *births) place(ctx actor.Context, p *metav1.Partition) {
+// reconcilePartition creates the replica that p should have on this node, and sends an existing
+// replica its group's target membership. Initial replicas start with the initial membership.
+// Replicas added later start empty and are filled by a snapshot.
+func (b *reconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) {
 	g := metadata.GroupOf(p)
-	if !b.rouse(ctx, g) {
+	if !b.unpark(ctx, g) {
 		return
 	}
-	b.aim(ctx, g.ID)
-	if b.birth[g.ID] || b.removing[g.ID] != nil {
+	b.sendTarget(ctx, g.ID)
+	if b.creating[g.ID] || b.removing[g.ID] != nil {
 		return
 	}
 	here := func(m metadata.Member) bool { return m.Node == b.cfg.Replica.Node }
 	wanted := slices.Concat(g.Open.Voters, g.Current)
 	i := slices.IndexFunc(wanted, here)
-	if i < 0 || wanted[i].ID <= b.buried[g.ID] { // its id was used up here
+	if i < 0 || wanted[i].ID <= b.tombstoned[g.ID] { // not assigned here, or already deleted
 		return
 	}
 	me := wanted[i]
@@ -133,18 +138,19 @@ func (b *births) place(ctx actor.Context, p *metav1.Partition) {
 	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
 		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), Machine: Beginning(b.meta, g.ID)})
-		w.Done = &born{group: g.ID, replica: me.ID, campaign: initial == 0 && !g.Moving}
+		w.Done = &replicaCreated{group: g.ID, replica: me.ID, campaign: initial == 0 && !g.Moving}
 	} else {
 		store.PutJoin(w.Batch, g.ID, me.ID)
-		w.Done = &born{group: g.ID, replica: me.ID, joined: true}
+		w.Done = &replicaCreated{group: g.ID, replica: me.ID, joined: true}
 		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
-	b.birth[g.ID] = true
+	b.creating[g.ID] = true
 	ctx.Send(b.writer, w)
 }
 
-// Beginning is what the state machine of a group begins with, which metadata say for good: nothing, unless it is a coordinator, or a
-// partition that does not begin at offset 0.
+// Beginning returns a function that writes the initial state of a group's state machine, which the
+// metadata fixes permanently. It returns nil, for an empty state, unless the group is a coordinator
+// or a partition whose first offset is not 0.
 func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []byte) {
 	t, n, ok := meta.Partition(g)
 	switch first := metadata.FirstOffset(t, n); {
@@ -156,25 +162,26 @@ func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []by
 	return nil
 }
 
-// wasBorn starts a replica whose first records are durable.
-func (b *births) wasBorn(ctx actor.Context, m *born) {
-	delete(b.birth, m.group)
+// handleCreated starts a replica whose initial state is durable.
+func (b *reconciler) handleCreated(ctx actor.Context, m *replicaCreated) {
+	delete(b.creating, m.group)
 	h := b.spawn(ctx, m.group, m.replica, m.campaign)
 	h.Joined = m.joined
-	b.pace.track(ctx, h)
+	b.pacer.startTicks(ctx, h)
 	b.publishSoon(ctx)
 	if b.meta.Waits(m.group) {
-		b.rest(ctx, m.group)
+		b.park(ctx, m.group)
 	}
-	for _, order := range b.meta.Removals(b.cfg.Replica.Node) { // ordered meanwhile
+	// Deletion may have been ordered during the write.
+	for _, order := range b.meta.Removals(b.cfg.Replica.Node) {
 		if order.Group == m.group {
 			b.remove(ctx, order)
 		}
 	}
 }
 
-// aim tells a replica the target of its group, unless it knows it.
-func (b *births) aim(ctx actor.Context, g raftcore.GroupID) {
+// sendTarget sends a replica its group's target membership, if that has changed.
+func (b *reconciler) sendTarget(ctx actor.Context, g raftcore.GroupID) {
 	h := b.groups[g]
 	if h == nil {
 		return
@@ -198,31 +205,32 @@ func membersMap(members []metadata.Member) map[raftcore.ReplicaID]raftcore.NodeI
 	return all
 }
 
-// remove begins to delete a replica that is ordered deleted, or does nothing when that is under way. A replica
-// that was never born is buried all the same, so that it never will be.
-func (b *births) remove(ctx actor.Context, order metadata.Removal) {
-	if b.removing[order.Group] != nil || b.birth[order.Group] {
+// remove starts an ordered deletion, unless it is already in progress. A replica that was never
+// created also gets a tombstone, so that it never will be.
+func (b *reconciler) remove(ctx actor.Context, order metadata.Removal) {
+	if b.removing[order.Group] != nil || b.creating[order.Group] {
 		return
 	}
-	h, here := b.groups[order.Group], b.here(order.Group)
-	if h != nil && h.replacement != 0 { // wasBorn checks the orders again
+	h, here := b.groups[order.Group], b.storedReplica(order.Group)
+	if h != nil && h.replacement != 0 { // handleCreated checks the orders again
 		return
 	}
-	if order.Replica <= b.buried[order.Group] || order.Replica < here { // it was deleted before that one was born
-		b.removing[order.Group] = &removing{order, deletedHere}
+	// Already deleted or replaced.
+	if order.Replica <= b.tombstoned[order.Group] || order.Replica < here {
+		b.removing[order.Group] = &pendingRemoval{order, phaseDeleted}
 		b.publishSoon(ctx)
 		return
 	}
 	switch {
 	case h == nil && (here == 0 || here == order.Replica):
-		delete(b.resting, order.Group)
-		b.removing[order.Group] = &removing{order, beingBuried}
-		b.bury(ctx, order)
+		delete(b.parked, order.Group)
+		b.removing[order.Group] = &pendingRemoval{order, phaseTombstoning}
+		b.writeTombstone(ctx, order)
 	case here == order.Replica && order.Group != raftcore.MetadataGroup:
-		b.removing[order.Group] = &removing{order, beingStopped}
+		b.removing[order.Group] = &pendingRemoval{order, phaseStopping}
 		b.cfg.Replica.Logger.Info("deleting replica", "group", order.Group, "replica", order.Replica)
-		if h.ended {
-			b.ended(ctx, h)
+		if h.stopped {
+			b.handleStopped(ctx, h)
 			return
 		}
 		ctx.Stop(h.PID)
@@ -231,59 +239,63 @@ func (b *births) remove(ctx actor.Context, order metadata.Removal) {
 	}
 }
 
-// ended notes that a replica's actor is no more: what it wrote is in the LogWriter's queue. One that is to be
-// deleted leaves the table and is buried.
-func (b *births) ended(ctx actor.Context, h *Hosted) {
-	h.ended = true
+// handleStopped handles the termination of a replica's actor, whose writes are now all in the
+// LogWriter's queue. If the replica is being deleted, it is removed from the table and its
+// tombstone is written.
+func (b *reconciler) handleStopped(ctx actor.Context, h *Hosted) {
+	h.stopped = true
 	if h.replacement != 0 {
 		b.startReplacement(ctx, h)
 		return
 	}
 	rm := b.removing[h.Group]
-	if h.damage != nil && (rm == nil || rm.Replica != h.Replica) { // else it is deleted, and that of an earlier one here is no reason
-		b.mark(ctx, h)
+	// Mark a corrupt replica unless it is being deleted. The deletion of an earlier replica of the
+	// group does not count.
+	if h.damage != nil && (rm == nil || rm.Replica != h.Replica) {
+		b.writeMark(ctx, h)
 	}
-	if rm == nil || rm.phase != beingStopped {
-		if h.rests && h.damage == nil {
-			b.layDown(ctx, h)
+	if rm == nil || rm.phase != phaseStopping {
+		if h.parking && h.damage == nil {
+			b.finishParking(ctx, h)
 		} else if h.suspended != nil {
 			b.repair(ctx, h.suspended)
 		}
 		return
 	}
 	b.unhost(h)
-	rm.phase = beingBuried
+	rm.phase = phaseTombstoning
 	b.publishSoon(ctx)
-	b.bury(ctx, rm.Removal)
+	b.writeTombstone(ctx, rm.Removal)
 }
 
-func (b *births) bury(ctx actor.Context, order metadata.Removal) {
-	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &buried{order}}
+func (b *reconciler) writeTombstone(ctx actor.Context, order metadata.Removal) {
+	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &tombstoneDurable{order}}
 	store.PutTombstone(w.Batch, order.Group, order.Replica)
 	store.DropMark(w.Batch, order.Group)
 	ctx.Send(b.writer, w)
 }
 
-func (b *births) wasBuried(ctx actor.Context, m *buried) {
-	b.buried[m.Group] = max(b.buried[m.Group], m.Replica)
+func (b *reconciler) handleTombstoneDurable(ctx actor.Context, m *tombstoneDurable) {
+	b.tombstoned[m.Group] = max(b.tombstoned[m.Group], m.Replica)
 	b.cfg.Counters.ReplicasDeleted.Add(1)
 	b.cfg.Replica.Logger.Info("replica deleted", "group", m.Group, "replica", m.Replica)
 	if rm := b.removing[m.Group]; rm != nil {
-		rm.phase = deletedHere
+		rm.phase = phaseDeleted
 	}
-	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) { // the order was withdrawn meanwhile
+	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) { // the order has since been withdrawn
 		delete(b.removing, m.Group)
 		if t, n, ok := b.meta.Partition(m.Group); ok {
-			b.place(ctx, t.GetPartitions()[n])
+			b.reconcilePartition(ctx, t.GetPartitions()[n])
 		}
 	}
 	b.publishSoon(ctx)
 }
 
-// deleted returns the replicas whose deletion is durable and that metadata still order deleted, by group.
-func (b *births) deleted() (all []metadata.Removal) {
-	for _, rm := range b.removing { // sorted below: the order of the map must not show
-		if rm.phase == deletedHere {
+// deleted returns the replicas whose deletion is durable but not yet confirmed in the metadata,
+// sorted by group.
+func (b *reconciler) deleted() (all []metadata.Removal) {
+	for _, rm := range b.removing { // sorted below, so map order does not matter
+		if rm.phase == phaseDeleted {
 			all = append(all, rm.Removal)
 		}
 	}
@@ -293,24 +305,25 @@ func (b *births) deleted() (all []metadata.Removal) {
 	return all
 }
 
-// spawn starts the replica that is stored for g. It takes no ticks yet.
-func (b *births) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
+// spawn starts the actor of the stored replica of g. The replica receives no ticks yet.
+func (b *reconciler) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
 	b.spawned++
 	cfg := b.cfg.Replica
-	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.spawned, campaign, b.roused[g]*proposalsMax
-	cfg.Writer, cfg.Board, cfg.Ticks = b.writer, &actors.Board{Changes: b.census.changes}, &actors.TickCount{}
+	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.spawned, campaign, b.unparkCount[g]*proposalsMax
+	cfg.Writer, cfg.Board, cfg.Ticks = b.writer, &actors.Board{Changes: b.summary.changes}, &actors.TickCount{}
 	self, root := ctx.Self(), ctx.ActorSystem().Root
 	cfg.Time = voterClock{b.cfg.clock, cfg.Node, b.cfg.Tables}.time
 	cfg.AskSettings = func(question uint64) { root.Send(self, &askSettings{g, question}) }
 	if cfg.TopicDeleted, cfg.TopicMissedTo = b.topicDeleted, b.topicMissedTo; cfg.Topics == nil {
-		cfg.Topics = b.readable
+		cfg.Topics = b.coordinatorTopics
 	}
-	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.vouch(g), b.gone, b.isLeaving, b.isSilent, b.hasReturned
+	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.vouch(g), b.isGone, b.isLeaving, b.isSilent, b.hasReturned
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) { return b.cfg.OpenMachine(g, v, prefix) }
 	props := slices.Concat(b.cfg.Props, b.cfg.PartitionProps)
 	if g == raftcore.MetadataGroup {
 		props = b.cfg.Props
-		cfg.Time = nil // its first entries register the nodes, without which none tells another the time
+		// Nodes exchange clock readings only after this group's first entries have registered them.
+		cfg.Time = nil
 		cfg.Keep, cfg.GoesQuiet = cmp.Or(b.cfg.MetadataKeep, metadataKeepDefault), false
 		cfg.OnApplied = func(m actors.Machine) {
 			root.Send(self, &MetadataApplied{m.(Describer).State()})
@@ -322,6 +335,6 @@ func (b *births) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.Replic
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, ticks: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))
 	b.host(h)
-	b.aim(ctx, g)
+	b.sendTarget(ctx, g)
 	return h
 }

@@ -13,32 +13,34 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// moveRig is a coreRig (node 1) in a cluster of four nodes, of which the others are only names.
-type moveRig struct {
-	*coreRig
+// clusterFixture is a coreFixture for node 1 of a four-node cluster. The other nodes exist only in
+// the metadata.
+type clusterFixture struct {
+	*coreFixture
 	mem *store.MemKV
 }
 
-func newMoveRig(t *testing.T) *moveRig {
+func newClusterFixture(t *testing.T) *clusterFixture {
 	t.Helper()
-	r := &moveRig{coreRig: newCoreRig(t)}
+	r := &clusterFixture{coreFixture: newCoreFixture(t)}
 	r.mem = r.kv.KV.(*store.MemKV)
 	for id := uint64(1); id <= 4; id++ {
-		r.must(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+		r.mustApply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 			Node: &metav1.Node{NodeId: id, StoreId: fmt.Sprint("s", id), StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	}
 	return r
 }
 
-func (r *moveRig) must(c *metav1.Command) {
+func (r *clusterFixture) mustApply(c *metav1.Command) {
 	r.t.Helper()
 	if res := r.command(c); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
 		r.t.Fatalf("%v: %+v", c, res)
 	}
 }
 
-// partition creates a partition with one replica and returns its group; the least loaded node gets it: this one first.
-func (r *moveRig) partition(name string) raftcore.GroupID {
+// partition creates a partition with one replica and returns its group. The least loaded node gets
+// the replica, starting with this one.
+func (r *clusterFixture) partition(name string) raftcore.GroupID {
 	r.t.Helper()
 	r.createTopic(name, 1)
 	topic, ok := r.core.Table().Meta.TopicByName(name)
@@ -48,9 +50,9 @@ func (r *moveRig) partition(name string) raftcore.GroupID {
 	return raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 }
 
-func (r *moveRig) move(g raftcore.GroupID, to ...uint64) metadata.Target {
+func (r *clusterFixture) move(g raftcore.GroupID, to ...uint64) metadata.Target {
 	r.t.Helper()
-	r.must(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}}})
 	t, ok := r.core.Table().Meta.Target(g)
 	if !ok {
 		r.t.Fatal("no target")
@@ -58,23 +60,23 @@ func (r *moveRig) move(g raftcore.GroupID, to ...uint64) metadata.Target {
 	return t
 }
 
-func (r *moveRig) settle(g raftcore.GroupID, t metadata.Target) {
+func (r *clusterFixture) settle(g raftcore.GroupID, t metadata.Target) {
 	r.t.Helper()
-	r.must(settled(g, t))
+	r.mustApply(settledCommand(g, t))
 }
 
-func settled(g raftcore.GroupID, t metadata.Target) *metav1.Command {
+func settledCommand(g raftcore.GroupID, t metadata.Target) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: uint64(g), TargetId: t.ID}}}
 }
 
-func (r *moveRig) confirm(order metadata.Removal) {
+func (r *clusterFixture) confirm(order metadata.Removal) {
 	r.t.Helper()
-	r.must(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+	r.mustApply(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
 		NodeId: 1, GroupId: uint64(order.Group), ReplicaId: uint64(order.Replica)}}})
 }
 
-// stored returns the identity record of a group, and whether any key of its data is left.
-func (r *moveRig) stored(g raftcore.GroupID) (id store.StoredGroup, data bool) {
+// stored returns the identity record of a group, and whether any of its data is left.
+func (r *clusterFixture) stored(g raftcore.GroupID) (id store.StoredGroup, data bool) {
 	r.t.Helper()
 	v, err := r.kv.View()
 	must(r.t, err)
@@ -91,16 +93,17 @@ func (r *moveRig) stored(g raftcore.GroupID) (id store.StoredGroup, data bool) {
 	return id, data
 }
 
-// powerLoss starts the core anew on what its disk holds. keep is how many unsynced commits have survived.
-func (r *moveRig) powerLoss(keep func(int) int) {
+// powerLoss crashes the store and restarts the Core. keep returns how many unsynced commits
+// survive.
+func (r *clusterFixture) powerLoss(keep func(int) int) {
 	r.queue = nil
 	r.mem = r.mem.Crash(keep)
 	r.kv = &countingKV{KV: r.mem}
 	r.startCore()
 }
 
-func TestAReplicaThatIsMovedAwayIsDeletedOnOrderAndReported(t *testing.T) {
-	r := newMoveRig(t)
+func TestMovedReplicaDeletedAndReported(t *testing.T) {
+	r := newClusterFixture(t)
 	g := r.partition("t")
 	target := r.move(g, 2)
 	for range 3 {
@@ -113,7 +116,7 @@ func TestAReplicaThatIsMovedAwayIsDeletedOnOrderAndReported(t *testing.T) {
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
 		t.Fatal("deleted without an order")
 	}
-	r.settle(g, target) // as if the others had said so
+	r.settle(g, target) // as if the other nodes had completed the move
 	if _, ok := r.core.Table().Hosted(g); ok {
 		t.Fatal("still here")
 	}
@@ -129,32 +132,32 @@ func TestAReplicaThatIsMovedAwayIsDeletedOnOrderAndReported(t *testing.T) {
 	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.failed) != 0 {
 		t.Fatalf("after the confirmation it reports %v, counted %d", got, r.counters.ReplicasDeleted.Load())
 	}
-	if r.kv.commits-commits > 3 { // of the command, no second tombstone
+	if r.kv.commits-commits > 3 { // only the command's commits, no second tombstone
 		t.Fatalf("%d commits", r.kv.commits-commits)
 	}
 }
 
-func TestADeletionGoesOnWhereverThePowerWasLost(t *testing.T) {
+func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 	points, unfinished := 0, 0
 	for steps := 0; ; steps++ {
-		r := newMoveRig(t)
+		r := newClusterFixture(t)
 		g := r.partition("t")
 		target := r.move(g, 2)
-		payload := marshal(t, settled(g, target))
-		r.core.Dispatch(Routed{raftcore.MetadataGroup, propose(payload)})
+		payload := marshal(t, settledCommand(g, target))
+		r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(payload)})
 		done := 0
 		for ; done < steps && len(r.queue) > 0; done++ {
 			f := r.queue[0]
 			r.queue = r.queue[1:]
 			f()
 		}
-		all := done < steps // nothing was left to do: the last point
+		all := done < steps // nothing was left to run, so this is the last crash point
 		if id, _ := r.stored(g); !id.Tombstone {
 			unfinished++
 		}
 		reported := len(r.core.Table().Deleted) > 0
 		keep := func(n int) int { return n / 2 }
-		if reported { // what was reported must be on the disk, whatever else is lost
+		if reported { // a reported deletion must survive even if all unsynced writes are lost
 			keep = nil
 		}
 		r.queue = nil
@@ -165,7 +168,7 @@ func TestADeletionGoesOnWhereverThePowerWasLost(t *testing.T) {
 		}
 		r.startCore()
 		if _, open := r.core.Table().Meta.Target(g); open {
-			r.settle(g, target) // the order itself had been lost
+			r.settle(g, target) // the deletion order itself was lost
 		}
 		id, data := r.stored(g)
 		_, hosted := r.core.Table().Hosted(g)
@@ -181,9 +184,9 @@ func TestADeletionGoesOnWhereverThePowerWasLost(t *testing.T) {
 	}
 }
 
-func TestALaterReplicaOfTheSameGroupIsBornEmptyAfterTheFirstWasDeleted(t *testing.T) {
+func TestReassignedReplicaStartsEmpty(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		r := newMoveRig(t)
+		r := newClusterFixture(t)
 		g := r.partition("t")
 		r.settle(g, r.move(g, 2))
 		again := &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{1}}}}
@@ -202,14 +205,15 @@ func TestALaterReplicaOfTheSameGroupIsBornEmptyAfterTheFirstWasDeleted(t *testin
 		if st := r.status(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 || st.Role != raftcore.Follower {
 			t.Fatalf("it is not empty: %+v", st)
 		}
-		for range 100 { // it has no members, and must not make itself one
+		for range 100 { // an empty replica has no membership and must not campaign
 			r.core.Tick()
 			r.run()
 		}
 		if st := r.status(g); st.Role != raftcore.Follower || st.Term != 0 {
 			t.Fatalf("it campaigned: %+v", st)
 		}
-		// The order of before, which metadata that lag may show again, deletes nothing.
+		// Stale metadata may repeat the earlier deletion order, which must not delete the new
+		// replica.
 		r.core.system.Root.Send(r.core.router, &MetadataApplied{r.core.Table().Meta})
 		r.run()
 		if _, ok := r.core.Table().Hosted(g); !ok {
@@ -218,34 +222,35 @@ func TestALaterReplicaOfTheSameGroupIsBornEmptyAfterTheFirstWasDeleted(t *testin
 	}
 }
 
-func TestAReplicaOrderedDeletedBeforeItWasBornNeverIs(t *testing.T) {
-	r := newMoveRig(t)
+func TestDeletionOrderPreventsCreation(t *testing.T) {
+	r := newClusterFixture(t)
 	g := r.partition("t")
 	moved := r.move(g, 2)
 	r.settle(g, moved)
 	r.confirm(metadata.Removal{Group: g, Replica: 1})
-	target := r.move(g, 3, 1) // 1 gets a new replica, and loses it before it is born
+	target := r.move(g, 3, 1) // node 1 gets a new replica and loses it before creating it
 	placed := r.core.Table().Meta
-	r.must(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
 	latest, _ := r.core.Table().Meta.Target(g)
 	r.settle(g, latest)
 	ordered := r.core.Table().Meta
-	r2 := newCoreRig(t) // node 1, had it been down all the time
+	r2 := newCoreFixture(t) // node 1 as if it had been down the whole time
 	r2.core.system.Root.Send(r2.core.router, &MetadataApplied{ordered})
 	r2.run()
 	id := target.Voters[1].ID
 	if got := r2.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{{Group: g, Replica: id}}) {
 		t.Fatalf("reports %v", got)
 	}
-	r2.core.system.Root.Send(r2.core.router, &MetadataApplied{placed}) // metadata that lag place it here
+	// Stale metadata assigns it here.
+	r2.core.system.Root.Send(r2.core.router, &MetadataApplied{placed})
 	r2.run()
 	if _, ok := r2.core.Table().Hosted(g); ok {
 		t.Fatal("it was born after its deletion")
 	}
 }
 
-func TestNothingIsDeletedBecauseItIsNotMentioned(t *testing.T) {
-	r := newMoveRig(t)
+func TestDeletionRequiresExplicitOrder(t *testing.T) {
+	r := newClusterFixture(t)
 	g := r.partition("t")
 	r.core.system.Root.Send(r.core.router, &MetadataApplied{metadata.Empty()})
 	r.run()
@@ -257,8 +262,8 @@ func TestNothingIsDeletedBecauseItIsNotMentioned(t *testing.T) {
 	}
 }
 
-func TestMessagesOfADeletedReplicasGroupAreUnknown(t *testing.T) {
-	r := newMoveRig(t)
+func TestDeletedReplicaRejectsMessages(t *testing.T) {
+	r := newClusterFixture(t)
 	g := r.partition("t")
 	r.settle(g, r.move(g, 2))
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(g), FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9}}})
@@ -274,8 +279,8 @@ func TestMessagesOfADeletedReplicasGroupAreUnknown(t *testing.T) {
 	}
 }
 
-func TestAFailedReplicaIsDeletedOnOrderToo(t *testing.T) {
-	r := newMoveRig(t)
+func TestFailedReplicaCanBeDeleted(t *testing.T) {
+	r := newClusterFixture(t)
 	g := r.partition("t")
 	target := r.move(g, 2)
 	r.panics = true

@@ -12,11 +12,12 @@ import (
 
 // This file connects the replicas to the node's Repairer:
 //
-//	a corrupt entry is found --> Repairer --> RepairStatus --> shown by the replica, reported to the Controller
-//	a replica needs one      --> suspended --> Repairer --> repaired --> started again, as after an undelete
+//	corrupt entry found --> Repairer --> RepairStatus --> replica's status --> Controller
+//	a replica needs the entry --> suspended --> Repairer --> restarted, as after an undelete
 
-// toRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on first use.
-func (r *roster) toRepairer(ctx actor.Context, msg any) {
+// toRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on first
+// use.
+func (r *routerState) toRepairer(ctx actor.Context, msg any) {
 	if r.repairer == nil {
 		cfg := actors.RepairerConfig{
 			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, Sources: r.repairSources, ElectionTicks: r.electionTicks(),
@@ -29,7 +30,7 @@ func (r *roster) toRepairer(ctx actor.Context, msg any) {
 
 // repairSources returns the live peers that have a replica of a group and understand requests for
 // entries. It runs in the Repairer, so it reads only published state.
-func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, all bool) {
+func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, all bool) {
 	meta := r.cfg.Tables.Load().Meta
 	nodes := nodesOf(meta)
 	if id != raftcore.MetadataGroup {
@@ -43,7 +44,7 @@ func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, 
 	for _, n := range nodes {
 		switch node, _ := meta.Node(n); {
 		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || !raftcore.Version(node.GetRules()).Has(raftcore.FeatureEntryRepair):
-		case r.gone(n):
+		case r.isGone(n):
 			all = false
 		default:
 			sources = append(sources, n)
@@ -53,7 +54,7 @@ func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, 
 }
 
 // repair asks the Repairer to repair d, and reports whether d is a corrupt log entry.
-func (r *roster) repair(ctx actor.Context, d *store.DamageError) bool {
+func (r *routerState) repair(ctx actor.Context, d *store.DamageError) bool {
 	entry, ok := d.Entry()
 	if ok {
 		r.toRepairer(ctx, &actors.Repair{Entry: entry, Damage: d})
@@ -61,9 +62,10 @@ func (r *roster) repair(ctx actor.Context, d *store.DamageError) bool {
 	return ok
 }
 
-// suspend keeps a replica that has failed on a corrupt entry for a restart after the repair, and
-// reports whether it did. The metadata group is excluded: without it a node does not know its peers.
-func (b *births) suspend(h *Hosted, d *store.DamageError) bool {
+// suspend holds a replica that failed on a corrupt entry until the entry is repaired, and reports
+// whether it did. The metadata replica is never suspended, because without it a node does not know
+// its peers.
+func (b *reconciler) suspend(h *Hosted, d *store.DamageError) bool {
 	if _, ok := d.Entry(); !ok || h.Group == raftcore.MetadataGroup {
 		return false
 	}
@@ -72,16 +74,17 @@ func (b *births) suspend(h *Hosted, d *store.DamageError) bool {
 	return true
 }
 
-// repairProgressed handles a report of the Repairer.
-func (b *births) repairProgressed(ctx actor.Context, m *actors.RepairStatus) {
+// handleRepairStatus handles a progress report from the Repairer.
+func (b *reconciler) handleRepairStatus(ctx actor.Context, m *actors.RepairStatus) {
 	h := b.groups[m.Group]
 	switch {
 	case h == nil:
-	case h.ended && h.suspended != nil && m.State == actors.NoRepair:
-		b.layDown(ctx, h)
-	case h.ended && h.suspended != nil:
+	case h.stopped && h.suspended != nil && m.State == actors.NoRepair:
+		b.finishParking(ctx, h)
+	case h.stopped && h.suspended != nil:
 		h.Board.ShowRepair(*m)
-	case h.repair.State != m.State || h.repair.Generation != m.Generation: // otherwise a quiet group stays quiet
+	// Forward only changes, so that a quiesced group is not woken needlessly.
+	case h.repair.State != m.State || h.repair.Generation != m.Generation:
 		h.repair = *m
 		ctx.Send(h.PID, m)
 	}

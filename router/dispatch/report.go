@@ -10,30 +10,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A report holds so much, as far as Limits do not say otherwise, and goes out so often.
+// Frequency and size limits of status reports. Limits can override the three per-report counts.
 const (
 	reportsPerElectionTimeout = 5
-	ledPerReportMax           = 1000 // groups; a node that leads more tells of them in turn
+	ledPerReportMax           = 1000 // with more led groups, successive reports rotate through them
 	failedPerReportMax        = 1000
 	deletedPerReportMax       = 1000
 	reasonBytesMax            = 256
 	fileNameBytesMax          = 64
 )
 
-// reports tell the Controller, here or on another node, about this one.
-type reports struct {
-	*roster
-	hearing *hearing
-	// controller is nil after it has failed: the node goes on, and another one's takes over with leadership.
+// reporter sends this node's status to the active Controller, which may be local or remote.
+type reporter struct {
+	*routerState
+	liveness *livenessTracker
+	// controller is nil after the local Controller has failed. The node keeps running, and another
+	// node's Controller takes over when metadata leadership moves.
 	controller *actor.PID
-	// Where the next report goes on among the groups led here, the failed replicas and the corrupt ones.
-	led, failed, corrupt int
-	started              int64 // when the node started, by the steady clock
+	// Positions at which the next report continues in the lists of led, failed and corrupt
+	// replicas.
+	nextLed, nextFailed, nextCorrupt int
+	startedAt                        int64 // node start time in milliseconds of the monotonic clock
 }
 
-// report tells the node that leads the metadata group about this one.
-func (r *reports) report(ctx actor.Context) {
-	if r.hearing.now%max(1, r.electionTicks()/reportsPerElectionTimeout) != 0 {
+// report sends this node's status to the metadata leader, if a report is due.
+func (r *reporter) report(ctx actor.Context) {
+	if r.liveness.now%max(1, r.electionTicks()/reportsPerElectionTimeout) != 0 {
 		return
 	}
 	h := r.groups[raftcore.MetadataGroup]
@@ -46,37 +48,37 @@ func (r *reports) report(ctx actor.Context) {
 	}
 	rep := r.nodeReport()
 	if st.Leader == r.cfg.Replica.Node {
-		r.reported(ctx, st.Leader, rep)
+		r.forwardToController(ctx, st.Leader, rep)
 		return
 	}
 	r.cfg.Sender.SendReport(st.Leader, rep)
 }
 
-func (r *reports) reported(ctx actor.Context, from raftcore.NodeID, rep *raftv1.NodeReport) {
+func (r *reporter) forwardToController(ctx actor.Context, from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if r.controller != nil {
 		ctx.Send(r.controller, &actors.Reported{From: from, Report: rep})
 	}
 }
 
-func (r *reports) nodeReport() *raftv1.NodeReport {
-	all := r.counted()
+func (r *reporter) nodeReport() *raftv1.NodeReport {
+	all := r.summarize()
 	rep := &raftv1.NodeReport{DiskStalled: all.stalled, LedCount: uint32(len(all.led)), FailedCount: uint32(len(all.failed))}
 	for _, d := range r.deleted() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
 			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(d.Group), ReplicaId: uint64(d.Replica)})
 		}
 	}
-	for _, h := range inTurn(all.led, &r.led, r.cfg.Limits.LedPerReportMax) {
-		if st := h.Board.Load(); st.Standing().Leads != 0 { // still
+	for _, h := range nextInRotation(all.led, &r.nextLed, r.cfg.Limits.LedPerReportMax) {
+		if st := h.Board.Load(); st.Standing().Leads != 0 { // it may have changed since the summary
 			rep.Led = append(rep.Led, ledGroup(st))
 		}
 	}
-	for _, h := range inTurn(all.failed, &r.failed, r.cfg.Limits.FailedPerReportMax) {
+	for _, h := range nextInRotation(all.failed, &r.nextFailed, r.cfg.Limits.FailedPerReportMax) {
 		rep.Failed = append(rep.Failed, failedReplica(h.Board.Load()))
 	}
 	rep.CorruptCount = uint32(len(all.corrupt))
-	for _, h := range inTurn(all.corrupt, &r.corrupt, r.cfg.Limits.FailedPerReportMax) {
-		if st := h.Board.Load(); st.Standing().Corrupt { // still
+	for _, h := range nextInRotation(all.corrupt, &r.nextCorrupt, r.cfg.Limits.FailedPerReportMax) {
+		if st := h.Board.Load(); st.Standing().Corrupt { // it may have changed since the summary
 			rep.Corrupt = append(rep.Corrupt, &raftv1.CorruptReplica{
 				GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Damage: fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage), Repairing: st.Repair == actors.Repairing})
 		}
@@ -84,14 +86,16 @@ func (r *reports) nodeReport() *raftv1.NodeReport {
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.SpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
-		uptime := (r.cfg.clock.SteadyMillis() - r.started) / 1000 // downtime must not count towards finalizing an upgrade
+		// Downtime must not count towards finalizing an upgrade.
+		uptime := (r.cfg.clock.SteadyMillis() - r.startedAt) / 1000
 		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
 	return rep
 }
 
-// inTurn returns the next of all, at most so many, and notes where to go on.
-func inTurn[T any](all []T, from *int, most int) []T {
+// nextInRotation returns up to most elements of all, starting at *from and wrapping around. It
+// advances *from past them.
+func nextInRotation[T any](all []T, from *int, most int) []T {
 	some := make([]T, min(len(all), most))
 	for i := range some {
 		some[i] = all[(*from+i)%len(all)]
@@ -113,7 +117,7 @@ func ledGroup(st *actors.Status) *raftv1.LedGroup {
 		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(),
 		ConfState: &raftv1.ConfState{Voters: replicaNumbers(st.VoterIDs), Learners: replicaNumbers(st.LearnerIDs), VotersOutgoing: replicaNumbers(st.OutgoingIDs)},
 	}
-	if st.Told { // else it is not settled, see raftcore.Core.Told
+	if st.Told { // until then the target is not settled; see raftcore.Core.Told
 		g.TargetId = st.FollowedTarget
 	}
 	for _, p := range st.Progress {

@@ -6,12 +6,12 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 )
 
-// A node that was upgraded and then stopped for two days must not finalize the upgrade at its start.
+// A node that was upgraded and then stopped for two days must not finalize the upgrade on startup.
 func TestReportCountsOnlyUptime(t *testing.T) {
-	clock := &coreRig{wall: 48 * 3600 * 1000, steady: 7000}
+	clock := &coreFixture{wall: 48 * 3600 * 1000, steady: 7000}
 	r := newRouter(Config{KnownSince: 1, Replica: actors.ReplicaConfig{Clock: clock}, clock: clock})
-	r.reports.started = 2000
-	if got := r.reports.nodeReport().GetKnownSeconds(); got != 5 {
+	r.reporter.startedAt = 2000
+	if got := r.reporter.nodeReport().GetKnownSeconds(); got != 5 {
 		t.Errorf("reported %d seconds, want 5", got)
 	}
 }

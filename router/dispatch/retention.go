@@ -18,9 +18,10 @@ func retentionOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
-// retain tells the replicas of topics whose retention is another than before. At the start all that are stored
-// have been spawned before the metadata is known, with none.
-func (b *births) retain(ctx actor.Context, before *metadata.State) {
+// sendRetention notifies the replicas of topics whose retention differs from before. At startup
+// this covers all topics with retention, because stored replicas are spawned before the metadata is
+// known.
+func (b *reconciler) sendRetention(ctx actor.Context, before *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := before.Topic(t.GetTopicId())
 		if was == t || retentionOf(was) == retentionOf(t) {

@@ -14,56 +14,57 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Router is the actor that brings messages to replicas. It is made of parts that share the roster.
+// Router is the actor that routes messages to replicas. Its components share one routerState.
 type Router struct {
-	roster
-	hearing hearing
-	pace    pace
-	births  births
-	reports reports
-	inquiry inquiry
-	leading leading
+	routerState
+	liveness   livenessTracker
+	pacer      pacer
+	reconciler reconciler
+	reporter   reporter
+	query      metadataQuery
+	announcer  leaderAnnouncer
 
-	stopping bool // its children have been told to stop
+	stopping bool // the children are being stopped
 
-	// Scratch space of one frame.
-	inbound map[raftcore.GroupID]*actors.Inbound
-	order   []*Hosted
+	// Scratch space for splitting one frame.
+	inbound      map[raftcore.GroupID]*actors.Inbound
+	inboundOrder []*Hosted
 }
 
 func newRouter(cfg Config) *Router {
 	r := &Router{inbound: map[raftcore.GroupID]*actors.Inbound{}}
-	r.roster = roster{
-		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, full: map[raftcore.NodeID]int{}, deleted: r.births.deleted,
-		census: census{changes: &actors.Changes{}, due: true},
+	r.routerState = routerState{
+		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, fullPeers: map[raftcore.NodeID]int{}, deleted: r.reconciler.deleted,
+		summary: replicaSummary{changes: &actors.Changes{}, stale: true},
 	}
-	r.hearing = newHearing(&r.roster, &r.pace)
-	r.pace = pace{roster: &r.roster, hearing: &r.hearing}
-	r.births = births{
-		roster: &r.roster, pace: &r.pace, birth: map[raftcore.GroupID]bool{}, buried: map[raftcore.GroupID]raftcore.ReplicaID{}, removing: map[raftcore.GroupID]*removing{},
-		resting: map[raftcore.GroupID]resting{}, roused: map[raftcore.GroupID]uint64{},
+	r.liveness = newLivenessTracker(&r.routerState, &r.pacer)
+	r.pacer = pacer{routerState: &r.routerState, liveness: &r.liveness}
+	r.reconciler = reconciler{
+		routerState: &r.routerState, pacer: &r.pacer, creating: map[raftcore.GroupID]bool{}, tombstoned: map[raftcore.GroupID]raftcore.ReplicaID{}, removing: map[raftcore.GroupID]*pendingRemoval{},
+		parked: map[raftcore.GroupID]parkedReplica{}, unparkCount: map[raftcore.GroupID]uint64{},
 	}
-	r.reports = reports{roster: &r.roster, hearing: &r.hearing}
-	r.inquiry = newInquiry(&r.roster, &r.hearing)
-	r.leading = leading{roster: &r.roster, hearing: &r.hearing, starts: map[raftcore.NodeID]uint64{}}
+	r.reporter = reporter{routerState: &r.routerState, liveness: &r.liveness}
+	r.query = newMetadataQuery(&r.routerState, &r.liveness)
+	r.announcer = leaderAnnouncer{routerState: &r.routerState, liveness: &r.liveness, startNumbers: map[raftcore.NodeID]uint64{}}
 	return r
 }
 
-// Props returns the Props with which the Router is spawned. It spawns the LogWriter, the Clock and the
-// replicas as its children. A replica that panics is stopped for good and marked; a Router that panics ends
-// the node, since protoactor would restart it beside the replicas that it has.
+// Props returns the Props for spawning the Router, which spawns the LogWriter, the Clock and the
+// replicas as its children. A replica that panics is stopped permanently and marked as failed. A
+// panic of the Router shuts down the node, because protoactor would otherwise restart it beside its
+// existing replicas.
 func Props(cfg Config) *actor.Props {
 	r := newRouter(cfg)
 	opts := append([]actor.PropsOption{
-		actor.WithSupervisor(actors.StopAndReport(r.childFailed)), actor.WithGuardian(actors.StopAndReport(r.failed)),
+		actor.WithSupervisor(actors.StopAndReport(r.childFailed)), actor.WithGuardian(actors.StopAndReport(r.handlePanic)),
 	}, cfg.Props...)
 	return actor.PropsFromProducer(func() actor.Actor { return r }, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (r *Router) Receive(ctx actor.Context) {
 	if r.stopping {
-		r.windDown(ctx.Message())
+		r.receiveWhileStopping(ctx.Message())
 		return
 	}
 	switch m := ctx.Message().(type) {
@@ -80,35 +81,35 @@ func (r *Router) Receive(ctx actor.Context) {
 	case *Lost:
 		r.lost(ctx, m)
 	case *NodeGone:
-		r.hearing.nodeGone(ctx, m.Node)
+		r.liveness.nodeGone(ctx, m.Node)
 	case *MetadataApplied:
-		r.births.metadataApplied(ctx, m.State)
+		r.reconciler.metadataApplied(ctx, m.State)
 	case leave:
-		r.hearing.leaves(r.cfg.Replica.Node)
+		r.liveness.markLeaving(r.cfg.Replica.Node)
 	case publish:
 		r.publish()
 	case *askSettings:
-		r.inquiry.next = append(r.inquiry.next, *m)
-	case *raftv1.Control: // this node's answer to itself
-		r.inquiry.confirmed(m)
-	case settingsHere:
-		r.inquiry.tell(ctx, m.question)
-	case *born:
-		r.births.wasBorn(ctx, m)
-	case *laid:
-		r.births.wasLaid(ctx, m)
-	case *buried:
-		r.births.wasBuried(ctx, m)
-	case *found:
-		r.births.damageFound(ctx, m.DamageError)
+		r.query.queued = append(r.query.queued, *m)
+	case *raftv1.Control: // this node's response to its own metadata query
+		r.query.handleResponse(m)
+	case metadataCurrent:
+		r.query.finish(ctx, m.question)
+	case *replicaCreated:
+		r.reconciler.handleCreated(ctx, m)
+	case *parkFlushed:
+		r.reconciler.handleParkFlushed(ctx, m)
+	case *tombstoneDurable:
+		r.reconciler.handleTombstoneDurable(ctx, m)
+	case *corruptionFound:
+		r.reconciler.handleCorruption(ctx, m.DamageError)
 	case *actors.RepairStatus:
-		r.births.repairProgressed(ctx, m)
-	case *marked:
-		r.births.wasMarked(m.Mark)
+		r.reconciler.handleRepairStatus(ctx, m)
+	case *markDurable:
+		r.reconciler.handleMarkDurable(m.Mark)
 	case *actor.Terminated:
 		ctx.Send(r.clock, &actors.Untrack{PID: m.Who})
 		if h, ok := r.byPID[m.Who.Id]; ok {
-			r.births.ended(ctx, h)
+			r.reconciler.handleStopped(ctx, h)
 		}
 	case *actor.Started:
 		r.start(ctx)
@@ -117,21 +118,22 @@ func (r *Router) Receive(ctx actor.Context) {
 	}
 }
 
-// windDown takes what comes while the children stop. protoactor tells only those that there were at first, and then waits for all:
-// a replica that was spawned now would keep the Router from ever stopping. The next start finds it stored.
-func (r *Router) windDown(msg any) {
+// receiveWhileStopping rejects the messages that arrive while the children stop. protoactor stops
+// only the children that existed at first but waits for all, so spawning a replica now would keep
+// the Router from ever stopping. The next start finds such a replica in the store.
+func (r *Router) receiveWhileStopping(msg any) {
 	if _, last := msg.(*actor.Stopped); last {
 		r.cfg.stopped()
 		return
 	}
-	refuse(msg)
+	failRequests(msg)
 }
 
 func (r *Router) start(ctx actor.Context) {
 	r.writer = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, slices.Concat(r.cfg.Props, r.cfg.WriterProps)...), "log")
 	r.clock = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Props...), "clock")
-	r.reports.startController(ctx)
-	stored, marks, rest, err := r.stored()
+	r.reporter.startController(ctx)
+	stored, marks, parked, err := r.loadStored()
 	if err != nil {
 		r.cfg.Writer.OnFailure(fmt.Errorf("listing the stored Raft groups: %w", err))
 		return
@@ -139,42 +141,43 @@ func (r *Router) start(ctx actor.Context) {
 	for _, g := range stored {
 		i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == g.Group && m.Replica == g.Replica })
 		if g.Tombstone && i >= 0 {
-			r.births.hostMarked(ctx, marks[i])
+			r.reconciler.hostMarked(ctx, marks[i])
 			continue
 		}
 		if g.Tombstone {
-			r.births.buried[g.Group] = g.Replica
+			r.reconciler.tombstoned[g.Group] = g.Replica
 			continue
 		}
-		if rest[g.Group] {
-			r.births.resting[g.Group] = resting{g.Replica, true}
+		if parked[g.Group] {
+			r.reconciler.parked[g.Group] = parkedReplica{g.Replica, true}
 			continue
 		}
-		h := r.births.spawn(ctx, g.Group, g.Replica, false)
+		h := r.reconciler.spawn(ctx, g.Group, g.Replica, false)
 		if g.Group == raftcore.MetadataGroup {
-			r.pace.track(ctx, h)
+			r.pacer.startTicks(ctx, h)
 			continue
 		}
-		r.pace.starting.waiting = append(r.pace.starting.waiting, starter{h, 0})
+		r.pacer.startup.waiting = append(r.pacer.startup.waiting, startingReplica{h, 0})
 	}
 	r.publish()
 }
 
-func (r *Router) stored() (groups []store.StoredGroup, marks []store.Mark, rest map[raftcore.GroupID]bool, err error) {
+func (r *Router) loadStored() (groups []store.StoredGroup, marks []store.Mark, parked map[raftcore.GroupID]bool, err error) {
 	v, err := r.cfg.Replica.Log.View()
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	groups, errGroups := store.Groups(v)
 	marks, errMarks := store.Marks(v)
-	rest, errRest := restingIn(v)
-	return groups, marks, rest, errors.Join(errGroups, errMarks, errRest, v.Close())
+	parked, errParked := parkedGroups(v)
+	return groups, marks, parked, errors.Join(errGroups, errMarks, errParked, v.Close())
 }
 
-// childFailed marks the replica that broke an invariant; the other groups go on.
+// childFailed handles a panic in a child. A replica that violated an invariant is marked as failed,
+// and the other groups keep running.
 func (r *Router) childFailed(child *actor.PID, reason any) {
-	if r.reports.controller != nil && child.Id == r.reports.controller.Id {
-		r.reports.controller = nil
+	if r.reporter.controller != nil && child.Id == r.reporter.controller.Id {
+		r.reporter.controller = nil
 		r.cfg.Replica.Logger.Error("the controller failed", "reason", reason)
 		return
 	}
@@ -185,22 +188,22 @@ func (r *Router) childFailed(child *actor.PID, reason any) {
 	}
 	err, _ := reason.(error)
 	switch d := store.Damage(h.Group, err); {
-	case d != nil && d.Group == 0: // what all groups share
+	case d != nil && d.Group == 0: // corruption of data that all groups share
 		r.cfg.Writer.OnFailure(d)
-	case d != nil && r.births.suspend(h, d):
+	case d != nil && r.reconciler.suspend(h, d):
 	case d != nil:
-		r.births.damaged(h, d)
+		r.reconciler.recordCorrupt(h, d)
 	default:
 		r.cfg.Counters.ReplicasFailed.Add(1)
 		r.cfg.Replica.Logger.Error("replica failed", "group", h.Group, "reason", reason)
 	}
 	if s := h.Board.Load(); s != nil {
-		r.sayFailed(s)
+		r.sendReplicaFailed(s)
 	}
 	h.Board.Fail(h.Group, h.Replica, r.cfg.Replica.Node, fmt.Sprint(reason))
 }
 
-// failed hears of a panic of the Router itself.
-func (r *Router) failed(_ *actor.PID, reason any) {
+// handlePanic handles a panic of the Router itself.
+func (r *Router) handlePanic(_ *actor.PID, reason any) {
 	r.cfg.Writer.OnFailure(fmt.Errorf("the message router of this node panicked: %v", reason))
 }

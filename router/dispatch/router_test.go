@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// coreRig is a Core on one goroutine: nothing happens but in run.
-type coreRig struct {
+// coreFixture runs a Core on the test's goroutine. Actors make progress only in run and step.
+type coreFixture struct {
 	t         *testing.T
 	queue     []func()
 	kv        *countingKV
@@ -29,55 +29,55 @@ type coreRig struct {
 	reports   []*raftv1.NodeReport
 	failed    []error
 	panics    bool
-	logger    *slog.Logger // nil = nothing is said
-	goesQuiet bool         // the replicas do
-	gate      *actors.Gate // nil = what the node proposes is of Version2
-	commitMax int          // bytes of a commit; 0 = as always
+	logger    *slog.Logger // nil discards the log
+	quiesces  bool         // whether replicas quiesce
+	gate      *actors.Gate // nil means that the node proposes at Version2
+	commitMax int          // bytes per commit; 0 means the default
 
-	wall, steady int64 // what its clocks show
+	wall, steady int64 // wall and monotonic clock readings, in milliseconds
 }
 
-func (r *coreRig) Schedule(f func()) { r.queue = append(r.queue, f) }
-func (r *coreRig) Throughput() int   { return 1 << 30 }
+func (r *coreFixture) Schedule(f func()) { r.queue = append(r.queue, f) }
+func (r *coreFixture) Throughput() int   { return 1 << 30 }
 
-func (r *coreRig) run() {
+func (r *coreFixture) run() {
 	for len(r.queue) > 0 {
 		r.step()
 	}
 }
 
-// step lets the actor that has waited longest have its turn.
-func (r *coreRig) step() {
+// step runs the actor that has waited longest.
+func (r *coreFixture) step() {
 	f := r.queue[0]
 	r.queue = r.queue[1:]
 	f()
 }
 
-func (r *coreRig) Send(raftcore.NodeID, *raftv1.Envelope) {}
+func (r *coreFixture) Send(raftcore.NodeID, *raftv1.Envelope) {}
 
-func (r *coreRig) SendReport(_ raftcore.NodeID, rep *raftv1.NodeReport) {
+func (r *coreFixture) SendReport(_ raftcore.NodeID, rep *raftv1.NodeReport) {
 	r.reports = append(r.reports, rep)
 }
 
-func (r *coreRig) SendControl(_ raftcore.NodeID, c *raftv1.Control) {
+func (r *coreFixture) SendControl(_ raftcore.NodeID, c *raftv1.Control) {
 	r.controls = append(r.controls, c)
 }
 
-func (r *coreRig) NowMillis() int64 {
+func (r *coreFixture) NowMillis() int64 {
 	if r.panics {
 		panic("planted")
 	}
 	return 1 + r.wall
 }
 
-func (r *coreRig) SteadyMillis() int64 { return r.steady }
+func (r *coreFixture) SteadyMillis() int64 { return r.steady }
 
-// countingKV counts commits, and fails them when told.
+// countingKV counts commits, and fails them if err is set.
 type countingKV struct {
 	store.KV
 	commits int
 	err     error
-	before  func() // each commit: what others do meanwhile; nil = nothing
+	before  func() // if not nil, runs before each commit to simulate concurrent work
 }
 
 func (k *countingKV) Commit(b *store.Batch, sync bool) error {
@@ -90,10 +90,10 @@ func (k *countingKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-// newCoreRig starts a Core with a replica of the metadata group and of each of groups, all of one member.
-func newCoreRig(t *testing.T, groups ...raftcore.GroupID) *coreRig {
+// newCoreFixture starts a Core with the metadata group and the given groups, each with one member.
+func newCoreFixture(t *testing.T, groups ...raftcore.GroupID) *coreFixture {
 	t.Helper()
-	r := &coreRig{t: t, kv: &countingKV{KV: store.NewMem()}}
+	r := &coreFixture{t: t, kv: &countingKV{KV: store.NewMem()}}
 	b := new(store.Batch)
 	for _, g := range append(groups, raftcore.MetadataGroup) {
 		store.PutBirth(b, store.Birth{Group: g, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
@@ -103,7 +103,7 @@ func newCoreRig(t *testing.T, groups ...raftcore.GroupID) *coreRig {
 	return r
 }
 
-func (r *coreRig) startCore() {
+func (r *coreFixture) startCore() {
 	r.spawnCore()
 	for range 3 * 10 { // every group elects its only member
 		r.run()
@@ -112,9 +112,9 @@ func (r *coreRig) startCore() {
 	r.run()
 }
 
-func (r *coreRig) spawnCore() {
+func (r *coreFixture) spawnCore() {
 	r.core = StartCore(Config{
-		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: r.kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, GoesQuiet: r.goesQuiet, Gate: r.gate,
+		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: r.kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, GoesQuiet: r.quiesces, Gate: r.gate,
 			Logger: cmp.Or(r.logger, slog.New(slog.DiscardHandler))},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,
 		Writer: actors.LogWriterConfig{OnFailure: func(err error) { r.failed = append(r.failed, err) }, Counters: &actors.Counters{}, CommitBytesMax: r.commitMax},
@@ -122,9 +122,9 @@ func (r *coreRig) spawnCore() {
 	})
 }
 
-// propose proposes to a group and returns how that ended, if it did.
-func (r *coreRig) propose(g raftcore.GroupID, payload []byte) *actors.ProposeResult {
-	end := make(proposed, 1)
+// propose proposes payload to group g and returns the result, or nil if there is none yet.
+func (r *coreFixture) propose(g raftcore.GroupID, payload []byte) *actors.ProposeResult {
+	end := make(replyChan, 1)
 	r.core.Dispatch(Routed{g, &actors.Propose{Payload: payload, Reply: end}})
 	r.run()
 	select {
@@ -135,12 +135,12 @@ func (r *coreRig) propose(g raftcore.GroupID, payload []byte) *actors.ProposeRes
 	}
 }
 
-// proposed is a ProposeReply without admission.
-type proposed chan actors.ProposeResult
+// replyChan is a ProposeReply that bypasses admission control.
+type replyChan chan actors.ProposeResult
 
-func (p proposed) Proposed(res actors.ProposeResult) { p <- res }
+func (p replyChan) Proposed(res actors.ProposeResult) { p <- res }
 
-func (r *coreRig) command(c *metav1.Command) *actors.ProposeResult {
+func (r *coreFixture) command(c *metav1.Command) *actors.ProposeResult {
 	return r.propose(raftcore.MetadataGroup, marshal(r.t, c))
 }
 
@@ -151,12 +151,12 @@ func marshal(t *testing.T, c *metav1.Command) []byte {
 	return payload
 }
 
-// propose makes a proposal whose end nobody waits for.
-func propose(payload []byte) *actors.Propose {
-	return &actors.Propose{Payload: payload, Reply: make(proposed, 1)}
+// newProposal returns a proposal whose result is ignored.
+func newProposal(payload []byte) *actors.Propose {
+	return &actors.Propose{Payload: payload, Reply: make(replyChan, 1)}
 }
 
-func (r *coreRig) createTopic(name string, partitions uint32) {
+func (r *coreFixture) createTopic(name string, partitions uint32) {
 	r.t.Helper()
 	res := r.command(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: 1, RequestId: []byte(name + "0123456789abcdef")[:16]}}})
@@ -165,7 +165,7 @@ func (r *coreRig) createTopic(name string, partitions uint32) {
 	}
 }
 
-func (r *coreRig) status(g raftcore.GroupID) *actors.Status {
+func (r *coreFixture) status(g raftcore.GroupID) *actors.Status {
 	r.t.Helper()
 	h, ok := r.core.Table().Hosted(g)
 	if !ok || h.Board.Load() == nil {
@@ -174,8 +174,8 @@ func (r *coreRig) status(g raftcore.GroupID) *actors.Status {
 	return h.Board.Load()
 }
 
-func TestAnUnknownGroupInAFrameLeavesNothingButAWordToTheSender(t *testing.T) {
-	r := newCoreRig(t)
+func TestUnknownGroupOnlyNotifiesSender(t *testing.T) {
+	r := newCoreFixture(t)
 	table, commits := r.core.Table(), r.kv.commits
 	env := &raftv1.Envelope{GroupId: 77, FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: 9}
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{env}, Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}}})
@@ -192,14 +192,14 @@ func TestAnUnknownGroupInAFrameLeavesNothingButAWordToTheSender(t *testing.T) {
 	}
 }
 
-func TestATopicPlacedHereIsBornAndSpawnedOnce(t *testing.T) {
-	r := newCoreRig(t)
+func TestAssignedReplicaCreatedOnce(t *testing.T) {
+	r := newCoreFixture(t)
 	for id := uint64(1); id <= 2; id++ {
 		r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 			Node: &metav1.Node{NodeId: id, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	}
 	r.createTopic("t", 4) // two partitions on this node, two on the other
-	r.createTopic("u", 2) // one and one
+	r.createTopic("u", 2) // one on each node
 	if got := r.core.Table().Groups(); len(got) != 1+2+1 {
 		t.Fatalf("groups %v", got)
 	}
@@ -210,7 +210,7 @@ func TestATopicPlacedHereIsBornAndSpawnedOnce(t *testing.T) {
 			t.Errorf("group %d does not lead itself: %+v", g, st)
 		}
 	}
-	// What is known already, and what was said twice, changes nothing.
+	// Applying the same metadata again changes nothing.
 	root, meta := r.core.system.Root, r.core.Table().Meta
 	root.Send(r.core.router, &MetadataApplied{meta})
 	root.Send(r.core.router, &MetadataApplied{meta})
@@ -220,7 +220,7 @@ func TestATopicPlacedHereIsBornAndSpawnedOnce(t *testing.T) {
 			t.Errorf("group %d was spawned again", g)
 		}
 	}
-	// A restart finds them stored, with what they hold, and does not give birth to them again.
+	// After a restart the replicas are loaded with their data, not created again.
 	mine := r.core.Table().Groups()[1]
 	for range 5 {
 		r.propose(mine, []byte("an entry each"))
@@ -232,8 +232,8 @@ func TestATopicPlacedHereIsBornAndSpawnedOnce(t *testing.T) {
 	}
 }
 
-func TestATopicsBirthsCopyTheTableAFewTimesAndNotOnceEach(t *testing.T) {
-	r := newCoreRig(t)
+func TestTopicCreationBatchesTableCopies(t *testing.T) {
+	r := newCoreFixture(t)
 	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	before := r.core.Table()
@@ -251,8 +251,8 @@ func TestATopicsBirthsCopyTheTableAFewTimesAndNotOnceEach(t *testing.T) {
 	}
 }
 
-func TestADeletedReplicaIsNeverBornAgain(t *testing.T) {
-	r := newCoreRig(t)
+func TestDeletedReplicaNeverRecreated(t *testing.T) {
+	r := newCoreFixture(t)
 	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
@@ -260,7 +260,7 @@ func TestADeletedReplicaIsNeverBornAgain(t *testing.T) {
 	b := new(store.Batch)
 	store.PutTombstone(b, g, 1)
 	must(t, r.kv.Commit(b, true))
-	r.startCore() // the metadata still place the group here
+	r.startCore() // the metadata still assigns the group to this node
 	if got := r.core.Table().Groups(); len(got) != 1 {
 		t.Fatalf("groups %v", got)
 	}
@@ -272,20 +272,20 @@ func TestADeletedReplicaIsNeverBornAgain(t *testing.T) {
 	}
 }
 
-func TestMessagesOfAGroupThatIsBeingBornAreDroppedWithoutAWord(t *testing.T) {
-	r := newCoreRig(t)
+func TestMessagesDroppedDuringCreation(t *testing.T) {
+	r := newCoreFixture(t)
 	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
 	birth := newRouter(r.core.cfg)
-	birth.births.birth[9] = true
+	birth.reconciler.creating[9] = true
 	if in := birth.inboundOf(nil, 2, 9); in != nil || len(r.controls) != 0 {
 		t.Fatalf("%v, %v", in, r.controls)
 	}
 }
 
-func TestAPanicInOneReplicaLeavesTheOthersRunningAndMarksItsBoard(t *testing.T) {
-	r := newCoreRig(t, 2, 3)
+func TestReplicaPanicIsIsolated(t *testing.T) {
+	r := newCoreFixture(t, 2, 3)
 	r.panics = true
 	lost := r.propose(2, []byte("x"))
 	r.panics = false
@@ -306,8 +306,8 @@ func TestAPanicInOneReplicaLeavesTheOthersRunningAndMarksItsBoard(t *testing.T) 
 	}
 }
 
-func TestAReplicaThatDoesNotOpenIsMarkedAndReported(t *testing.T) {
-	r := newCoreRig(t, 2)
+func TestReplicaOpenFailureReported(t *testing.T) {
+	r := newCoreFixture(t, 2)
 	gone := &countingKV{KV: store.NewMem()}
 	b := new(store.Batch)
 	for g, id := range map[raftcore.GroupID]raftcore.ReplicaID{raftcore.MetadataGroup: 1, 2: 5} {
@@ -323,7 +323,7 @@ func TestAReplicaThatDoesNotOpenIsMarkedAndReported(t *testing.T) {
 	}
 	core := newRouter(r.core.cfg)
 	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
-	if failed := core.reports.nodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
+	if failed := core.reporter.nodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
 		t.Fatalf("reported, for the Controller to replace it: %v", failed)
 	}
 	if st := r.status(raftcore.MetadataGroup); st.Role != raftcore.Leader {
@@ -331,8 +331,8 @@ func TestAReplicaThatDoesNotOpenIsMarkedAndReported(t *testing.T) {
 	}
 }
 
-func TestAFailedLogWriterEndsTheNodeAndAcknowledgesNothing(t *testing.T) {
-	r := newCoreRig(t, 2)
+func TestLogWriterFailureStopsNode(t *testing.T) {
+	r := newCoreFixture(t, 2)
 	r.kv.err = errors.New("disk is gone")
 	if res := r.propose(2, []byte("x")); res != nil {
 		t.Fatalf("the proposal ended with %+v", res)
@@ -342,9 +342,9 @@ func TestAFailedLogWriterEndsTheNodeAndAcknowledgesNothing(t *testing.T) {
 	}
 }
 
-func TestAPanicOfTheRouterEndsTheNode(t *testing.T) {
-	r := newCoreRig(t)
-	r.core.Dispatch(Routed{99, &actors.Propose{}}) // nobody to answer
+func TestRouterPanicStopsNode(t *testing.T) {
+	r := newCoreFixture(t)
+	r.core.Dispatch(Routed{99, &actors.Propose{}}) // a nil Reply makes the Router panic
 	r.run()
 	if len(r.failed) != 1 {
 		t.Fatalf("reported %v", r.failed)
@@ -356,18 +356,18 @@ func TestAPanicOfTheRouterEndsTheNode(t *testing.T) {
 	}
 }
 
-func TestWhatComesAfterTheEndIsAnswered(t *testing.T) {
-	r := newCoreRig(t, 2)
+func TestProposalAfterStopFails(t *testing.T) {
+	r := newCoreFixture(t, 2)
 	r.core.system.Root.Stop(r.core.router)
 	r.run()
 	if res := r.propose(2, []byte("x")); res == nil || !errors.Is(res.Err, actors.ErrStopped) {
 		t.Fatalf("%+v", res)
 	}
-	r.core.Stop() // does not wait for an actor that is gone
+	r.core.Stop() // must not wait for the stopped actor
 }
 
-func TestALostAppendAndAControlReachWhomTheyConcern(t *testing.T) {
-	r := newCoreRig(t, 2)
+func TestLostAndControlMessagesHandled(t *testing.T) {
+	r := newCoreFixture(t, 2)
 	r.core.Lost(2, []uint64{2, 99})
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{
 		{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2}, {Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 2}, {Kind: 99}}})
@@ -377,10 +377,10 @@ func TestALostAppendAndAControlReachWhomTheyConcern(t *testing.T) {
 	}
 }
 
-func TestAFrameIsDoneOnceNothingOfItWaits(t *testing.T) {
-	r := newCoreRig(t, 2, 3)
+func TestFrameDoneCalledOnce(t *testing.T) {
+	r := newCoreFixture(t, 2, 3)
 	r.panics = true
-	r.propose(2, []byte("x")) // group 2 has failed
+	r.propose(2, []byte("x")) // makes group 2 fail
 	r.panics = false
 	done := 0
 	of := func(groups ...uint64) *raftv1.Frame {
@@ -408,28 +408,28 @@ func TestAFrameIsDoneOnceNothingOfItWaits(t *testing.T) {
 	}
 }
 
-// lines keeps what is logged.
-type lines struct {
+// logRecorder records the messages that are logged.
+type logRecorder struct {
 	slog.Handler
-	said []string
+	messages []string
 }
 
-func (l *lines) Enabled(context.Context, slog.Level) bool { return true }
+func (l *logRecorder) Enabled(context.Context, slog.Level) bool { return true }
 
-func (l *lines) Handle(_ context.Context, r slog.Record) error {
-	l.said = append(l.said, r.Message)
+func (l *logRecorder) Handle(_ context.Context, r slog.Record) error {
+	l.messages = append(l.messages, r.Message)
 	return nil
 }
 
-func TestAFailedPeerReplicaIsLoggedOnceAndOnlyWhenItIsAMember(t *testing.T) {
-	r := newCoreRig(t, 2)
-	log := &lines{Handler: slog.DiscardHandler}
+func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
+	r := newCoreFixture(t, 2)
+	log := &logRecorder{Handler: slog.DiscardHandler}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: 5, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, r.kv.Commit(b, true))
 	r.logger = slog.New(log)
 	r.startCore()
-	log.said = nil
+	log.messages = nil
 	for _, from := range []uint64{2, 2, 9} {
 		f := &raftv1.Frame{}
 		for g := range uint64(100) {
@@ -438,7 +438,7 @@ func TestAFailedPeerReplicaIsLoggedOnceAndOnlyWhenItIsAMember(t *testing.T) {
 		r.core.Frame(from, f)
 		r.run()
 	}
-	if len(log.said) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
-		t.Errorf("it said %q, and counted %d", log.said, r.counters.PeerReplicaFailed.Load())
+	if len(log.messages) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
+		t.Errorf("it said %q, and counted %d", log.messages, r.counters.PeerReplicaFailed.Load())
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// fullTicks is for how many ticks a peer that said that its disk is full counts as that: an election timeout.
-func (r *roster) fullTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
+// diskFullTicks returns how long a peer's report of a full disk stays valid: one election timeout.
+func (r *routerState) diskFullTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
 
-// tellSpace says to all peers, at each tick, that this disk has no room for appends, and forgets peers that
-// have not said so for a while.
-func (r *roster) tellSpace() {
+// tickDiskSpace notifies all peers if the local disk has no space for appends, and expires old
+// reports from peers.
+func (r *routerState) tickDiskSpace() {
 	if r.cfg.Replica.Space.Level() != actors.SpaceEnough {
 		for _, n := range r.meta.Nodes() {
 			if id := raftcore.NodeID(n.GetNodeId()); id != r.cfg.Replica.Node {
@@ -24,36 +24,38 @@ func (r *roster) tellSpace() {
 			}
 		}
 	}
-	before := len(r.full)
-	maps.DeleteFunc(r.full, func(n raftcore.NodeID, ticks int) bool {
-		r.full[n] = ticks - 1
+	before := len(r.fullPeers)
+	maps.DeleteFunc(r.fullPeers, func(n raftcore.NodeID, ticks int) bool {
+		r.fullPeers[n] = ticks - 1
 		return ticks <= 1
 	})
-	if len(r.full) != before {
+	if len(r.fullPeers) != before {
 		r.publish()
 	}
 }
 
-// peerFull takes note that a peer's disk has no room.
-func (r *roster) peerFull(n raftcore.NodeID) {
-	_, known := r.full[n]
-	if r.full[n] = r.fullTicks(); !known {
+// markPeerFull records that a peer's disk is full.
+func (r *routerState) markPeerFull(n raftcore.NodeID) {
+	_, known := r.fullPeers[n]
+	if r.fullPeers[n] = r.diskFullTicks(); !known {
 		r.publish()
 	}
 }
 
-// RoomFor refuses what clients append when this node's disk is low, or those of so many followers that the rest
-// is no majority. Commands go through: they are small, and some free space.
+// RoomFor checks that there is disk space for a client's append to h. It returns an error if the
+// local disk is low on space, or if the voters with free space are not a majority. Commands are not
+// checked, because they are small and some of them free space.
 //
-// Where only this disk is in the way, a node with room is asked to lead. So a full disk stops no partition for long, and
-// only those move that are appended to.
+// If only the local disk is the problem, RoomFor also starts a leadership transfer to a node with
+// free space. A full disk therefore blocks no partition for long, and only partitions that receive
+// appends are moved.
 func (c *Core) RoomFor(h *Hosted) error {
 	level, voters, full := c.cfg.Replica.Space.Level(), h.Board.Load().Voters, c.Table().Full
 	if level != actors.SpaceEnough {
 		full = append(slices.Clone(full), c.Node())
 	}
 	switch {
-	case !quorumHasRoom(full, voters):
+	case !quorumHasSpace(full, voters):
 		return diskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the partition's replicas (on nodes %v) has free disk space", full, voters)
 	case level != actors.SpaceEnough:
 		c.Dispatch(Routed{h.Group, &actors.Transfer{Avoid: full}})
@@ -63,7 +65,7 @@ func (c *Core) RoomFor(h *Hosted) error {
 	}
 }
 
-// DiskFullError refuses an append, and says whose disks are in the way.
+// DiskFullError rejects an append and names the nodes whose disks are full.
 type DiskFullError struct{ why string }
 
 func (e *DiskFullError) Error() string { return e.why }
@@ -72,17 +74,17 @@ func diskFullError(format string, args ...any) error {
 	return &DiskFullError{fmt.Sprintf(format, args...)}
 }
 
-// quorumHasRoom says whether a majority of voters is on nodes whose disk is not full.
-// A minority may be full: it falls behind and catches up, while the others keep every promise.
-func quorumHasRoom(full, voters []raftcore.NodeID) bool {
+// quorumHasSpace reports whether a majority of voters is on nodes whose disk is not full. A
+// minority may be full: it lags and later catches up, while the majority upholds all guarantees.
+func quorumHasSpace(full, voters []raftcore.NodeID) bool {
 	if len(full) == 0 {
 		return true
 	}
-	room := 0
+	withSpace := 0
 	for _, n := range voters {
 		if !slices.Contains(full, n) {
-			room++
+			withSpace++
 		}
 	}
-	return room > len(voters)/2
+	return withSpace > len(voters)/2
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestAMajorityOfVotersMustHaveRoom(t *testing.T) {
+func TestQuorumHasSpace(t *testing.T) {
 	ids := func(n ...raftcore.NodeID) []raftcore.NodeID { return n }
 	for _, c := range []struct {
 		full, voters []raftcore.NodeID
@@ -20,14 +20,14 @@ func TestAMajorityOfVotersMustHaveRoom(t *testing.T) {
 		{ids(1, 2), ids(1, 2, 3, 4), false},
 		{ids(1), ids(1), false},
 	} {
-		if got := quorumHasRoom(c.full, c.voters); got != c.room {
+		if got := quorumHasSpace(c.full, c.voters); got != c.room {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
 }
 
-func TestAFullDiskIsSaidAtEachTickAndForgottenAfterAnElectionTimeout(t *testing.T) {
-	r := newCoreRig(t, raftcore.MetadataGroup)
+func TestPeerDiskFullExpires(t *testing.T) {
+	r := newCoreFixture(t, raftcore.MetadataGroup)
 	r.startCore()
 	r.core.Frame(9, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_DISK_FULL}}})
 	r.run()

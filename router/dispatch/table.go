@@ -11,44 +11,47 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Hosted is a replica on this node, as others may use it.
+// Hosted is the handle of a replica on this node.
 type Hosted struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	PID     *actor.PID
 	Board   *actors.Board
-	// Joined reports whether the replica was added to an existing Raft group since the node started.
+	// Joined is set if the replica was added to an existing Raft group since the node started.
 	Joined bool
-	// Admission is what the services have let in for the replica and not ended: theirs alone.
+	// Admission holds the replica's admission control state for in-flight requests. Only the client
+	// services use it.
 	Admission atomic.Value
 
-	// The Router's own.
-	target      uint64 // of the group, as the replica was told
-	ticks       *actors.TickCount
-	ended       bool                // the actor has stopped
-	rests       bool                // it was told to, since its topic is deleted
-	damage      *store.DamageError  // for which it has; nil = for another reason
-	suspended   *store.DamageError  // the corrupt entry on which it has failed; it runs again after the repair
-	repair      actors.RepairStatus // the latest that it was sent
-	replacement raftcore.ReplicaID  // the replica that starts here once this one has stopped; 0 = none
-	peersFailed []raftcore.NodeID   // whose replicas have said so
-	told        telling
+	// The remaining fields are accessed only by the Router.
+	target  uint64 // ID of the last target membership sent to the replica
+	ticks   *actors.TickCount
+	stopped bool               // the actor has stopped
+	parking bool               // it was stopped because its topic is deleted
+	damage  *store.DamageError // the corruption that stopped it, if any
+	// The corrupt entry that stopped it; it restarts after the repair.
+	suspended   *store.DamageError
+	repair      actors.RepairStatus // the last repair status sent to it
+	replacement raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
+	peersFailed []raftcore.NodeID   // nodes that have reported their replica of the group as failed
+	announced   announcement
 }
 
-// hosting is which replicas are here. Tables share it until that changes.
-type hosting struct {
+// hostedSet is the set of local replicas. Successive Tables share it until it changes.
+type hostedSet struct {
 	groups  map[raftcore.GroupID]*Hosted
 	ids     []raftcore.GroupID // ascending
 	version uint64
 }
 
-// Table is what the Router knows, at one moment. Never changed once published.
+// Table is a snapshot of the Router's replicas and metadata. It is immutable once published.
 type Table struct {
-	hosting
-	Full []raftcore.NodeID // peers that have said lately that their disk has no room
+	hostedSet
+	Full []raftcore.NodeID // peers that recently reported a full disk
 	// Meta is the cluster's metadata as this node has applied it; never nil.
 	Meta *metadata.State
-	// Deleted are the replicas that this node has deleted, durably, and that metadata still order deleted.
+	// Deleted lists the replicas that this node has durably deleted and whose deletion the metadata
+	// has not confirmed yet.
 	Deleted []metadata.Removal
 }
 
@@ -58,33 +61,35 @@ func (t *Table) Hosted(g raftcore.GroupID) (*Hosted, bool) {
 	return h, ok
 }
 
-// Groups returns the groups with a replica here, ascending. It is shared and must not be written to.
+// Groups returns the groups with a local replica, in ascending order. The caller must not modify
+// the slice.
 func (t *Table) Groups() []raftcore.GroupID { return t.ids }
 
-// SameGroups says whether the same replicas are here as in another table of the same Router.
+// SameGroups reports whether t has the same replicas as o, another table of the same Router.
 func (t *Table) SameGroups(o *Table) bool { return t.version == o.version }
 
-// Tables is where the Router publishes its table. The zero value is not usable; see NewTables.
+// Tables holds the state that the Router publishes. The zero value is not usable; see NewTables.
 type Tables struct {
-	p    atomic.Pointer[Table]
-	live atomic.Pointer[Liveness]
-	// informed is a moment of the steady clock: all metadata that were committed before it are here. nil = not known since the start.
+	table atomic.Pointer[Table]
+	live  atomic.Pointer[Liveness]
+	// informed is a monotonic clock time such that all metadata committed before it has been
+	// applied locally. It is nil until the first metadata query completes.
 	informed atomic.Pointer[int64]
-	// Findings is where the Controller says what it can't do.
+	// Findings holds the problems that the Controller cannot resolve.
 	Findings actors.FindingBoard
-	// Leaders is what other nodes say that they lead.
+	// Leaders caches the leaderships that other nodes have announced.
 	Leaders Leaders
 }
 
-// NewTables returns a place with an empty table.
+// NewTables returns a Tables that holds an empty table.
 func NewTables() *Tables {
 	t := &Tables{}
-	t.p.Store(&Table{Meta: metadata.Empty()})
+	t.table.Store(&Table{Meta: metadata.Empty()})
 	return t
 }
 
-// Liveness returns who was heard of lately, as of the last tick.
+// Liveness returns the liveness of the cluster's nodes as of the last tick.
 func (t *Tables) Liveness() *Liveness { return t.live.Load() }
 
 // Load returns the latest table.
-func (t *Tables) Load() *Table { return t.p.Load() }
+func (t *Tables) Load() *Table { return t.table.Load() }

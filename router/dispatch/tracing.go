@@ -7,20 +7,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// tracesPerFrameMax bounds what is traced of one frame, whatever its sender put in it.
+// tracesPerFrameMax bounds the spans started for one frame, however many trace contexts it has.
 const tracesPerFrameMax = 256
 
-// receiving is a sampled write in a frame, from its arrival to the mailbox.
-type receiving struct {
+// receiveSpan traces a sampled write in a frame, from its arrival until it enters the mailbox.
+type receiveSpan struct {
 	group raftcore.GroupID
 	index raftcore.Index
 	span  *trace.Span
 }
 
-// receive begins the receiving of what a frame's sender traces. Contexts are only as true as the sender: what can't
-// be read is ignored, and none makes anything but a span.
-func receive(tracer actors.Tracer, from uint64, contexts []*raftv1.TraceContext) []receiving {
-	var all []receiving
+// startReceiveSpans starts a span for each sampled trace context in a frame. The contexts are
+// untrusted: malformed ones are ignored, and valid ones affect nothing but spans.
+func startReceiveSpans(tracer actors.Tracer, from uint64, contexts []*raftv1.TraceContext) []receiveSpan {
+	var all []receiveSpan
 	for _, c := range contexts[:min(len(contexts), tracesPerFrameMax)] {
 		at, decision := trace.Parse(c.GetTraceparent())
 		if decision != trace.Sampled {
@@ -28,13 +28,14 @@ func receive(tracer actors.Tracer, from uint64, contexts []*raftv1.TraceContext)
 		}
 		span := tracer.Start(trace.SpanReceive, at).Set(trace.Number(trace.AttrFrom, from),
 			trace.Number(trace.AttrGroup, c.GetGroupId()), trace.Number(trace.AttrIndex, c.GetIndex()))
-		all = append(all, receiving{raftcore.GroupID(c.GetGroupId()), raftcore.Index(c.GetIndex()), span})
+		all = append(all, receiveSpan{raftcore.GroupID(c.GetGroupId()), raftcore.Index(c.GetIndex()), span})
 	}
 	return all
 }
 
-// received hands what is traced of a frame on to the groups that it has messages for.
-func (r *Router) received(all []receiving) {
+// endReceiveSpans ends a frame's receive spans and starts a mailbox span for each one whose group
+// has messages in the frame.
+func (r *Router) endReceiveSpans(all []receiveSpan) {
 	for _, rec := range all {
 		in, ok := r.inbound[rec.group]
 		if !ok {
@@ -47,8 +48,9 @@ func (r *Router) received(all []receiving) {
 	}
 }
 
-// nextWait ends a sampled proposal's way to here: from now on it waits in the mailbox.
-func (r *Router) nextWait(p *actors.Propose) {
+// startMailboxSpan ends a sampled proposal's current span and starts one for its wait in the
+// replica's mailbox.
+func (r *Router) startMailboxSpan(p *actors.Propose) {
 	p.Wait.End()
 	p.Wait = r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, p.Wait.Above())
 }

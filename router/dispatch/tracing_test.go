@@ -15,7 +15,7 @@ const (
 	notSampled = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 )
 
-// sampler is a tracer that samples what its callers do.
+// sampler is a tracer that samples a span whenever its parent is valid.
 type sampler struct{ spans int }
 
 func (s *sampler) Start(name string, parent trace.Context) *trace.Span {
@@ -26,17 +26,17 @@ func (s *sampler) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spans)}}, parent.SpanID, time.Time{}, nil)
 }
 
-func TestContextsFromAPeerThatCannotBeReadOrAreTooManyAreIgnored(t *testing.T) {
+func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 	s := &sampler{}
 	junk := []*raftv1.TraceContext{nil, {}, {Traceparent: "00-junk"}, {Traceparent: notSampled}, {GroupId: 7, Index: 9, Traceparent: sampled}}
-	if got := receive(s, 2, junk); len(got) != 1 || got[0].group != 7 || got[0].index != 9 {
+	if got := startReceiveSpans(s, 2, junk); len(got) != 1 || got[0].group != 7 || got[0].index != 9 {
 		t.Errorf("%+v", got)
 	}
 	var many []*raftv1.TraceContext
 	for range 100_000 {
 		many = append(many, &raftv1.TraceContext{Traceparent: sampled})
 	}
-	if got := receive(s, 2, many); len(got) != tracesPerFrameMax {
+	if got := startReceiveSpans(s, 2, many); len(got) != tracesPerFrameMax {
 		t.Errorf("%d contexts of one frame are traced", len(got))
 	}
 }
@@ -54,7 +54,7 @@ func FuzzReceive(f *testing.F) {
 		if proto.Unmarshal(b, &frame) != nil {
 			return
 		}
-		for _, r := range receive(&sampler{}, 2, frame.GetTraces()) {
+		for _, r := range startReceiveSpans(&sampler{}, 2, frame.GetTraces()) {
 			if !r.span.Above().Valid() {
 				t.Fatalf("a span below nothing, of group %d", r.group)
 			}

@@ -8,19 +8,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Raise asks for this node's store to be raised to a version, with which the cluster follows: see raise. It never blocks.
+// Raise requests that this node's store be upgraded to version v, after which the cluster follows;
+// see Router.raise. It never blocks.
 func (c *Core) Raise(v raftcore.Version) {
 	c.system.Root.Send(c.router, &actors.AskRaise{Version: v})
 }
 
-// raise raises this node's store, on the node that leads the metadata group and will say so there. Whoever asks has seen that
-// all nodes know the version; one that has started since may be of an earlier build, and is waited for.
+// raise upgrades the version of the local store. It runs on the metadata leader, which then records
+// the version in the metadata. The caller has checked that all nodes support the version. A node
+// that has restarted since may run an older build, so raise does nothing until that node has
+// registered again.
 func (r *Router) raise(ctx actor.Context, m *actors.AskRaise) {
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}
 	for _, n := range r.meta.Nodes() {
-		if start, heard := r.hearing.starts[raftcore.NodeID(n.GetNodeId())]; heard && start != n.GetStartNumber() {
+		if start, heard := r.liveness.startNumbers[raftcore.NodeID(n.GetNodeId())]; heard && start != n.GetStartNumber() {
 			return
 		}
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// inquirer is a Router whose metadata group is led by node 2, with a replica of group 7 that asks for its settings.
-type inquirer struct {
-	*watchman
-	metadata *coreRig // has the replica of the metadata group
-	last     uint64   // entry in it
-	told     []uint64 // questions of group 7 that were answered
+// queryFixture is a Router whose metadata group is led by node 2, with a fake replica of group 7
+// that asks for its settings.
+type queryFixture struct {
+	*noticeFixture
+	metadata  *coreFixture // hosts the local metadata replica
+	last      uint64       // last index of the metadata log
+	confirmed []uint64     // IDs of group 7's requests that were confirmed
 }
 
-func newInquirer(t *testing.T) *inquirer {
-	r := &inquirer{watchman: newWatchman(t), metadata: &coreRig{t: t, kv: &countingKV{KV: store.NewMem()}}, last: 1}
+func newQueryFixture(t *testing.T) *queryFixture {
+	r := &queryFixture{noticeFixture: newNoticeFixture(t), metadata: &coreFixture{t: t, kv: &countingKV{KV: store.NewMem()}}, last: 1}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, r.metadata.kv.Commit(b, true))
@@ -35,7 +36,7 @@ func newInquirer(t *testing.T) *inquirer {
 	root := r.core.system.Root
 	r.rt.groups[7].PID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*actors.Settings); ok {
-			r.told = append(r.told, m.Question)
+			r.confirmed = append(r.confirmed, m.Question)
 		}
 	}, opts))
 	r.router = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -44,15 +45,15 @@ func newInquirer(t *testing.T) *inquirer {
 			r.rt.frame(ctx, m)
 		case *actors.ClockTick:
 			r.rt.tick(ctx, m)
-		case *askSettings, settingsHere:
+		case *askSettings, metadataCurrent:
 			r.rt.Receive(ctx)
 		}
 	}, opts))
 	return r
 }
 
-// commit has node 2, which leads the metadata group, commit another entry here.
-func (r *inquirer) commit() {
+// commit delivers one more committed entry from node 2, the metadata leader.
+func (r *queryFixture) commit() {
 	r.metadata.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(raftcore.MetadataGroup), FromReplica: 2, ToReplica: 1,
 		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: r.last, LogTerm: min(5, 4*r.last-3), Commit: r.last + 1, Entries: []*raftv1.LogEntry{{Term: 5, Index: r.last + 1}}}}})
 	r.last++
@@ -62,54 +63,55 @@ func (r *inquirer) commit() {
 	}
 }
 
-// asked returns the numbers of the questions that a tick sends to node 2, without that of the node's start.
-func (r *inquirer) asked() (questions []uint64) {
+// tickQueries runs one tick and returns the IDs of the queries sent to node 2, without the start
+// number.
+func (r *queryFixture) tickQueries() (questions []uint64) {
 	r.controls = nil
-	r.hears(&actors.ClockTick{})
+	r.deliver(&actors.ClockTick{})
 	for _, c := range r.controls {
 		if c.GetKind() == raftv1.Control_KIND_ASK_METADATA {
-			questions = append(questions, c.GetQuestion()-r.start())
+			questions = append(questions, c.GetQuestion()-r.firstQueryID())
 		}
 	}
 	return questions
 }
 
-func (r *inquirer) start() uint64 { return r.rt.cfg.Replica.Start << startBits }
+func (r *queryFixture) firstQueryID() uint64 { return r.rt.cfg.Replica.Start << queryIDBits }
 
-func (r *inquirer) answers(question, commit uint64) {
-	r.hears(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: r.start() + question, Commit: commit}))
+func (r *queryFixture) respond(question, commit uint64) {
+	r.deliver(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: r.firstQueryID() + question, Commit: commit}))
 }
 
-func (r *inquirer) want(what string, asked, told []uint64) {
+func (r *queryFixture) want(what string, asked, told []uint64) {
 	r.t.Helper()
-	if got := r.asked(); !slices.Equal(got, asked) || !slices.Equal(r.told, told) {
-		r.t.Errorf("%s: asks %v, want %v; has told %v, want %v", what, got, asked, r.told, told)
+	if got := r.tickQueries(); !slices.Equal(got, asked) || !slices.Equal(r.confirmed, told) {
+		r.t.Errorf("%s: asks %v, want %v; has told %v, want %v", what, got, asked, r.confirmed, told)
 	}
 }
 
-func TestAReplicaHearsThatItsSettingsAreTheLatestWhenThisNodeHasAppliedThem(t *testing.T) {
-	r := newInquirer(t)
+func TestSettingsConfirmedOnceApplied(t *testing.T) {
+	r := newQueryFixture(t)
 	r.want("nobody wants to know", nil, nil)
-	r.hears(&askSettings{7, 11})
+	r.deliver(&askSettings{7, 11})
 	r.want("a question", []uint64{1}, nil)
-	r.hears(&askSettings{7, 12})
+	r.deliver(&askSettings{7, 12})
 	r.want("not answered yet, and too late for the next one", []uint64{1}, nil)
-	r.answers(9, r.last)
+	r.respond(9, r.last)
 	r.want("an answer to another question", []uint64{1}, nil)
-	r.answers(1, r.last+1)
+	r.respond(1, r.last+1)
 	r.want("this node is behind", nil, nil)
 	r.commit()
 	r.want("it has caught up", nil, []uint64{11})
 	r.want("the next question", []uint64{2}, []uint64{11})
-	r.answers(1, r.last)
+	r.respond(1, r.last)
 	r.want("an answer to the one before", []uint64{2}, []uint64{11})
-	r.answers(2, r.last)
+	r.respond(2, r.last)
 	r.want("and to this one", nil, []uint64{11, 12})
 	r.want("all is said", nil, []uint64{11, 12})
 }
 
-func TestANodeIsInformedForSomeTimeAfterItAskedWhetherItHasAllMetadata(t *testing.T) {
-	r := newInquirer(t)
+func TestMetadataConfirmationExpires(t *testing.T) {
+	r := newQueryFixture(t)
 	r.rt.cfg.InformedMax = 8 * time.Second
 	node := &Core{cfg: r.rt.cfg}
 	want := func(what string, asked []uint64, caughtUp, informed bool) {
@@ -119,10 +121,10 @@ func TestANodeIsInformedForSomeTimeAfterItAskedWhetherItHasAllMetadata(t *testin
 		}
 	}
 	want("it has just started", []uint64{1}, false, false)
-	r.answers(1-r.start(), r.last)
+	r.respond(1-r.firstQueryID(), r.last)
 	want("an answer to its earlier start", []uint64{1}, false, false)
 	r.steady += 3000
-	r.answers(1, r.last+1)
+	r.respond(1, r.last+1)
 	want("it lacks the latest entry", nil, false, false)
 	r.commit()
 	want("it has all", nil, true, true)
@@ -130,26 +132,27 @@ func TestANodeIsInformedForSomeTimeAfterItAskedWhetherItHasAllMetadata(t *testin
 	want("without an answer since", []uint64{2}, true, true)
 	r.steady++
 	want("8 seconds after it asked", []uint64{2}, true, false)
-	r.answers(2, r.last)
+	r.respond(2, r.last)
 	want("an answer to what it asked just now", nil, true, true)
 	want("there is no need to ask", nil, true, true)
 	r.steady += 2000
 	want("a quarter of the time later", []uint64{3}, true, true)
 }
 
-// Builds from before KIND_ASK_METADATA do not answer. While one of them leads the metadata group, retention goes on as it did.
-func TestALeaderThatCantBeAskedIsNotWaitedFor(t *testing.T) {
-	r := newInquirer(t)
-	r.hears(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
-	r.hears(&askSettings{7, 11})
+// Builds that predate KIND_ASK_METADATA do not respond to it. While such a build leads the metadata
+// group, retention must proceed without confirmation.
+func TestMetadataQuerySkipsOldLeader(t *testing.T) {
+	r := newQueryFixture(t)
+	r.deliver(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
+	r.deliver(&askSettings{7, 11})
 	r.want("it does not say that it answers", nil, []uint64{11})
-	r.hears(frameOf(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
-	r.hears(&askSettings{7, 12})
+	r.deliver(frameOf(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
+	r.deliver(&askSettings{7, 12})
 	r.want("it has been upgraded", []uint64{2}, []uint64{11})
 }
 
-func TestOnlyTheLeaderOfTheMetadataGroupSaysWhatIsCommitted(t *testing.T) {
-	r := newCoreRig(t)
+func TestMetadataQueryOnlyLeaderResponds(t *testing.T) {
+	r := newCoreFixture(t)
 	ask := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ASK_METADATA, Question: 3}}}
 	r.core.Frame(9, ask)
 	r.run()
@@ -157,7 +160,7 @@ func TestOnlyTheLeaderOfTheMetadataGroupSaysWhatIsCommitted(t *testing.T) {
 	if last.GetKind() != raftv1.Control_KIND_METADATA || last.GetQuestion() != 3 || last.GetCommit() != uint64(r.status(raftcore.MetadataGroup).Applied) {
 		t.Errorf("%v", last)
 	}
-	follower := newInquirer(t).metadata
+	follower := newQueryFixture(t).metadata
 	follower.controls = nil
 	follower.core.Frame(2, ask)
 	if follower.run(); len(follower.controls) > 0 {

@@ -14,13 +14,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// damagedRig is a moveRig whose cluster is of Version4, with a group on nodes 1, 2 and 3, of which only the replica here runs.
-func damagedRig(t *testing.T) (*moveRig, raftcore.GroupID) {
-	r := newMoveRig(t)
+// newCorruptionFixture returns a Version4 cluster with a group on nodes 1, 2 and 3. Only the local
+// replica runs.
+func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
+	r := newClusterFixture(t)
 	r.gate = actors.NewGate(raftcore.Version4, nil)
 	r.startCore()
-	r.must(metadata.Raising(raftcore.Version4, "c"))
-	r.must(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+	r.mustApply(metadata.Raising(raftcore.Version4, "c"))
+	r.mustApply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef"), Away: []uint64{4}}}})
 	topic, _ := r.core.Table().Meta.TopicByName("t")
 	return r, raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
@@ -28,29 +29,30 @@ func damagedRig(t *testing.T) (*moveRig, raftcore.GroupID) {
 
 var errFlipped = errors.New("a bit has flipped")
 
-// find reports corruption that cannot be repaired in place.
-func (r *moveRig) find(g raftcore.GroupID) {
-	r.core.system.Root.Send(r.core.router, &found{&store.DamageError{Group: g, File: "000007.seg", Err: errFlipped}})
+// reportCorruption reports corruption that cannot be repaired in place.
+func (r *clusterFixture) reportCorruption(g raftcore.GroupID) {
+	r.core.system.Root.Send(r.core.router, &corruptionFound{&store.DamageError{Group: g, File: "000007.seg", Err: errFlipped}})
 }
 
-// rollBack shows the replica here that its disk went back in time, which retires it.
-func (r *moveRig) rollBack(g raftcore.GroupID) {
+// rollBack sends the local replica a commit index beyond its log. The replica concludes that its
+// disk was rolled back, and stops permanently.
+func (r *clusterFixture) rollBack(g raftcore.GroupID) {
 	group, _ := r.core.Table().Meta.Group(g)
 	leader := group.Current[slices.IndexFunc(group.Current, func(m metadata.Member) bool { return m.Node == 2 })]
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Heartbeats: []*raftv1.GroupHeartbeat{
 		{GroupId: uint64(g), FromReplica: uint64(leader.ID), ToReplica: uint64(r.status(g).Replica), Term: 5, Commit: 1000}}})
 }
 
-func (r *moveRig) replace(g raftcore.GroupID) {
+func (r *clusterFixture) replace(g raftcore.GroupID) {
 	r.t.Helper()
-	r.must(&metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: &metav1.ReplaceReplica{
+	r.mustApply(&metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: &metav1.ReplaceReplica{
 		GroupId: uint64(g), ReplicaId: uint64(r.status(g).Replica), Damage: "000007.seg"}}})
 }
 
-func TestADamagedReplicaNeverRunsAgainWhereverThePowerIsLost(t *testing.T) {
+func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 	marked, born := 0, 0
 	for steps, all := 0, false; !all; steps++ {
-		r, g := damagedRig(t)
+		r, g := newCorruptionFixture(t)
 		old := r.status(g).Replica
 		r.rollBack(g)
 		done := 0
@@ -75,7 +77,8 @@ func TestADamagedReplicaNeverRunsAgainWhereverThePowerIsLost(t *testing.T) {
 		}
 		r.replace(g)
 		r.powerLoss(func(n int) int { return n / 2 })
-		if st := r.status(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 { // it is empty, until a leader fills it
+		// The replacement is empty until a leader fills it.
+		if st := r.status(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 {
 			t.Fatalf("in its place is %+v", st)
 		}
 		born++
@@ -85,11 +88,11 @@ func TestADamagedReplicaNeverRunsAgainWhereverThePowerIsLost(t *testing.T) {
 	}
 }
 
-func TestAnOrderForAReplicaThatWasReplacedIsConfirmed(t *testing.T) {
+func TestReplacedReplicaDeletionConfirmed(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		r, g := damagedRig(t)
+		r, g := newCorruptionFixture(t)
 		old := r.status(g).Replica
-		r.find(g)
+		r.reportCorruption(g)
 		r.run()
 		r.replace(g)
 		if restart {
@@ -108,9 +111,9 @@ func TestAnOrderForAReplicaThatWasReplacedIsConfirmed(t *testing.T) {
 	}
 }
 
-func TestDamageToWhatAllGroupsShareEndsTheNode(t *testing.T) {
-	r, g := damagedRig(t)
-	r.find(0)
+func TestSharedDataCorruptionStopsNode(t *testing.T) {
+	r, g := newCorruptionFixture(t)
+	r.reportCorruption(0)
 	r.run()
 	if len(r.failed) != 1 || !errors.Is(r.failed[0], store.ErrDamaged) || r.status(g).Failure != "" {
 		t.Errorf("failed with %v, the group's replica: %q", r.failed, r.status(g).Failure)
@@ -119,9 +122,9 @@ func TestDamageToWhatAllGroupsShareEndsTheNode(t *testing.T) {
 
 // A corrupt replica runs until it is replaced, and its data stays beside the empty replacement.
 func TestReplacementKeepsOldData(t *testing.T) {
-	r, g := damagedRig(t)
+	r, g := newCorruptionFixture(t)
 	old := r.status(g).Replica
-	r.find(g)
+	r.reportCorruption(g)
 	r.run()
 	if st := r.status(g); st.Failure != "" || st.Damage == "" {
 		t.Fatalf("the status is %+v", st)

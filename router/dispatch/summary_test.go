@@ -11,12 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestTheCensusFollowsBoardsAndBirthsAndDeaths(t *testing.T) {
+func TestSummaryTracksReplicaChanges(t *testing.T) {
 	r := newRouter(Config{})
 	failed := func(want ...raftcore.GroupID) {
 		t.Helper()
 		var got []raftcore.GroupID
-		for _, h := range r.counted().failed {
+		for _, h := range r.summarize().failed {
 			got = append(got, h.Group)
 		}
 		if !slices.Equal(got, want) {
@@ -25,7 +25,7 @@ func TestTheCensusFollowsBoardsAndBirthsAndDeaths(t *testing.T) {
 	}
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
-		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.census.changes}}
+		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.summary.changes}}
 		r.host(here[g])
 	}
 	failed()

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// roles counts the replicas of partitions by whether they lead, and whether they ever campaigned.
-func (r *coreRig) roles() (lead, campaigned int) {
+// countRoles returns how many partition replicas are leaders and how many are candidates.
+func (r *coreFixture) countRoles() (lead, campaigned int) {
 	for _, g := range r.core.Table().Groups()[1:] {
 		h, _ := r.core.Table().Hosted(g)
 		if st := h.Board.Load(); st.Role == raftcore.Leader {
@@ -23,18 +23,18 @@ func (r *coreRig) roles() (lead, campaigned int) {
 	return lead, campaigned
 }
 
-func TestStoredReplicasCampaignSomeAtATime(t *testing.T) {
+func TestStartupLimitsConcurrentElections(t *testing.T) {
 	var groups []raftcore.GroupID
 	for g := range raftcore.GroupID(2*startingMax + 100) {
 		groups = append(groups, g+2)
 	}
-	r := newCoreRig(t, groups...)
-	r.spawnCore() // all are stored
+	r := newCoreFixture(t, groups...)
+	r.spawnCore() // restart with all replicas stored
 	r.run()
 	for i, want := range []int{startingMax, 2 * startingMax, len(groups)} {
 		r.core.Tick()
 		r.run()
-		if lead, _ := r.roles(); lead > want {
+		if lead, _ := r.countRoles(); lead > want {
 			t.Errorf("after %d ticks %d lead, more than %d", i+1, lead, want)
 		}
 	}
@@ -42,18 +42,18 @@ func TestStoredReplicasCampaignSomeAtATime(t *testing.T) {
 		r.core.Tick()
 		r.run()
 	}
-	if lead, _ := r.roles(); lead != len(groups) {
+	if lead, _ := r.countRoles(); lead != len(groups) {
 		t.Errorf("in the end %d of %d lead", lead, len(groups))
 	}
 }
 
-func TestOfStoredReplicasOnlySomeAreAwakeAtATime(t *testing.T) {
+func TestStartupLimitsActiveReplicas(t *testing.T) {
 	var groups []raftcore.GroupID
 	for g := range raftcore.GroupID(3 * startingMax) {
 		groups = append(groups, g+2)
 	}
-	r := newCoreRig(t, groups...)
-	r.goesQuiet = true
+	r := newCoreFixture(t, groups...)
+	r.quiesces = true
 	r.spawnCore()
 	most, led := 0, 0
 	for range 5 * electionTicksDefault {
@@ -77,35 +77,37 @@ func TestOfStoredReplicasOnlySomeAreAwakeAtATime(t *testing.T) {
 	}
 }
 
-func TestStoredReplicasThatFindNoLeaderTakeTurns(t *testing.T) {
-	r := newCoreRig(t)
+func TestStartupRotatesLeaderlessReplicas(t *testing.T) {
+	r := newCoreFixture(t)
 	b := new(store.Batch)
-	for g := range raftcore.GroupID(startingMax + 100) { // of members that are not there
+	for g := range raftcore.GroupID(startingMax + 100) { // groups whose other members do not exist
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	}
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.run()
-	for range startTurnTimeouts * electionTicksDefault {
+	for range startSlotTimeouts * electionTicksDefault {
 		r.core.Tick()
 		r.run()
 	}
-	if _, n := r.roles(); n != startingMax {
+	if _, n := r.countRoles(); n != startingMax {
 		t.Errorf("%d campaign while no peer answers", n)
 	}
 	for range 5 {
 		r.core.Tick()
 		r.run()
 	}
-	if _, n := r.roles(); n != startingMax+100 { // those that had their turn are still what they were, without a tick
+	// Replicas that gave up their slot get no ticks and remain candidates.
+	if _, n := r.countRoles(); n != startingMax+100 {
 		t.Errorf("%d have campaigned after the first had their turn", n)
 	}
 }
 
-// TestGroupsWithoutAMajorityLeaveTurnsToOthers: of five nodes two stay away. This one comes first in more groups that miss a
-// majority than have a turn at a time, and second in one whose first voter is lost.
-func TestGroupsWithoutAMajorityLeaveTurnsToOthers(t *testing.T) {
-	r := newCoreRig(t)
+// Two of five nodes are down. This node is the first voter of more groups without a quorum than
+// there are startup slots. It must still campaign in a group that has a quorum but has lost its
+// first voter.
+func TestStartupNotStarvedByLostQuorums(t *testing.T) {
+	r := newCoreFixture(t)
 	b := new(store.Batch)
 	for g := range raftcore.GroupID(startingMax + 1) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5}})
@@ -115,7 +117,7 @@ func TestGroupsWithoutAMajorityLeaveTurnsToOthers(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.run()
-	for range 3 * startTurnTimeouts * electionTicksDefault {
+	for range 3 * startSlotTimeouts * electionTicksDefault {
 		r.core.Tick()
 		r.run()
 		if r.status(second).Role != raftcore.Follower {
@@ -125,28 +127,29 @@ func TestGroupsWithoutAMajorityLeaveTurnsToOthers(t *testing.T) {
 	t.Error("it has not asked for votes")
 }
 
-func TestReplicasWithALeaderThatLivesHearOfANodeAFewPerTick(t *testing.T) {
-	w := newWatchman(t)
+func TestNoticesLimitedPerTick(t *testing.T) {
+	w := newNoticeFixture(t)
 	replica := w.rt.groups[7].PID
-	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // by node 1
+	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 2*wakesPerTick + 50
 	for g := range raftcore.GroupID(many) {
 		w.rt.host(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
-	w.hears(frameOf(2, 1))
-	if n := len(w.hears(frameOf(2, 2))); n != 1+wakesPerTick { // group 7 has no board yet: it may be led by node 2
+	w.deliver(frameOf(2, 1))
+	// Group 7 has published no status, so node 2 may be its leader.
+	if n := len(w.deliver(frameOf(2, 2))); n != 1+wakesPerTick {
 		t.Fatalf("at once %d are told", n)
 	}
 	for i, want := range []int{wakesPerTick, 50, 0} {
-		if n := len(w.hears(&actors.ClockTick{})); n != want {
+		if n := len(w.deliver(&actors.ClockTick{})); n != want {
 			t.Errorf("tick %d: %d are told, not %d", i, n, want)
 		}
 	}
 }
 
-func TestOfANodeThatCrashesAgainAndAgainEveryReplicaHearsAndOnlyTheLatestWaits(t *testing.T) {
-	w := newWatchman(t)
-	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // by node 1
+func TestNoticesCoalesceOnCrashLoop(t *testing.T) {
+	w := newNoticeFixture(t)
+	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 5 * wakesPerTick
 	told := map[string]bool{}
 	for g := range raftcore.GroupID(many) {
@@ -157,10 +160,10 @@ func TestOfANodeThatCrashesAgainAndAgainEveryReplicaHearsAndOnlyTheLatestWaits(t
 		}, actor.WithDispatcher(w)))
 		w.rt.host(&Hosted{Group: 100 + g, PID: pid, Board: led.Board})
 	}
-	for start := range uint64(10) { // in less time than it takes to tell all
-		w.hears(frameOf(2, 1+start))
-		w.hears(&actors.ClockTick{})
-		if n := len(w.rt.pace.notices); n > 1 {
+	for start := range uint64(10) { // restarts faster than all replicas can be notified
+		w.deliver(frameOf(2, 1+start))
+		w.deliver(&actors.ClockTick{})
+		if n := len(w.rt.pacer.notices); n > 1 {
 			t.Fatalf("%d lists of replicas wait to hear of one node", n)
 		}
 	}

@@ -10,16 +10,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// restRig is a moveRig whose cluster keeps deleted topics. Topic 1 has one partition, here.
-type restRig struct {
-	*moveRig
+// parkFixture is a clusterFixture that supports undeleting topics. Topic 1 has one partition, on
+// this node.
+type parkFixture struct {
+	*clusterFixture
 	group raftcore.GroupID
 	next  raftcore.Offset
 }
 
-func newRestRig(t *testing.T) *restRig {
+func newParkFixture(t *testing.T) *parkFixture {
 	t.Helper()
-	r := &restRig{moveRig: newMoveRig(t)}
+	r := &parkFixture{clusterFixture: newClusterFixture(t)}
 	r.gate = actors.NewGate(raftcore.Version6, nil)
 	r.powerLoss(func(n int) int { return n })
 	r.group = r.partition("t")
@@ -27,8 +28,8 @@ func newRestRig(t *testing.T) *restRig {
 	return r
 }
 
-// append stores a record, which gets the next offset.
-func (r *restRig) append() {
+// append stores a record and checks that it gets the next offset.
+func (r *parkFixture) append() {
 	r.t.Helper()
 	payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
 	must(r.t, err)
@@ -38,19 +39,19 @@ func (r *restRig) append() {
 	r.next++
 }
 
-func (r *restRig) lay() {
+func (r *parkFixture) deleteTopic() {
 	r.t.Helper()
-	r.must(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true, TimeMs: 1}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true, TimeMs: 1}}})
 }
 
-func (r *restRig) takeBack() {
+func (r *parkFixture) undeleteTopic() {
 	r.t.Helper()
-	r.must(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}})
 	r.tick(2 * electionTicksDefault)
 }
 
-// rests fails the test unless the data are here, and nothing runs.
-func (r *restRig) rests() {
+// wantParked fails the test unless the replica's data is stored and its actor is not running.
+func (r *parkFixture) wantParked() {
 	r.t.Helper()
 	_, runs := r.core.Table().Hosted(r.group)
 	if id, data := r.stored(r.group); runs || id.Tombstone || !data || len(r.core.Table().Deleted) > 0 {
@@ -58,37 +59,37 @@ func (r *restRig) rests() {
 	}
 }
 
-func TestReplicasOfADeletedTopicRestAndGoOnWhereTheyWere(t *testing.T) {
-	r := newRestRig(t)
+func TestParkedReplicaResumesOnUndelete(t *testing.T) {
+	r := newParkFixture(t)
 	term := r.status(r.group).Term
-	r.lay()
-	r.rests()
-	r.takeBack()
+	r.deleteTopic()
+	r.wantParked()
+	r.undeleteTopic()
 	if now := r.status(r.group); now.Role != raftcore.Leader || now.Term <= term {
 		t.Fatalf("it led in term %d, and is %v in term %d", term, now.Role, now.Term)
 	}
 	r.append()
-	r.lay()
+	r.deleteTopic()
 	r.powerLoss(func(int) int { return 0 })
-	r.rests()
-	r.takeBack()
+	r.wantParked()
+	r.undeleteTopic()
 	r.append()
 	if len(r.failed) > 0 {
 		t.Fatal(r.failed)
 	}
 }
 
-func TestARestingReplicaIsDeletedOnOrder(t *testing.T) {
-	r := newRestRig(t)
-	r.lay()
-	r.must(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
+func TestParkedReplicaCanBeDeleted(t *testing.T) {
+	r := newParkFixture(t)
+	r.deleteTopic()
+	r.mustApply(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
 	if id, data := r.stored(r.group); !id.Tombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("stored is %+v, data %v; reported deleted is %v", id, data, r.core.Table().Deleted)
 	}
 }
 
-// last returns the last entry of the group's log, as the replica has it, and as it is stored.
-func (r *restRig) last() (has, stored raftcore.Index) {
+// lastIndexes returns the last index of the group's log in the running replica and in the store.
+func (r *parkFixture) lastIndexes() (has, stored raftcore.Index) {
 	r.t.Helper()
 	v, err := r.kv.View()
 	must(r.t, err)
@@ -98,22 +99,22 @@ func (r *restRig) last() (has, stored raftcore.Index) {
 	return r.status(r.group).Last, s.Last
 }
 
-// On a busy disk a topic may be taken back before all is stored that its replicas wrote: here each commit holds one write, and everybody else goes
-// on meanwhile.
-func TestAReplicaStartsAgainWhenAllIsStoredThatItWrote(t *testing.T) {
-	r := newRestRig(t)
+// On a busy disk, a topic can be undeleted before all writes of its replicas are stored. Here each
+// commit holds one write, and the other actors run during the commit.
+func TestUnparkWaitsForPendingWrites(t *testing.T) {
+	r := newParkFixture(t)
 	r.commitMax = 1
 	r.powerLoss(func(n int) int { return n })
 	record, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
 	must(t, err)
-	appended := make(proposed, 3)
+	appended := make(replyChan, 3)
 	r.kv.before = func() {
 		r.kv.before = r.run
 		for _, c := range []*metav1.Command{
 			{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true}}},
 			{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}},
 		} {
-			r.core.Dispatch(Routed{raftcore.MetadataGroup, propose(marshal(t, c))})
+			r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(marshal(t, c))})
 			r.run()
 		}
 		for range cap(appended) {
@@ -121,35 +122,35 @@ func TestAReplicaStartsAgainWhenAllIsStoredThatItWrote(t *testing.T) {
 			r.run()
 		}
 	}
-	r.must(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
 	r.tick(3 * electionTicksDefault)
 	for range cap(appended) {
 		if res := <-appended; res.Err == nil {
 			t.Fatalf("a record was acknowledged: this proves nothing: %+v", res)
 		}
 	}
-	if has, stored := r.last(); has != stored || r.status(r.group).Role != raftcore.Leader || len(r.failed) > 0 {
+	if has, stored := r.lastIndexes(); has != stored || r.status(r.group).Role != raftcore.Leader || len(r.failed) > 0 {
 		t.Fatalf("its log ends at %d, and that on the disk at %d; %v", has, stored, r.failed)
 	}
 	r.next = r.status(r.group).HighWatermark
 	r.append()
 }
 
-func TestPositionsInADeletedTopicStayAsLongAsItCanBeTakenBack(t *testing.T) {
-	r := newRestRig(t)
+func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
+	r := newParkFixture(t)
 	says := func(deleted bool, missedTo func(int64) bool) {
 		t.Helper()
-		shared := &roster{cfg: r.core.cfg}
+		shared := &routerState{cfg: r.core.cfg}
 		if got := shared.topicDeleted(1); got != deleted || !missedTo(shared.topicMissedTo(1)) {
 			t.Errorf("deleted for good: %v; missed to %d", got, shared.topicMissedTo(1))
 		}
 	}
 	says(false, func(ms int64) bool { return ms == 0 })
-	r.lay()
+	r.deleteTopic()
 	says(false, func(ms int64) bool { return ms > 1<<60 })
-	r.must(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, TimeMs: 7}}})
+	r.mustApply(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, TimeMs: 7}}})
 	says(false, func(ms int64) bool { return ms == 7 })
-	r.lay()
-	r.must(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
+	r.deleteTopic()
+	r.mustApply(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
 	says(true, func(ms int64) bool { return ms == 0 })
 }

@@ -1,0 +1,60 @@
+package dispatch
+
+import (
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// replicaSummary caches which local replicas lead, have failed or are corrupt, in ascending order
+// of group ID. The Router needs this several times a second, so the summary is rebuilt only after a
+// replica's published status has changed.
+type replicaSummary struct {
+	changes *actors.Changes // status changes of all local replicas
+	stale   bool            // a replica was added or removed, or nothing is cached yet
+
+	led     []ledReplica
+	failed  []*Hosted
+	corrupt []*Hosted
+	stalled bool
+}
+
+// ledReplica is a local replica that leads its group, with its term.
+type ledReplica struct {
+	*Hosted
+	term uint64
+}
+
+// summarize returns the current summary. A replica's status may change right afterwards, so a
+// caller that needs the latest must load it from the replica's Board.
+func (r *routerState) summarize() *replicaSummary {
+	c := &r.summary
+	if changed := c.changes.Take(); len(changed) == 0 && !c.stale {
+		return c
+	}
+	c.led, c.failed, c.stale, c.stalled = c.led[:0], c.failed[:0], false, false
+	c.corrupt = nil
+	for _, g := range r.ids {
+		h := r.groups[g]
+		s := h.Board.Load().Standing()
+		c.stalled = c.stalled || s.Stalled
+		if s.Corrupt {
+			c.corrupt = append(c.corrupt, h)
+		}
+		if s.Failed {
+			c.failed = append(c.failed, h)
+		} else if s.Leads != 0 {
+			c.led = append(c.led, ledReplica{h, s.Leads})
+		}
+	}
+	clear(c.led[len(c.led):cap(c.led)])
+	clear(c.failed[len(c.failed):cap(c.failed)])
+	return c
+}
+
+// leaderTerm returns the term in which h leads its partition, or 0 if it does not lead one.
+func leaderTerm(h *Hosted) uint64 {
+	if h.Group == raftcore.MetadataGroup {
+		return 0
+	}
+	return h.Board.Load().Standing().Leads
+}
