@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// cluster is the metadata of one.
+// cluster wraps a metadata state machine that tests change directly.
 type cluster struct {
 	t *testing.T
 	m *metadata.Machine
@@ -62,13 +62,13 @@ func withPassword(t *testing.T, name, password string) *metav1.User {
 	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: string(scram.SHA512), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server}}}
 }
 
-func rule(user string, op acl.Operation, on acl.Resource) *metav1.Rule {
+func allowACL(user string, op acl.Operation, on acl.Resource) *metav1.Rule {
 	return metadata.RuleProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: on}})
 }
 
 var orders = acl.Resource{Kind: acl.Topic, Name: "orders"}
 
-func TestWithoutAuthorizationEverybodyMayEverything(t *testing.T) {
+func TestGateAllowsAllWhenDisabled(t *testing.T) {
 	c := newCluster(t)
 	var none *Gate
 	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.m.State})} {
@@ -78,9 +78,9 @@ func TestWithoutAuthorizationEverybodyMayEverything(t *testing.T) {
 	}
 }
 
-func TestWhoHasNoRuleIsToldWhichOneIsMissing(t *testing.T) {
+func TestGateDenialNamesMissingACL(t *testing.T) {
 	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{rule("billing", acl.Read, orders)}})
+	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{allowACL("billing", acl.Read, orders)}})
 	var noted []string
 	informed := true
 	g := NewGate(Config{Meta: c.m.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
@@ -114,7 +114,7 @@ func TestWhoHasNoRuleIsToldWhichOneIsMissing(t *testing.T) {
 	}
 }
 
-func TestANodeThatInsistsAsksRulesBeforeThereAreAny(t *testing.T) {
+func TestGateForcedOnBeforeAnyACLExists(t *testing.T) {
 	c := newCluster(t)
 	g := NewGate(Config{Meta: c.m.State, Insists: true})
 	if err := g.May(With(t.Context(), Caller{}), acl.Read, orders); err == nil {
@@ -127,7 +127,7 @@ func TestANodeThatInsistsAsksRulesBeforeThereAreAny(t *testing.T) {
 	}
 }
 
-func TestANodeThatHasJustStartedDoesNotBelieveThatNoRulesAreAsked(t *testing.T) {
+func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	c := newCluster(t)
 	caughtUp := false
 	g := NewGate(Config{Meta: c.m.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
@@ -151,13 +151,13 @@ func TestANodeThatHasJustStartedDoesNotBelieveThatNoRulesAreAsked(t *testing.T) 
 	}
 }
 
-func TestAPasswordHoldsUntilTheUserChanges(t *testing.T) {
+func TestPasswordCachedUntilUserChanges(t *testing.T) {
 	c := newCluster(t)
 	c.change(&metav1.ChangeAccess{Users: []*metav1.User{withPassword(t, "ada", "one")}})
 	p := NewPasswords(c.m.State)
 	try := func(name, password string, right bool) {
 		t.Helper()
-		for range 2 { // hashed, and remembered
+		for range 2 { // the first check hashes the password, the second hits the cache
 			if _, err := p.Check(name, password); (err == nil) != right || err != nil && !errors.Is(err, ErrLogin) {
 				t.Errorf("%s with %q: %v", name, password, err)
 			}
@@ -175,7 +175,7 @@ func TestAPasswordHoldsUntilTheUserChanges(t *testing.T) {
 	try("ada", "two", false)
 }
 
-func TestWhoIsNoUserIsChallengedAsUsersAre(t *testing.T) {
+func TestUnknownUserGetsStableFakeKeys(t *testing.T) {
 	p := NewPasswords(newCluster(t).m.State)
 	_, one := p.Keys("eve", scram.SHA512)
 	_, two := p.Keys("eve", scram.SHA512)
@@ -184,9 +184,9 @@ func TestWhoIsNoUserIsChallengedAsUsersAre(t *testing.T) {
 	}
 }
 
-func TestAnotherPasswordEndsWhatTheOldOneHasBegun(t *testing.T) {
+func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{withPassword(t, "ada", "one")}, Rules: []*metav1.Rule{rule("ada", acl.Read, orders)}})
+	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{withPassword(t, "ada", "one")}, Rules: []*metav1.Rule{allowACL("ada", acl.Read, orders)}})
 	p, g := NewPasswords(c.m.State), NewGate(Config{Meta: c.m.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {

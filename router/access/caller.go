@@ -8,25 +8,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Nobody is what callers are called in rules that have not said who they are, as in Kafka.
+// Nobody is the user name of unauthenticated callers in ACLs, as in Kafka.
 const Nobody = "ANONYMOUS"
 
-// Caller is who asks for something.
+// Caller identifies the sender of a request.
 type Caller struct {
-	// User is its name; empty = it has not said who it is.
+	// User is the user name, or empty if the caller is not authenticated.
 	User string
-	// Host is its IP address.
+	// Host is the caller's IP address.
 	Host string
-	// Node is the node of this cluster that it is; 0 = it is none.
+	// Node is the caller's node ID if it is a node of this cluster, and otherwise 0.
 	Node uint64
-	// Login is the user as it was when it logged in by a password; nil = it came otherwise, as by a certificate. Another password, or none,
-	// ends that.
+	// Login is the user record at the time of a password login, or nil for other methods such as a
+	// certificate. Changing or removing the password invalidates the login.
 	Login *metav1.User
-	// PassedOn says that another node has asked for it already, and passes its request on.
+	// PassedOn is set if another node has already authorized the request and forwarded it.
 	PassedOn bool
 }
 
-// Principal is what it is called in rules.
+// Principal returns the caller's name in ACLs.
 func (c Caller) Principal() string {
 	if c.User == "" {
 		return metadata.PrincipalOf(Nobody)
@@ -34,21 +34,23 @@ func (c Caller) Principal() string {
 	return metadata.PrincipalOf(c.User)
 }
 
-func (c Caller) asRule() acl.Caller { return acl.Caller{Principal: c.Principal(), Host: c.Host} }
+func (c Caller) aclCaller() acl.Caller { return acl.Caller{Principal: c.Principal(), Host: c.Host} }
 
 type callerKey struct{}
 
-// With returns a context in which everything happens for a caller.
+// With returns a context that carries c as the caller.
 func With(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// AsNode returns a context in which the node acts for itself: what it has to know to answer somebody need not be what that one may see.
+// AsNode returns a context without a caller, in which the node acts on its own behalf. To serve a
+// request, the node may need data that the caller is not allowed to see.
 func AsNode(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerKey{}, nil)
 }
 
-// Of returns for whom something happens. Where nobody is named it is the node itself that acts: ok is false.
+// Of returns the caller in ctx. ok is false if there is none, which means that the node itself is
+// acting.
 func Of(ctx context.Context) (c Caller, ok bool) {
 	c, ok = ctx.Value(callerKey{}).(Caller)
 	return c, ok

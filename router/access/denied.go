@@ -10,14 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Denied is the refusal of what somebody may not do.
+// Denied is the error for a request that is not authorized.
 type Denied struct {
-	Who       string // a principal
+	Who       string // the caller's principal
 	Operation acl.Operation
-	On        acl.Resource // without a name: any of the kind would do
-	By        *acl.Rule    // nil = no rule allows it
-	Unsure    bool         // the node may lack the latest rules
-	Ended     bool         // the user has another password since, or is gone: who calls has to log in again
+	On        acl.Resource // an empty name means any resource of the kind
+	By        *acl.Rule    // the ACL that denies it; nil if merely no ACL allows it
+	Unsure    bool         // the node's ACLs may be out of date
+	// The password changed or the user was deleted; the caller must log in again.
+	Ended bool
 }
 
 func (d *Denied) Error() string {
@@ -34,27 +35,28 @@ func (d *Denied) Error() string {
 		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Who, d.Operation, d.On)
 	case d.On.Name == "":
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
-			d.Who, d.Operation, d.On.Kind, quoted(d.Who), d.Operation, d.On.Kind)
+			d.Who, d.Operation, d.On.Kind, shellQuote(d.Who), d.Operation, d.On.Kind)
 	}
-	line := fmt.Sprintf("mrctl acl allow %s %s %s", quoted(d.Who), d.Operation, quoted(d.On.String()))
+	line := fmt.Sprintf("mrctl acl allow %s %s %s", shellQuote(d.Who), d.Operation, shellQuote(d.On.String()))
 	if d.Operation == acl.Describe && d.On.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line
 }
 
-// bareWord needs no quotes in any shell.
+// bareWord matches words that need no quoting in any shell.
 var bareWord = regexp.MustCompile(`^[\w.:/-]+$`)
 
-// quoted is a word of a line to type: names may hold what shells have a meaning for.
-func quoted(word string) string {
+// shellQuote quotes a word for a suggested command, because names may contain shell metacharacters.
+func shellQuote(word string) string {
 	if bareWord.MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// Final says whether a refusal is one by the rules, and not because the node knows too little, or the caller has to log in again.
+// Final reports whether err is a denial by the ACLs, as opposed to one caused by possibly stale
+// ACLs or an invalidated login.
 func Final(err error) bool {
 	var d *Denied
 	return errors.As(err, &d) && !d.Unsure && !d.Ended

@@ -1,16 +1,19 @@
-// Package access stands between callers and what they ask for, whatever they speak.
+// Package access implements authentication, authorization and quotas for all client protocols.
 //
-//	connection, call --> who is it?      Passwords, or a certificate  --> Caller
-//	Caller, request  --> may it do that? Gate: admins, then the rules  --> nil, or *Denied, which names what is missing
-//	Caller, bytes    --> so soon?        Quotas                        --> how long it waits, or *OverQuota
+//	connection, call --> authenticate: Passwords or a certificate --> Caller
+//	Caller, request  --> authorize: Gate checks admins, then ACLs --> nil or *Denied
+//	Caller, bytes    --> throttle: Quotas                         --> a delay or *OverQuota
 //
-// Users, rules and whether rules are asked at all are part of the metadata that each node has (metadata.Access): a change holds on a node
-// as soon as that has applied it, also on connections that are open. Each node asks the leader of the metadata group now and then whether it
-// has all of them. One that has had no answer for 30 seconds, or none since it started, refuses what needs a rule: it may have missed that
-// one was taken back. So a rule that is taken back holds nowhere for longer than that, whatever has failed.
+// Users, ACLs and the switch that enables authorization are part of the cluster metadata
+// (metadata.Access). A change takes effect on a node as soon as the node applies it, including on
+// open connections. Each node periodically confirms with the metadata leader that its copy is
+// current. A node with no confirmation in the last 30 seconds, or since it started, denies requests
+// that need an ACL, because it may have missed a revocation. A revoked ACL therefore stops working
+// within 30 seconds, whatever fails.
 //
-// Admins are named in the configuration of each node, and need no rule, so that nobody locks himself out. Other nodes of the cluster
-// are callers too: they show a certificate that is bound to them, and speak for the callers whose requests they pass on.
+// Admins are listed in each node's configuration and need no ACL, so operators cannot lock
+// themselves out. Other nodes of the cluster are callers too. They present a certificate bound to
+// their node ID, and act on behalf of the callers whose requests they forward.
 //
-// It knows no protocol, and starts no goroutine.
+// The package is protocol-neutral and starts no goroutine.
 package access

@@ -2,26 +2,26 @@ package access
 
 import "github.com/multiraftd/multiraftd/raftcore/acl"
 
-// Decision is what became of what somebody wanted.
+// Decision is the outcome of an audited action.
 type Decision string
 
-// The decisions.
+// The possible outcomes.
 const (
-	Allowed Decision = "allowed" // it was begun; whether it succeeded is told to who asked
+	Allowed Decision = "allowed" // authorized; only the caller learns whether it succeeded
 	Refused Decision = "refused"
 	Done    Decision = "done"
 )
 
-// Event is something that an auditor wants to know. It has neither secrets nor what records contain.
+// Event is an audit log entry. It never contains secrets or record contents.
 type Event struct {
 	Who      Caller
 	Act      string
 	Decision Decision
-	Why      error // of a refusal
+	Why      error // the reason for a refusal
 }
 
-// administrative says whether an operation is one on the cluster, rather than one with records.
-func administrative(op acl.Operation) bool {
+// isAdministrative reports whether op changes the cluster, as opposed to accessing records.
+func isAdministrative(op acl.Operation) bool {
 	switch op {
 	case acl.Create, acl.Delete, acl.Alter, acl.AlterConfigs, acl.ClusterAction:
 		return true
@@ -30,7 +30,8 @@ func administrative(op acl.Operation) bool {
 	}
 }
 
-// Note tells who listens of something that the Gate did not decide itself, such as a log-in that has failed.
+// Note passes an event that the Gate did not decide itself, such as a failed login, to
+// Config.Noted.
 func (g *Gate) Note(e Event) {
 	if g != nil && g.cfg.Noted != nil {
 		g.cfg.Noted(e)

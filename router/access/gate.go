@@ -8,43 +8,48 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Config says what a Gate goes by.
+// Config configures a Gate.
 type Config struct {
-	// Meta returns the metadata as this node knows them.
+	// Meta returns this node's copy of the cluster metadata.
 	Meta func() *metadata.State
-	// Admins are principals that need no rule: User:NAME.
+	// Admins lists the principals that need no ACL, in the form User:NAME.
 	Admins []string
-	// Insists has rules asked even before the metadata say so: the cluster is being founded with them, or they must not be off.
+	// Insists enables authorization even if the metadata does not. It is set when the cluster is
+	// being bootstrapped with authorization, or when authorization must never be off.
 	Insists bool
-	// Informed says whether the node had the latest metadata not long ago. nil = always.
+	// Informed reports whether the node recently confirmed that its metadata is current. If it is
+	// nil, the metadata always counts as current.
 	Informed func() bool
-	// CaughtUp says whether the node has had the latest metadata once since it started. nil = it has. Before that, a node that knows users,
-	// or nothing at all, asks rules: that they are not asked may be what was true before it stopped.
+	// CaughtUp reports whether the node's metadata has been current at least once since it started;
+	// nil means true. Until then, a node that has users or no metadata at all enforces ACLs,
+	// because authorization may have been enabled while it was down.
 	CaughtUp func() bool
-	// Noted hears of refusals, and of what is done to the cluster rather than with its records. It must not wait. nil = nobody does.
+	// Noted, if not nil, receives audit events for denials and administrative operations. It must
+	// not block.
 	Noted func(Event)
 }
 
-// Gate decides who may do what. The zero value lets everybody do everything.
+// Gate authorizes requests. The zero value allows everything.
 type Gate struct{ cfg Config }
 
-// NewGate returns a gate.
+// NewGate returns a Gate that uses cfg.
 func NewGate(cfg Config) *Gate { return &Gate{cfg} }
 
-// On says whether rules are asked. Where they are not, everybody may do everything.
+// On reports whether authorization is enabled. If it is not, every request is allowed.
 func (g *Gate) On() bool {
 	if g == nil || g.cfg.Meta == nil {
 		return false
 	}
-	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp() // before Meta is asked, which then has what it is about
+	// Call CaughtUp before Meta, so that the metadata is at least as new as the result.
+	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp()
 	meta := g.cfg.Meta()
 	return g.cfg.Insists || meta.Access().Authorization() || !caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
 }
 
-// May returns nil when the caller in ctx may do something with a resource, else a *Denied. The node itself may everything. The right to any
-// of the others does as well.
+// May returns nil if the caller in ctx is authorized for op on the resource on, or on any of the
+// resources in or. Otherwise it returns a *Denied. The node itself is always authorized.
 func (g *Gate) May(ctx context.Context, op acl.Operation, on acl.Resource, or ...acl.Resource) error {
-	return g.ask(ctx, op, on, func(r *acl.Rules, who acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, on, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		for _, other := range or {
 			if d := r.Decide(who, op, other); d.Allowed {
 				return d
@@ -54,42 +59,43 @@ func (g *Gate) May(ctx context.Context, op acl.Operation, on acl.Resource, or ..
 	})
 }
 
-// MayAll is May for all resources of a kind, those included that there are not yet.
+// MayAll is like May, but requires permission for all resources of a kind, including future ones.
 func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
-	return g.ask(ctx, op, acl.Resource{Kind: kind, Name: acl.Everything}, func(r *acl.Rules, who acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.Everything}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Everywhere(who, op, kind)
 	})
 }
 
-// MaySome is May for any resource of a kind.
+// MaySome is like May, but requires permission for at least one resource of a kind.
 func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) error {
-	return g.ask(ctx, op, acl.Resource{Kind: kind}, func(r *acl.Rules, who acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, acl.Resource{Kind: kind}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Somewhere(who, op, kind)
 	})
 }
 
-// Allows is May for who only asks: what is left out of a list was not refused, and nobody is told of it.
+// Allows is like May, but records no audit event. Use it to filter lists, where omitting an item is
+// not a denial.
 func (g *Gate) Allows(ctx context.Context, op acl.Operation, on acl.Resource) bool {
-	who, outside := Of(ctx)
-	return !g.On() || !outside || g.decide(who, op, on, func(r *acl.Rules, as acl.Caller) acl.Decision { return r.Decide(as, op, on) }) == nil
+	who, hasCaller := Of(ctx)
+	return !g.On() || !hasCaller || g.decide(who, op, on, func(r *acl.Rules, as acl.Caller) acl.Decision { return r.Decide(as, op, on) }) == nil
 }
 
-// Sees says whether the caller may know that there is something.
+// Sees reports whether the caller may know that the resource exists.
 func (g *Gate) Sees(ctx context.Context, on acl.Resource) bool {
 	return g.Allows(ctx, acl.Describe, on)
 }
 
-// judge is one of the questions that rules answer.
-type judge func(*acl.Rules, acl.Caller) acl.Decision
+// aclCheck evaluates the ACLs for one caller.
+type aclCheck func(*acl.Rules, acl.Caller) acl.Decision
 
-func (g *Gate) ask(ctx context.Context, op acl.Operation, on acl.Resource, decide judge) error {
-	who, outside := Of(ctx)
-	if !g.On() || !outside {
+func (g *Gate) authorize(ctx context.Context, op acl.Operation, on acl.Resource, decide aclCheck) error {
+	who, hasCaller := Of(ctx)
+	if !g.On() || !hasCaller {
 		return nil
 	}
 	d := g.decide(who, op, on, decide)
 	if d == nil {
-		if administrative(op) && who.Node == 0 && !who.PassedOn {
+		if isAdministrative(op) && who.Node == 0 && !who.PassedOn {
 			g.Note(Event{Who: who, Act: op.String() + " " + on.String(), Decision: Allowed})
 		}
 		return nil
@@ -98,11 +104,12 @@ func (g *Gate) ask(ctx context.Context, op acl.Operation, on acl.Resource, decid
 	return d
 }
 
-func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide judge) *Denied {
+func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide aclCheck) *Denied {
 	if who.Node != 0 {
 		return nil
 	}
-	informed := g.cfg.Informed == nil || g.cfg.Informed() // before Meta is asked, as above
+	// Before Meta, for the same reason as in On.
+	informed := g.cfg.Informed == nil || g.cfg.Informed()
 	access := g.cfg.Meta().Access()
 	if who.Login != nil && !access.StillHolds(who.Login) {
 		return &Denied{Who: who.Principal(), Operation: op, On: on, Ended: true}
@@ -113,22 +120,23 @@ func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide judg
 	if !informed {
 		return &Denied{Who: who.Principal(), Operation: op, On: on, Unsure: true}
 	}
-	d := decide(access.Rules(), who.asRule())
+	d := decide(access.Rules(), who.aclCaller())
 	if d.Allowed {
 		return nil
 	}
 	return &Denied{Who: who.Principal(), Operation: op, On: on, By: d.By}
 }
 
-// IsAdmin says whether somebody needs no rule.
+// IsAdmin reports whether the caller is an admin, and so needs no ACL.
 func (g *Gate) IsAdmin(who Caller) bool {
 	return who.User != "" && slices.Contains(g.cfg.Admins, who.Principal())
 }
 
-// Explain is the decision about somebody who need not be there, and whether it comes from being an admin.
+// Explain returns the decision that a hypothetical request by who would get, and whether that is
+// because who is an admin.
 func (g *Gate) Explain(who Caller, op acl.Operation, on acl.Resource) (d acl.Decision, admin bool) {
 	if g.IsAdmin(who) {
 		return acl.Decision{Allowed: true}, true
 	}
-	return g.cfg.Meta().Access().Rules().Decide(who.asRule(), op, on), false
+	return g.cfg.Meta().Access().Rules().Decide(who.aclCaller(), op, on), false
 }

@@ -12,64 +12,66 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// ErrLogin: user or password is wrong. It does not say which.
+// ErrLogin means that the user name or the password is wrong. It does not reveal which.
 var ErrLogin = errors.New("user or password is wrong")
 
-// rememberedMax is how many passwords are remembered, right and wrong ones.
-const rememberedMax = 16_384
+// cachedChecksMax bounds the cached password checks, both successful and failed.
+const cachedChecksMax = 16_384
 
-// Passwords check who logs in. Hashing a password takes a millisecond on purpose, and over gRPC every call has one: what was checked once
-// is remembered, by a hash that only this process can make, until the user changes. Only one is hashed at a time, so that whoever tries
-// many leaves the other processors to others.
+// Passwords verifies passwords. Hashing one deliberately takes about a millisecond, and every gRPC
+// call carries one, so results are cached until the user changes. The cache key is an HMAC under a
+// per-process secret. Only one password is hashed at a time, so that a brute-force attempt occupies
+// at most one CPU.
 type Passwords struct {
 	meta func() *metadata.State
 	key  []byte
 
 	hashing sync.Mutex
-	mu      sync.Mutex // guards what follows
-	seen    map[[sha256.Size]byte]checked
+	mu      sync.Mutex // guards cache
+	cache   map[[sha256.Size]byte]checkResult
 }
 
-// checked is what a password was found to be.
-type checked struct {
-	user  *metav1.User // as it was; nil = there was none
-	right bool
+// checkResult is the cached result of a password check.
+type checkResult struct {
+	user    *metav1.User // the user record at the time; nil if the user did not exist
+	correct bool
 }
 
-// NewPasswords returns what checks the passwords of the users in the metadata.
+// NewPasswords returns a Passwords that checks against the users in the metadata.
 func NewPasswords(meta func() *metadata.State) *Passwords {
 	key := make([]byte, sha256.Size)
-	_, _ = rand.Read(key) // it never fails
-	return &Passwords{meta: meta, key: key, seen: map[[sha256.Size]byte]checked{}}
+	_, _ = rand.Read(key) // never fails
+	return &Passwords{meta: meta, key: key, cache: map[[sha256.Size]byte]checkResult{}}
 }
 
-// Check returns the user whose password it is, as it is now, else ErrLogin.
+// Check returns the current user record if the password is correct, and otherwise ErrLogin.
 func (p *Passwords) Check(name, password string) (*metav1.User, error) {
 	user, _ := p.meta().Access().User(name)
-	token := p.token(name, password)
-	if right, ok := p.recall(token, user); ok {
-		return verdict(user, right)
+	key := p.cacheKey(name, password)
+	if correct, ok := p.lookup(key, user); ok {
+		return loginResult(user, correct)
 	}
 	p.hashing.Lock()
 	defer p.hashing.Unlock()
-	if right, ok := p.recall(token, user); ok { // several calls have come at once
-		return verdict(user, right)
+	if correct, ok := p.lookup(key, user); ok { // a concurrent call may have cached it
+		return loginResult(user, correct)
 	}
 	mechanism, keys := p.Keys(name, "")
-	right := mechanism.Holds(keys, password) && user != nil
-	p.remember(token, checked{user, right})
-	return verdict(user, right)
+	correct := mechanism.Holds(keys, password) && user != nil
+	p.store(key, checkResult{user, correct})
+	return loginResult(user, correct)
 }
 
-func verdict(user *metav1.User, right bool) (*metav1.User, error) {
-	if !right {
+func loginResult(user *metav1.User, correct bool) (*metav1.User, error) {
+	if !correct {
 		return nil, ErrLogin
 	}
 	return user, nil
 }
 
-// Keys returns what is kept of a user's password for a mechanism, or for any. Who is no user gets keys that no password has, always the
-// same: nobody finds out by trying which users there are.
+// Keys returns a user's stored SCRAM keys for mechanism m, or for any mechanism if m is empty. An
+// unknown user gets stable fake keys that match no password, so that clients cannot discover which
+// users exist.
 func (p *Passwords) Keys(name string, m scram.Mechanism) (scram.Mechanism, scram.Keys) {
 	user, _ := p.meta().Access().User(name)
 	for _, c := range user.GetCredentials() {
@@ -80,33 +82,33 @@ func (p *Passwords) Keys(name string, m scram.Mechanism) (scram.Mechanism, scram
 	if m == "" {
 		m = scram.SHA256
 	}
-	nobodys := p.token(name, "")
-	return m, m.Salted(nobodys[:], nobodys[:scram.SaltBytes], scram.Iterations)
+	fake := p.cacheKey(name, "")
+	return m, m.Salted(fake[:], fake[:scram.SaltBytes], scram.Iterations)
 }
 
-func (p *Passwords) token(name, password string) (t [sha256.Size]byte) {
+func (p *Passwords) cacheKey(name, password string) (t [sha256.Size]byte) {
 	h := hmac.New(sha256.New, p.key)
-	h.Write([]byte(name + ":" + password)) // no name has a colon
+	h.Write([]byte(name + ":" + password)) // unambiguous: user names contain no colon
 	h.Sum(t[:0])
 	return t
 }
 
-// recall returns what is remembered of a password, if the user is what it was then.
-func (p *Passwords) recall(token [sha256.Size]byte, user *metav1.User) (right, ok bool) {
+// lookup returns the cached result of a check, if the user has not changed since.
+func (p *Passwords) lookup(key [sha256.Size]byte, user *metav1.User) (correct, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c, ok := p.seen[token]
-	return c.right, ok && c.user == user
+	c, ok := p.cache[key]
+	return c.correct, ok && c.user == user
 }
 
-func (p *Passwords) remember(token [sha256.Size]byte, c checked) {
+func (p *Passwords) store(key [sha256.Size]byte, c checkResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for other := range p.seen { // in any order: one that is forgotten is hashed again
-		if len(p.seen) < rememberedMax {
+	for other := range p.cache { // evict in any order: an evicted password is just hashed again
+		if len(p.cache) < cachedChecksMax {
 			break
 		}
-		delete(p.seen, other)
+		delete(p.cache, other)
 	}
-	p.seen[token] = c
+	p.cache[key] = c
 }

@@ -12,254 +12,261 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Limits of what quotas let happen.
+// Limits of quota enforcement.
 const (
-	// quotaCredit is for how long a user's idleness counts: so much of its pace may come at once. A client that comes back a little late
-	// loses nothing by it.
+	// quotaCredit is the burst allowance: an idle user accumulates up to this much of its rate, so
+	// a client that returns slightly late loses no throughput.
 	quotaCredit = 200 * time.Millisecond
-	// QuotaWaitMax is how long anybody has to wait for its quota. An append that would have to wait for longer is refused. With the time
-	// that an append may wait for the disk it is less than clients wait for an answer.
+	// QuotaWaitMax is the longest throttle delay. An append that would wait longer is rejected.
+	// Added to the time that an append may wait for the disk, it stays below the clients' request
+	// timeout.
 	QuotaWaitMax = 4 * time.Second
-	// comebackSpan is over how long those that were refused are asked to come back. They begin while something of what was let in still
-	// waits, and if there are more of them than fit, all of the time is theirs: so the quota is made use of, whenever they come.
-	comebackSpan = 3 * time.Second
-	// metersMin is how many meters there are at least before idle ones are looked for.
+	// retrySpread is the window over which the retries of rejected clients are spread. It starts
+	// while admitted appends are still waiting, and wraps around if there are more retries than
+	// fit, so the quota stays fully used.
+	retrySpread = 3 * time.Second
+	// metersMin is the number of meters below which idle ones are not evicted.
 	metersMin = 64
 )
 
-// Use is what a quota bounds.
+// Use is the kind of traffic that a quota limits.
 type Use uint8
 
-// The uses.
+// The kinds of traffic.
 const (
 	Appends Use = iota
 	Reads
-	uses
+	useCount
 )
 
-func (u Use) String() string { return [uses]string{"append", "read"}[u] }
+func (u Use) String() string { return [useCount]string{"append", "read"}[u] }
 
-// of returns the bytes per second that a quota lets be used; 0 = no bound.
-func (u Use) of(q *metav1.Quota) uint64 {
+// rateIn returns the limit that q sets for u, in bytes per second; 0 means no limit.
+func (u Use) rateIn(q *metav1.Quota) uint64 {
 	if u == Appends {
 		return q.GetAppendBytes()
 	}
 	return q.GetReadBytes()
 }
 
-// OverQuota is the refusal of an append that would have to wait for too long. Nothing of it was counted.
+// OverQuota is the error for an append that would be throttled for too long. Its bytes are not
+// counted against the quota.
 type OverQuota struct {
 	User  string
 	Use   Use
-	Pace  uint64        // its quota, in bytes per second
-	Retry time.Duration // when there will be room
+	Pace  uint64        // the quota, in bytes per second
+	Retry time.Duration // how long to wait before retrying
 }
 
 func (e *OverQuota) Error() string {
 	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.Use, e.Pace)
 }
 
-// Quotas keep users within their quotas, each on this node, whatever number of clients and protocols they use.
+// Quotas enforces each user's byte rate on this node, across all of its clients and protocols.
 //
-//	paid       now            paid'
-//	  |---------|--------------|          what is taken moves paid on by its bytes / pace;
-//	  <-credit->               |          whoever comes next waits until then.
-//	                 <- wait ->
+//	paidUntil    now        new paidUntil
+//	    |---------|--------------|      A request advances paidUntil by bytes / rate.
+//	    <-credit-> <--- wait --->       The next request waits until then.
 //
-// A user is never cut off in the middle: one that is within its quota may take something of any size, and is asked to wait for as long
-// as that was worth. So the pace holds in the long run, as in Kafka, and a batch that is larger than a second's quota gets through.
+// A request is never cut short. A user within its quota may transfer any amount, and then waits for
+// as long as that amount takes at its rate. As in Kafka, the rate holds in the long run, and a
+// batch larger than one second's quota still gets through.
 //
-// Those without a quota cost no lock, and nothing at all while nobody has one.
+// Users without a quota take no lock, and the check is nearly free while no user has a quota.
 type Quotas struct {
 	meta     func() *metadata.State
 	now      func() time.Time
 	counters *QuotaCounters
-	known    atomic.Pointer[bounded]
+	presence atomic.Pointer[quotaPresence]
 
-	mu     sync.Mutex // guards what follows
-	meters map[account]*meter
-	many   int // meters at which idle ones are forgotten
+	mu      sync.Mutex // guards the fields below
+	meters  map[meterKey]*meter
+	evictAt int // number of meters at which idle ones are evicted
 }
 
-// bounded says whether anybody has a quota, at one revision of the metadata.
-type bounded struct {
-	access  *metadata.Access
-	anybody bool
+// quotaPresence caches whether any user has a quota, for one revision of the metadata.
+type quotaPresence struct {
+	access   *metadata.Access
+	anyQuota bool
 }
 
-// account is whose use is metered.
-type account struct {
+// meterKey identifies a meter by user and kind of traffic.
+type meterKey struct {
 	user string
 	use  Use
 }
 
-// meter is what a user has used. One that is idle is like a new one.
+// meter tracks one user's usage. An idle meter is equivalent to a new one.
 type meter struct {
-	pace     uint64
-	paid     time.Time // for what was taken so far
-	comeback time.Time // of whoever is refused next
+	rate      uint64
+	paidUntil time.Time // when the bytes counted so far are paid off at rate
+	nextRetry time.Time // retry time for the next rejected request
 }
 
-// NewQuotas returns what meters the users in the metadata, by a clock.
+// NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
-	return &Quotas{meta: meta, now: now, counters: counters, meters: map[account]*meter{}, many: metersMin}
+	return &Quotas{meta: meta, now: now, counters: counters, meters: map[meterKey]*meter{}, evictAt: metersMin}
 }
 
-// Bound says whether there is a quota for whom something happens.
+// Bound reports whether the caller in ctx has a quota for use.
 func (q *Quotas) Bound(ctx context.Context, use Use) bool {
-	_, pace := q.paceOf(ctx, use)
-	return pace > 0
+	_, rate := q.callerRate(ctx, use)
+	return rate > 0
 }
 
-// Take counts bytes for whom something happens, and returns how long they have to wait for those before them. If that is more than patience
-// it counts nothing, and returns an *OverQuota.
-func (q *Quotas) Take(ctx context.Context, use Use, bytes int, patience time.Duration) (wait time.Duration, err error) {
-	who, pace := q.paceOf(ctx, use)
-	if pace == 0 {
+// Take counts bytes against the caller's quota and returns how long the caller must first wait for
+// its earlier usage. If that exceeds maxWait, it counts nothing and returns an *OverQuota.
+func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Duration) (wait time.Duration, err error) {
+	who, rate := q.callerRate(ctx, use)
+	if rate == 0 {
 		return 0, nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	m := q.meter(account{who, use}, pace, now)
-	if wait = max(0, m.paid.Sub(now)); wait > patience {
-		return 0, &OverQuota{who, use, pace, m.refuse(now, bytes, patience)}
+	m := q.meter(meterKey{who, use}, rate, now)
+	if wait = max(0, m.paidUntil.Sub(now)); wait > maxWait {
+		return 0, &OverQuota{who, use, rate, m.scheduleRetry(now, bytes, maxWait)}
 	}
 	m.take(bytes)
-	q.counters.note(use, bytes, wait)
+	q.counters.record(use, bytes, wait)
 	return wait, nil
 }
 
-// Count counts bytes that are on their way already, and returns how long their user is to wait for the next ones.
+// Count counts bytes that are already being transferred, and returns how long the caller must wait
+// before transferring more.
 func (q *Quotas) Count(ctx context.Context, use Use, bytes int) (wait time.Duration) {
-	who, pace := q.paceOf(ctx, use)
-	if pace == 0 {
+	who, rate := q.callerRate(ctx, use)
+	if rate == 0 {
 		return 0
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	m := q.meter(account{who, use}, pace, now)
+	m := q.meter(meterKey{who, use}, rate, now)
 	m.take(bytes)
-	wait = max(0, m.paid.Sub(now))
-	q.counters.note(use, bytes, wait)
+	wait = max(0, m.paidUntil.Sub(now))
+	q.counters.record(use, bytes, wait)
 	return wait
 }
 
-// Correct counts bytes more, or fewer, than Take was told: of what was read nobody knows before how much it is.
+// Correct adjusts the amount passed to Take by bytes, which may be negative. The size of a read is
+// not known in advance.
 func (q *Quotas) Correct(ctx context.Context, use Use, bytes int) {
-	who, pace := q.paceOf(ctx, use)
-	if pace == 0 || bytes == 0 {
+	who, rate := q.callerRate(ctx, use)
+	if rate == 0 || bytes == 0 {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.meter(account{who, use}, pace, q.now()).take(bytes)
+	q.meter(meterKey{who, use}, rate, q.now()).take(bytes)
 }
 
-// Owed is how long it takes until a user is within its quota; 0 = it is.
+// Owed returns how long it will take until the caller is within its quota, or 0 if it already is.
 func (q *Quotas) Owed(ctx context.Context, use Use) time.Duration {
-	who, pace := q.paceOf(ctx, use)
-	if pace == 0 {
+	who, rate := q.callerRate(ctx, use)
+	if rate == 0 {
 		return 0
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	return max(0, q.meter(account{who, use}, pace, now).paid.Sub(now))
+	return max(0, q.meter(meterKey{who, use}, rate, now).paidUntil.Sub(now))
 }
 
-// AtOnce is how many of so many bytes a user should get at a time, so that its clients take turns.
+// AtOnce caps bytes to the amount that the caller should get in one response, so that the clients
+// of one user share its quota fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
-	_, pace := q.paceOf(ctx, use)
-	if share := pace / uint64(time.Second/quotaCredit); pace > 0 && share < uint64(bytes) {
+	_, rate := q.callerRate(ctx, use)
+	if share := rate / uint64(time.Second/quotaCredit); rate > 0 && share < uint64(bytes) {
 		return int(share)
 	}
 	return bytes
 }
 
-// paceOf returns for whom something happens, and its quota; 0 = it has none. The node itself and other nodes have none, and who has not
-// said who it is shares one with all such.
-func (q *Quotas) paceOf(ctx context.Context, use Use) (user string, pace uint64) {
+// callerRate returns the caller's user name and quota, which is 0 if it has none. Nodes have no
+// quota, and all unauthenticated callers share one.
+func (q *Quotas) callerRate(ctx context.Context, use Use) (user string, rate uint64) {
 	a := q.meta().Access()
-	if !q.anybody(a) {
+	if !q.anyQuota(a) {
 		return "", 0
 	}
-	who, outside := Of(ctx)
-	if !outside || who.Node != 0 {
+	who, hasCaller := Of(ctx)
+	if !hasCaller || who.Node != 0 {
 		return "", 0
 	}
 	user = cmp.Or(who.User, Nobody)
-	return user, use.of(a.QuotaOf(user))
+	return user, use.rateIn(a.QuotaOf(user))
 }
 
-// anybody says whether any user has a quota. It looks at them once for each change.
-func (q *Quotas) anybody(a *metadata.Access) bool {
-	if k := q.known.Load(); k != nil && k.access == a {
-		return k.anybody
+// anyQuota reports whether any user has a quota. It scans the users once per metadata change.
+func (q *Quotas) anyQuota(a *metadata.Access) bool {
+	if k := q.presence.Load(); k != nil && k.access == a {
+		return k.anyQuota
 	}
-	k := &bounded{access: a, anybody: bounds(a.QuotaOf(""))}
+	k := &quotaPresence{access: a, anyQuota: hasLimit(a.QuotaOf(""))}
 	for _, u := range a.Users() {
-		k.anybody = k.anybody || bounds(u.GetQuota())
+		k.anyQuota = k.anyQuota || hasLimit(u.GetQuota())
 	}
-	q.known.Store(k)
-	return k.anybody
+	q.presence.Store(k)
+	return k.anyQuota
 }
 
-func bounds(q *metav1.Quota) bool { return q.GetAppendBytes() > 0 || q.GetReadBytes() > 0 }
+func hasLimit(q *metav1.Quota) bool { return q.GetAppendBytes() > 0 || q.GetReadBytes() > 0 }
 
-// meter returns the meter of an account. Invariant: mu is held.
-func (q *Quotas) meter(of account, pace uint64, now time.Time) *meter {
-	m := q.meters[of]
+// meter returns the meter for a key, creating it if needed. The caller must hold mu.
+func (q *Quotas) meter(key meterKey, rate uint64, now time.Time) *meter {
+	m := q.meters[key]
 	if m == nil {
-		q.forget(now)
-		m = &meter{pace: pace}
-		q.meters[of] = m
+		q.evictIdle(now)
+		m = &meter{rate: rate}
+		q.meters[key] = m
 	}
-	m.change(pace, now)
-	if idle := now.Add(-quotaCredit); m.paid.Before(idle) {
-		m.paid = idle
+	m.setRate(rate, now)
+	if idle := now.Add(-quotaCredit); m.paidUntil.Before(idle) {
+		m.paidUntil = idle
 	}
 	return m
 }
 
-// forget forgets idle meters once there are twice as many as there were in use the last time.
-func (q *Quotas) forget(now time.Time) {
-	if len(q.meters) < q.many {
+// evictIdle deletes idle meters once the number of meters has doubled since the last eviction.
+func (q *Quotas) evictIdle(now time.Time) {
+	if len(q.meters) < q.evictAt {
 		return
 	}
-	for of, m := range q.meters { // in any order: each is looked at by itself
-		if !m.paid.After(now.Add(-quotaCredit)) {
-			delete(q.meters, of)
+	for key, m := range q.meters { // entries are independent, so order does not matter
+		if !m.paidUntil.After(now.Add(-quotaCredit)) {
+			delete(q.meters, key)
 		}
 	}
-	q.many = max(metersMin, 2*len(q.meters))
+	q.evictAt = max(metersMin, 2*len(q.meters))
 }
 
-// change has another quota hold for what is owed already.
-func (m *meter) change(pace uint64, now time.Time) {
-	if owed := m.paid.Sub(now); pace != m.pace && owed > 0 {
-		m.paid = now.Add(time.Duration(float64(owed) * float64(m.pace) / float64(pace)))
+// setRate changes the rate and rescales the outstanding wait to it.
+func (m *meter) setRate(rate uint64, now time.Time) {
+	if owed := m.paidUntil.Sub(now); rate != m.rate && owed > 0 {
+		m.paidUntil = now.Add(time.Duration(float64(owed) * float64(m.rate) / float64(rate)))
 	}
-	if pace != m.pace {
-		m.pace, m.comeback = pace, time.Time{}
+	if rate != m.rate {
+		m.rate, m.nextRetry = rate, time.Time{}
 	}
 }
 
-func (m *meter) take(bytes int) { m.paid = m.paid.Add(m.worth(bytes)) }
+func (m *meter) take(bytes int) { m.paidUntil = m.paidUntil.Add(m.cost(bytes)) }
 
-// worth is how long bytes take at the quota's pace.
-func (m *meter) worth(bytes int) time.Duration {
-	return time.Duration(float64(bytes) / float64(m.pace) * float64(time.Second))
+// cost returns how long bytes take at the meter's rate.
+func (m *meter) cost(bytes int) time.Duration {
+	return time.Duration(float64(bytes) / float64(m.rate) * float64(time.Second))
 }
 
-// refuse returns after how long somebody may come back with bytes: one after the other, since all at once would only be refused again.
-func (m *meter) refuse(now time.Time, bytes int, patience time.Duration) time.Duration {
-	first := m.paid.Add(-patience / 2)
-	if m.comeback.Before(first) || m.comeback.After(first.Add(comebackSpan)) {
-		m.comeback = first
+// scheduleRetry returns how long a rejected request should wait before retrying. Retries are
+// staggered, because simultaneous ones would be rejected again.
+func (m *meter) scheduleRetry(now time.Time, bytes int, maxWait time.Duration) time.Duration {
+	first := m.paidUntil.Add(-maxWait / 2)
+	if m.nextRetry.Before(first) || m.nextRetry.After(first.Add(retrySpread)) {
+		m.nextRetry = first
 	}
-	at := m.comeback
-	m.comeback = at.Add(m.worth(bytes))
+	at := m.nextRetry
+	m.nextRetry = at.Add(m.cost(bytes))
 	return max(time.Millisecond, at.Sub(now))
 }

@@ -10,39 +10,39 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-// metered is a node's quotas, with a clock that a test moves.
-type metered struct {
+// quotaFixture is a Quotas with a clock that the test advances.
+type quotaFixture struct {
 	*cluster
 	*Quotas
 	at time.Time
 }
 
-func newMetered(t *testing.T, users ...*metav1.User) *metered {
+func newQuotaFixture(t *testing.T, users ...*metav1.User) *quotaFixture {
 	t.Helper()
-	m := &metered{cluster: newCluster(t), at: time.Unix(1_700_000_000, 0)}
+	m := &quotaFixture{cluster: newCluster(t), at: time.Unix(1_700_000_000, 0)}
 	m.Quotas = NewQuotas(m.m.State, func() time.Time { return m.at }, new(QuotaCounters))
 	m.change(&metav1.ChangeAccess{Users: users})
 	return m
 }
 
-// within is a user that may append and read so many bytes a second.
-func within(name string, appends, reads uint64) *metav1.User {
+// userWithQuota returns a user with the given append and read quotas, in bytes per second.
+func userWithQuota(name string, appends, reads uint64) *metav1.User {
 	return &metav1.User{Name: name, Quota: &metav1.Quota{AppendBytes: appends, ReadBytes: reads}}
 }
 
-func as(t *testing.T, user string) context.Context { return With(t.Context(), Caller{User: user}) }
+func asUser(t *testing.T, user string) context.Context { return With(t.Context(), Caller{User: user}) }
 
-func (m *metered) wantTake(ctx context.Context, bytes int, want time.Duration) {
+func (m *quotaFixture) wantTake(ctx context.Context, bytes int, want time.Duration) {
 	m.t.Helper()
 	if wait, err := m.Take(ctx, Appends, bytes, QuotaWaitMax); err != nil || wait != want {
 		m.t.Fatalf("%d bytes wait %v, %v; want %v", bytes, wait, err, want)
 	}
 }
 
-func TestWhoComesNextWaitsForWhatWasTakenBefore(t *testing.T) {
-	m := newMetered(t, within("a", 1000, 0))
-	ctx := as(t, "a")
-	m.wantTake(ctx, 200, 0) // its idleness is worth that
+func TestQuotaDelaysNextRequest(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("a", 1000, 0))
+	ctx := asUser(t, "a")
+	m.wantTake(ctx, 200, 0) // covered by the burst allowance
 	m.wantTake(ctx, 2000, 0)
 	m.wantTake(ctx, 1000, 2*time.Second)
 	m.at = m.at.Add(time.Second)
@@ -52,11 +52,11 @@ func TestWhoComesNextWaitsForWhatWasTakenBefore(t *testing.T) {
 	}
 }
 
-func TestAUserGetsItsPaceWhateverTheNumberOfItsClients(t *testing.T) {
+func TestQuotaRateSharedAcrossClients(t *testing.T) {
 	for _, clients := range []int{1, 3, 50} {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
-			m := newMetered(t, within("a", 1_000_000, 0))
-			ctx, end, taken := as(t, "a"), m.at.Add(20*time.Second), 0
+			m := newQuotaFixture(t, userWithQuota("a", 1_000_000, 0))
+			ctx, end, taken := asUser(t, "a"), m.at.Add(20*time.Second), 0
 			next := make([]time.Time, clients)
 			for ; m.at.Before(end); m.at = m.at.Add(time.Millisecond) {
 				for i := range next {
@@ -79,9 +79,9 @@ func TestAUserGetsItsPaceWhateverTheNumberOfItsClients(t *testing.T) {
 	}
 }
 
-func TestWhoWouldWaitForTooLongIsRefusedAndComesBackInTurn(t *testing.T) {
-	m := newMetered(t, within("a", 1000, 1000))
-	ctx := as(t, "a")
+func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("a", 1000, 1000))
+	ctx := asUser(t, "a")
 	m.wantTake(ctx, 5200, 0)
 	var back []time.Duration
 	for range 3 {
@@ -103,35 +103,35 @@ func TestWhoWouldWaitForTooLongIsRefusedAndComesBackInTurn(t *testing.T) {
 		t.Errorf("who may not wait at all: %v, and comes back after %v", err, over.Retry)
 	}
 	m.at = m.at.Add(back[0])
-	m.wantTake(ctx, 1000, 2*time.Second) // what was refused has cost nothing
+	m.wantTake(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
 }
 
-func TestAnotherQuotaHoldsAtOnceAlsoForWhatIsOwed(t *testing.T) {
-	m := newMetered(t, within("a", 1000, 0))
-	ctx := as(t, "a")
+func TestQuotaChangeRescalesWait(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("a", 1000, 0))
+	ctx := asUser(t, "a")
 	m.wantTake(ctx, 2200, 0)
-	m.change(&metav1.ChangeAccess{Users: []*metav1.User{within("a", 4000, 0)}})
+	m.change(&metav1.ChangeAccess{Users: []*metav1.User{userWithQuota("a", 4000, 0)}})
 	m.wantTake(ctx, 4000, 500*time.Millisecond)
 	m.change(&metav1.ChangeAccess{Users: []*metav1.User{{Name: "a"}}})
 	m.wantTake(ctx, 1<<30, 0)
 }
 
-func TestWhoseQuotaHoldsForWhom(t *testing.T) {
-	m := newMetered(t, within("a", 1000, 0), &metav1.User{Name: "b"}, within("free", 0, 0))
+func TestQuotaSelectionByCaller(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("a", 1000, 0), &metav1.User{Name: "b"}, userWithQuota("free", 0, 0))
 	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 2000}})
 	for who, c := range map[string]struct {
 		ctx  context.Context
 		want time.Duration
-	}{ // in any order: each has a meter of its own
-		"a user with its own":          {as(t, "a"), 10 * time.Second},
-		"a user without":               {as(t, "b"), 4900 * time.Millisecond},
-		"a user with one of no bound":  {as(t, "free"), 0},
-		"a certificate without a user": {as(t, "c"), 4900 * time.Millisecond},
-		"nobody":                       {as(t, ""), 4900 * time.Millisecond},
+	}{ // each case has its own meter, so order does not matter
+		"a user with its own":          {asUser(t, "a"), 10 * time.Second},
+		"a user without":               {asUser(t, "b"), 4900 * time.Millisecond},
+		"a user with one of no bound":  {asUser(t, "free"), 0},
+		"a certificate without a user": {asUser(t, "c"), 4900 * time.Millisecond},
+		"nobody":                       {asUser(t, ""), 4900 * time.Millisecond},
 		"another node":                 {With(t.Context(), Caller{Node: 2}), 0},
 		"the node itself":              {t.Context(), 0},
 	} {
-		m.Count(c.ctx, Appends, 200) // of what its idleness is worth
+		m.Count(c.ctx, Appends, 200) // uses up burst allowance
 		if wait := m.Count(c.ctx, Appends, 10_000); wait != c.want {
 			t.Errorf("%s waits %v, want %v", who, wait, c.want)
 		}
@@ -141,35 +141,35 @@ func TestWhoseQuotaHoldsForWhom(t *testing.T) {
 	}
 }
 
-func TestClientsGetTheirUsersReadsInTurns(t *testing.T) {
-	m := newMetered(t, within("a", 0, 1000))
-	if a, b := m.AtOnce(as(t, "a"), Reads, 1<<20), m.AtOnce(as(t, "b"), Reads, 1<<20); a != 200 || b != 1<<20 {
+func TestQuotaCapsReadSize(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("a", 0, 1000))
+	if a, b := m.AtOnce(asUser(t, "a"), Reads, 1<<20), m.AtOnce(asUser(t, "b"), Reads, 1<<20); a != 200 || b != 1<<20 {
 		t.Errorf("they get %d and %d at once", a, b)
 	}
 }
 
-func TestWhoIsOverItsQuotaIsNamedIfThereAreFew(t *testing.T) {
-	m := newMetered(t)
+func TestQuotaListsThrottledUsers(t *testing.T) {
+	m := newQuotaFixture(t)
 	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000, ReadBytes: 1000}})
-	m.Count(as(t, "idle"), Appends, 200)
-	m.Count(as(t, "b"), Reads, 1200)
-	m.Count(as(t, "a"), Appends, 2200)
+	m.Count(asUser(t, "idle"), Appends, 200)
+	m.Count(asUser(t, "b"), Reads, 1200)
+	m.Count(asUser(t, "a"), Appends, 2200)
 	if got, want := fmt.Sprint(m.Slowed()), "[{a append 2s} {b read 1s}]"; got != want {
 		t.Errorf("slowed: %s, want %s", got, want)
 	}
 	for i := range 2 * slowedMax {
-		m.Count(as(t, fmt.Sprint(i)), Appends, 2000)
+		m.Count(asUser(t, fmt.Sprint(i)), Appends, 2000)
 	}
 	if all := m.Slowed(); len(all) != slowedMax || all[0].User != "a" {
 		t.Errorf("%d are slowed, the first one is %v", len(all), all[0])
 	}
 }
 
-func TestIdleUsersAreForgotten(t *testing.T) {
-	m := newMetered(t)
+func TestQuotaEvictsIdleMeters(t *testing.T) {
+	m := newQuotaFixture(t)
 	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000}})
 	for i := range 100 * metersMin {
-		m.Count(as(t, fmt.Sprint("user ", i)), Appends, 1000)
+		m.Count(asUser(t, fmt.Sprint("user ", i)), Appends, 1000)
 		m.at = m.at.Add(100 * time.Millisecond)
 	}
 	if n := len(m.meters); n > metersMin {
@@ -177,10 +177,10 @@ func TestIdleUsersAreForgotten(t *testing.T) {
 	}
 }
 
-func TestWithoutQuotasNothingIsMetered(t *testing.T) {
-	m := newMetered(t, &metav1.User{Name: "a"})
-	ctx := as(t, "a")
-	m.mu.Lock() // whoever wants it waits for ever
+func TestNoQuotaSkipsLockAndAllocation(t *testing.T) {
+	m := newQuotaFixture(t, &metav1.User{Name: "a"})
+	ctx := asUser(t, "a")
+	m.mu.Lock() // any attempt to take the lock would deadlock
 	defer m.mu.Unlock()
 	if spent := testing.AllocsPerRun(100, func() { m.wantTake(ctx, 1<<20, 0) }); spent != 0 {
 		t.Errorf("it allocates %v times", spent)
@@ -189,13 +189,14 @@ func TestWithoutQuotasNothingIsMetered(t *testing.T) {
 
 func BenchmarkTake(b *testing.B) {
 	t := new(testing.T)
-	for name, users := range map[string][]*metav1.User{"nobody has one": {{Name: "a"}}, "others have one": {{Name: "a"}, within("b", 1, 1)}, "it has one": {within("a", 1<<50, 0)}} {
+	for name, users := range map[string][]*metav1.User{"nobody has one": {{Name: "a"}}, "others have one": {{Name: "a"}, userWithQuota("b", 1, 1)}, "it has one": {userWithQuota("a", 1<<50, 0)}} {
 		b.Run(name, func(b *testing.B) {
-			m := newMetered(t, users...)
+			m := newQuotaFixture(t, users...)
 			ctx := With(b.Context(), Caller{User: "a"})
 			b.ReportAllocs()
 			for b.Loop() {
-				_, _ = m.Take(ctx, Appends, 1, QuotaWaitMax) // it is far below its quota
+				// Far below the quota, so it cannot fail.
+				_, _ = m.Take(ctx, Appends, 1, QuotaWaitMax)
 			}
 		})
 	}
