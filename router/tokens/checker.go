@@ -12,34 +12,36 @@ import (
 )
 
 const (
-	lookInterval  = 10 * time.Minute // between two looks at the keys
-	retryInterval = 10 * time.Second // after one that has failed, and before one for a key that is unknown
-	clockLeeway   = 30 * time.Second // by which the clock of who signs may be ahead
+	reloadInterval = 10 * time.Minute // between reloads of the keys
+	retryInterval  = 10 * time.Second // after a failed reload; also the minimum between reloads
+	clockLeeway    = 30 * time.Second // how far the issuer's clock may be ahead
 )
 
-// algorithms are those whose signatures count. With the others whoever can check a token can make one, or nobody signs it.
+// algorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one, anyone
+// who can verify a token could also forge one.
 var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
-// Checker checks tokens.
+// Checker verifies JSON Web Tokens.
 type Checker struct {
-	cfg    Config
-	keys   atomic.Pointer[[]jose.JSONWebKey] // nil = there were none yet
-	wanted chan struct{}                     // a token names a key that is unknown
+	cfg          Config
+	keys         atomic.Pointer[[]jose.JSONWebKey] // nil until the first successful load
+	reloadWanted chan struct{}                     // signaled when a token names an unknown key
 }
 
-// New returns a checker. Keys in a file must be there; those of an URL may come later.
+// New returns a Checker. A key file is loaded immediately and must be valid. Keys from a URL are
+// loaded later, by Watch.
 func New(ctx context.Context, cfg Config) (*Checker, error) {
 	if cfg.UserClaim == "" {
 		cfg.UserClaim = SubjectClaim
 	}
-	c := &Checker{cfg: cfg, wanted: make(chan struct{}, 1)}
+	c := &Checker{cfg: cfg, reloadWanted: make(chan struct{}, 1)}
 	if isURL(cfg.Keys) {
 		return c, nil
 	}
-	return c, c.look(ctx)
+	return c, c.reload(ctx)
 }
 
-func (c *Checker) look(ctx context.Context) error {
+func (c *Checker) reload(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	keys, err := c.cfg.load(ctx)
@@ -49,22 +51,23 @@ func (c *Checker) look(ctx context.Context) error {
 	return err
 }
 
-// Watch looks at the keys again and again, until ctx ends.
+// Watch reloads the keys periodically until ctx is done.
 func (c *Checker) Watch(ctx context.Context) {
 	for {
-		next := lookInterval
-		if err := c.look(ctx); err != nil && ctx.Err() == nil {
+		next := reloadInterval
+		if err := c.reload(ctx); err != nil && ctx.Err() == nil {
 			next = retryInterval
 			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use", "from", c.cfg.Keys, "err", err)
 		}
-		if !c.rest(ctx, next) {
+		if !c.waitForReload(ctx, next) {
 			return
 		}
 	}
 }
 
-// rest waits until it is time for the next look, or somebody wants one. There is one in retryInterval at most, whatever tokens say.
-func (c *Checker) rest(ctx context.Context, next time.Duration) bool {
+// waitForReload waits for next, or until a token names an unknown key. It always waits at least
+// retryInterval, so that clients cannot force frequent reloads. It returns false if ctx is done.
+func (c *Checker) waitForReload(ctx context.Context, next time.Duration) bool {
 	soonest, latest := time.NewTimer(retryInterval), time.NewTimer(next)
 	defer soonest.Stop()
 	defer latest.Stop()
@@ -74,7 +77,7 @@ func (c *Checker) rest(ctx context.Context, next time.Duration) bool {
 		return false
 	}
 	select {
-	case <-c.wanted:
+	case <-c.reloadWanted:
 	case <-latest.C:
 	case <-ctx.Done():
 		return false
@@ -82,20 +85,21 @@ func (c *Checker) rest(ctx context.Context, next time.Duration) bool {
 	return true
 }
 
-// Holder is whom a token is about, and until when.
+// Holder is the user that a token identifies, with the token's expiry time.
 type Holder struct {
 	User  string
 	Until time.Time
 }
 
-// ErrInvalid is why a token is not taken. What it says may be told to who has sent it.
-var ErrInvalid = errors.New("invalid_token") // as RFC 6750 calls it
+// ErrInvalid is wrapped by every error that rejects a token. These errors are safe to send to the
+// client.
+var ErrInvalid = errors.New("invalid_token") // the error code of RFC 6750
 
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// Check returns whom a token is about.
+// Check verifies a token and returns its holder.
 func (c *Checker) Check(token string) (h Holder, err error) {
 	t, err := jwt.ParseSigned(token, algorithms)
 	if err != nil || len(t.Headers) != 1 {
@@ -106,10 +110,11 @@ func (c *Checker) Check(token string) (h Holder, err error) {
 		return h, err
 	}
 	var claims jwt.Claims
-	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil { // the signature is right
+	// Verify has already checked the signature.
+	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil {
 		return h, invalid("cannot parse the token's claims: %v", err)
 	}
-	if err := c.judge(claims, time.Now()); err != nil {
+	if err := c.validateClaims(claims, time.Now()); err != nil {
 		return h, err
 	}
 	name, ok := all[c.cfg.UserClaim].(string)
@@ -119,14 +124,14 @@ func (c *Checker) Check(token string) (h Holder, err error) {
 	return Holder{name, claims.Expiry.Time()}, nil
 }
 
-// verify reads the claims when the signature is right.
+// verify checks the token's signature and, if it is valid, decodes the claims.
 func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 	keys := c.keys.Load()
 	if keys == nil {
 		return invalid("cannot verify the token: the node has not loaded the issuer's signing keys yet")
 	}
 	id := t.Headers[0].KeyID
-	candidates := named(*keys, id)
+	candidates := keysWithID(*keys, id)
 	for _, k := range candidates {
 		if (k.Algorithm == "" || k.Algorithm == t.Headers[0].Algorithm) && t.Claims(k.Key, claims) == nil {
 			return nil
@@ -136,14 +141,14 @@ func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 		return invalid("the token's signature is invalid")
 	}
 	select {
-	case c.wanted <- struct{}{}:
-	default: // it is known already
+	case c.reloadWanted <- struct{}{}:
+	default: // a reload is already requested
 	}
 	return invalid("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, retryInterval)
 }
 
-// judge says what is wrong with the claims of a token.
-func (c *Checker) judge(claims jwt.Claims, now time.Time) error {
+// validateClaims checks a token's validity period, issuer and audience.
+func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	if claims.Expiry == nil {
 		return invalid("the token has no expiration time (exp claim)")
 	}

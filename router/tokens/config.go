@@ -8,24 +8,26 @@ import (
 	"strings"
 )
 
-// SubjectClaim names who a token is about, unless the configuration says otherwise.
+// SubjectClaim is the default claim for the user name.
 const SubjectClaim = "sub"
 
-// Config says which tokens are taken. The zero value takes none.
+// Config determines which tokens are accepted. The zero value accepts none.
 type Config struct {
-	// Keys is the file or the URL (https) of the JSON Web Key Set with which tokens are signed. Empty = no token is taken.
+	// Keys is the file or https URL of the JSON Web Key Set that verifies tokens. If it is empty,
+	// no token is accepted.
 	Keys string
-	// Issuer is what tokens must have as their issuer (iss). Required with Keys.
+	// Issuer is the required issuer (iss) of tokens. It must be set if Keys is.
 	Issuer string
-	// Audience is what must be among a token's audiences (aud), so that those for other services are refused. Required with Keys.
+	// Audience must be among a token's audiences (aud), so that tokens for other services are
+	// rejected. It must be set if Keys is.
 	Audience string
-	// UserClaim is the claim that has the user's name. Empty = sub.
+	// UserClaim is the claim that holds the user name. The default is sub.
 	UserClaim string
-	// Logger hears of keys that can't be had. Required with Keys.
+	// Logger logs failures to load the keys. It must be set if Keys is.
 	Logger *slog.Logger
 }
 
-// Validate reports all faults, by the names of flags.
+// Validate calls bad for each configuration error. The messages use the names of the flags.
 func (c Config) Validate(bad func(string, ...any)) {
 	if c.Keys == "" {
 		if c.Issuer != "" || c.Audience != "" {

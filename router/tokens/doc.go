@@ -1,13 +1,15 @@
-// Package tokens checks the JSON Web Tokens (RFC 7519) by which clients of others say who they are, as whoever they log in with has
-// signed them:
+// Package tokens verifies the JSON Web Tokens (RFC 7519) with which clients authenticate, signed by
+// an external identity provider:
 //
-//	a file, an URL --> Keys    what tokens may be signed with, looked at again in the background
-//	a token        --> Check   signature, issuer, audience and times --> a name, and until when it holds
+//	file or URL --> Keys    the signing keys, reloaded in the background
+//	token       --> Check   signature, issuer, audience and times --> user name and expiry
 //
-// Signatures are checked by go-jose. Only those with a public key count: a key set may have others, with which whoever can read it could
-// make tokens. Where new keys can't be had, the ones before stay in use.
+// go-jose verifies the signatures. Only public keys are used: a key set may also contain symmetric
+// keys, with which anyone who can read the set could forge tokens. If a reload fails, the previous
+// keys stay in use.
 //
-// It knows no protocol but the form in which SASL carries a token (RFC 7628), and not who may do what.
+// The package parses SASL OAUTHBEARER messages (RFC 7628) but knows no other protocol, and does no
+// authorization.
 //
-// Checker.Watch is the one goroutine; who has a Checker runs it.
+// It starts no goroutine. The owner of a Checker runs Checker.Watch.
 package tokens

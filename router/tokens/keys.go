@@ -16,12 +16,12 @@ import (
 
 const (
 	keysBytesMax = 1 << 20
-	keysMax      = 1024             // in one set
-	fetchTimeout = 10 * time.Second // for all of it
+	keysMax      = 1024             // keys per key set
+	fetchTimeout = 10 * time.Second // for the whole request, including the body
 )
 
-// readKeys returns the public keys of a JSON Web Key Set that signatures can be checked with. Keys of kinds that are unknown are left out,
-// as RFC 7517 wants it.
+// readKeys returns the public signing keys of a JSON Web Key Set. It skips keys of unknown types,
+// as RFC 7517 recommends.
 func readKeys(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -45,7 +45,7 @@ func readKeys(text []byte) ([]jose.JSONWebKey, error) {
 	return keys, nil
 }
 
-// load reads what the configuration names, within bounds.
+// load reads and parses the configured key set, of at most keysBytesMax bytes.
 func (c Config) load(ctx context.Context) ([]jose.JSONWebKey, error) {
 	from, err := c.open(ctx)
 	if err != nil {
@@ -61,7 +61,8 @@ func (c Config) load(ctx context.Context) ([]jose.JSONWebKey, error) {
 	return readKeys(text)
 }
 
-// open follows no redirection: the keys are those of the address that was configured.
+// open opens the key file or URL. It follows no redirects, so keys come only from the configured
+// address.
 func (c Config) open(ctx context.Context) (io.ReadCloser, error) {
 	if !isURL(c.Keys) {
 		return os.Open(c.Keys)
@@ -81,8 +82,8 @@ func (c Config) open(ctx context.Context) (io.ReadCloser, error) {
 	return resp.Body, nil
 }
 
-// named are the keys with an id; a token that names none may be signed with any.
-func named(keys []jose.JSONWebKey, id string) []jose.JSONWebKey {
+// keysWithID returns the keys with the given ID, or all keys if id is empty.
+func keysWithID(keys []jose.JSONWebKey, id string) []jose.JSONWebKey {
 	if id == "" {
 		return keys
 	}

@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// ErrMalformed: a client's message is not one of OAUTHBEARER.
+// ErrMalformed means that a client's message is not valid SASL OAUTHBEARER.
 var ErrMalformed = errors.New("tokens: malformed SASL OAUTHBEARER message: expected a bearer token as specified in RFC 7628")
 
-// Carried returns the token in a client's first message of SASL's OAUTHBEARER, and as whom the client wants to act; empty = as who the token
-// is about. What else the message has, such as Kafka's extensions, is left out.
+// Carried parses a client's first SASL OAUTHBEARER message. It returns the token and the
+// authorization identity, which is empty if the client acts as the token's own user. Other fields,
+// such as Kafka's extensions, are ignored.
 func Carried(message []byte) (token, as string, err error) {
 	header, rest, ok := strings.Cut(string(message), "\x01")
 	fields := strings.Split(header, ",")

@@ -38,19 +38,18 @@ func newKey(t testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-func setOf(t testing.TB, keys ...jose.JSONWebKey) []byte {
+func marshalKeySet(t testing.TB, keys ...jose.JSONWebKey) []byte {
 	t.Helper()
 	text, err := json.Marshal(jose.JSONWebKeySet{Keys: keys})
 	must(t, err)
 	return text
 }
 
-func public(key crypto.Signer, id string) jose.JSONWebKey {
+func publicJWK(key crypto.Signer, id string) jose.JSONWebKey {
 	return jose.JSONWebKey{Key: key.Public(), KeyID: id, Use: "sig"}
 }
 
-// signed makes a token.
-func signed(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id string, claims map[string]any) string {
+func signToken(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id string, claims map[string]any) string {
 	t.Helper()
 	s, err := jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: jose.JSONWebKey{Key: key, KeyID: id}}, nil)
 	must(t, err)
@@ -59,7 +58,7 @@ func signed(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id string,
 	return token
 }
 
-// claims are right ones, with some changed; nil = without.
+// claims returns valid claims with the given changes applied. A nil value removes a claim.
 func claims(change map[string]any) map[string]any {
 	all := map[string]any{"iss": "https://issuer", "aud": []string{"else", "multiraftd"}, "sub": "ada", "exp": time.Now().Add(time.Hour).Unix()}
 	for name, value := range change { // in any order
@@ -70,7 +69,7 @@ func claims(change map[string]any) map[string]any {
 	return all
 }
 
-func checkerOf(t testing.TB, set []byte) *Checker {
+func newChecker(t testing.TB, set []byte) *Checker {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys.json")
 	must(t, os.WriteFile(file, set, 0o600))
@@ -79,29 +78,29 @@ func checkerOf(t testing.TB, set []byte) *Checker {
 	return c
 }
 
-func TestATokenIsTakenForWhatTheIssuerHasSigned(t *testing.T) {
+func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
 	key, other, secret := newKey(t), newKey(t), []byte(strings.Repeat("secret", 6))
-	c := checkerOf(t, setOf(t, public(key, "one"), jose.JSONWebKey{Key: secret, KeyID: "shared"}))
+	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one"), jose.JSONWebKey{Key: secret, KeyID: "shared"}))
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
-	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signed(t, jose.ES256, key, "one", claims(nil)), ".")[1] + "."
+	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signToken(t, jose.ES256, key, "one", claims(nil)), ".")[1] + "."
 	for _, tt := range []struct{ token, user, says string }{
-		{signed(t, jose.ES256, key, "one", claims(nil)), "ada", ""},
-		{signed(t, jose.ES256, key, "", claims(map[string]any{"aud": "multiraftd"})), "ada", ""},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
-		{signed(t, jose.ES256, other, "one", claims(nil)), "", "signature is invalid"},
-		{signed(t, jose.ES256, other, "two", claims(nil)), "", `signing key ID "two" is unknown`},
-		{signed(t, jose.HS256, secret, "shared", claims(nil)), "", "signed with an asymmetric algorithm"},
+		{signToken(t, jose.ES256, key, "one", claims(nil)), "ada", ""},
+		{signToken(t, jose.ES256, key, "", claims(map[string]any{"aud": "multiraftd"})), "ada", ""},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
+		{signToken(t, jose.ES256, other, "one", claims(nil)), "", "signature is invalid"},
+		{signToken(t, jose.ES256, other, "two", claims(nil)), "", `signing key ID "two" is unknown`},
+		{signToken(t, jose.HS256, secret, "shared", claims(nil)), "", "signed with an asymmetric algorithm"},
 		{unsigned, "", "signed with an asymmetric algorithm"},
 		{"x.y.z", "", "not a JSON Web Token"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": "else"})), "", "does not include the value of --oauth-audience"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"aud": nil})), "", "does not include the value of --oauth-audience"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"exp": nil})), "", "no expiration time"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": nil})), "", "no user name in claim sub"},
-		{signed(t, jose.ES256, key, "one", claims(map[string]any{"sub": 7})), "", "cannot parse"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"aud": "else"})), "", "does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"aud": nil})), "", "does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"exp": nil})), "", "no expiration time"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"sub": nil})), "", "no user name in claim sub"},
+		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"sub": 7})), "", "cannot parse"},
 	} {
 		h, err := c.Check(tt.token)
 		if (err == nil) != (tt.says == "") || h.User != tt.user || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
@@ -110,18 +109,17 @@ func TestATokenIsTakenForWhatTheIssuerHasSigned(t *testing.T) {
 	}
 }
 
-func TestAnotherClaimMayHaveTheName(t *testing.T) {
+func TestCheckUsesCustomUserClaim(t *testing.T) {
 	key := newKey(t)
-	c := checkerOf(t, setOf(t, public(key, "one")))
+	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one")))
 	c.cfg.UserClaim = "azp"
-	if h, err := c.Check(signed(t, jose.ES256, key, "one", claims(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
+	if h, err := c.Check(signToken(t, jose.ES256, key, "one", claims(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
 		t.Errorf("got %v, %v", h, err)
 	}
 }
 
-// TestKeysOfAnURLAreFetchedWithinBounds has a server of its own answer as some do.
-func TestKeysOfAnURLAreFetchedWithinBounds(t *testing.T) {
-	right := setOf(t, public(newKey(t), "one"))
+func TestLoadKeysFromURL(t *testing.T) {
+	right := marshalKeySet(t, publicJWK(newKey(t), "one"))
 	for name, tt := range map[string]struct {
 		answer func(http.ResponseWriter, *http.Request)
 		fails  string
@@ -145,8 +143,8 @@ func TestKeysOfAnURLAreFetchedWithinBounds(t *testing.T) {
 	}
 }
 
-// TestKeysThatAreGoneStayInUse goes from no keys to some, and on when the server has none any more.
-func TestKeysThatAreGoneStayInUse(t *testing.T) {
+// The Checker starts without keys, loads them, and keeps using them after the server returns 404.
+func TestKeysKeptWhenReloadFails(t *testing.T) {
 	key := newKey(t)
 	var asked atomic.Int32
 	again := make(chan struct{})
@@ -156,16 +154,16 @@ func TestKeysThatAreGoneStayInUse(t *testing.T) {
 			close(again)
 			return
 		}
-		_, _ = w.Write(setOf(t, public(key, "one")))
+		_, _ = w.Write(marshalKeySet(t, publicJWK(key, "one")))
 	}))
 	defer server.Close()
 	c, err := New(t.Context(), Config{Keys: server.URL, Issuer: "https://issuer", Audience: "multiraftd", Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
-	token := signed(t, jose.ES256, key, "one", claims(nil))
+	token := signToken(t, jose.ES256, key, "one", claims(nil))
 	if _, err := c.Check(token); !errors.Is(err, ErrInvalid) {
 		t.Errorf("without keys: %v", err)
 	}
-	must(t, c.look(t.Context()))
+	must(t, c.reload(t.Context()))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); c.Watch(ctx) }()
@@ -177,7 +175,7 @@ func TestKeysThatAreGoneStayInUse(t *testing.T) {
 	}
 }
 
-func TestConfigurationsThatWouldTakeTooMuchAreRefused(t *testing.T) {
+func TestValidateRejectsUnsafeConfig(t *testing.T) {
 	for says, c := range map[string]Config{
 		"--oauth-keys is missing":     {Issuer: "i"},
 		"--oauth-issuer is missing":   {Keys: "https://host/keys", Audience: "a"},
@@ -204,7 +202,7 @@ func errorText(args []any) (text string) {
 	return text
 }
 
-func TestTokensAreCarriedAsRFC7628HasIt(t *testing.T) {
+func TestParseOAuthBearerMessage(t *testing.T) {
 	for message, want := range map[string]string{
 		"n,,\x01auth=Bearer a.b.c\x01\x01":                               "a.b.c for ",
 		"n,a=ada,\x01host=h\x01port=9092\x01auth=Bearer a.b.c\x01\x01":   "a.b.c for ada",
@@ -230,9 +228,9 @@ func FuzzCarried(f *testing.F) {
 	})
 }
 
-// FuzzReadKeys: whatever an issuer answers, what comes of it are public keys, and few.
+// FuzzReadKeys checks that any input yields either an error or a bounded number of public keys.
 func FuzzReadKeys(f *testing.F) {
-	f.Add(setOf(f, public(newKey(f), "one")))
+	f.Add(marshalKeySet(f, publicJWK(newKey(f), "one")))
 	f.Add([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}, {"kty": "RSA", "n": "AQAB", "e": "AQAB"}, {"kty": "OKP", "crv": "Ed25519", "x": "AA"}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		keys, err := readKeys(b)
