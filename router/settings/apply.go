@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// RefusedError says why a setting can't be had.
+// RefusedError explains why a setting was rejected.
 type RefusedError struct{ Name, Why string }
 
 func (e *RefusedError) Error() string { return e.Name + " " + e.Why }
@@ -21,7 +21,7 @@ func refused(name, format string, args ...any) error {
 	return &RefusedError{name, fmt.Sprintf(format, args...)}
 }
 
-// Find returns a setting by Kafka's name.
+// Find returns the setting with the given Kafka name.
 func Find(name string) (*Setting, bool) {
 	i, ok := slices.BinarySearchFunc(All, name, func(s Setting, name string) int { return strings.Compare(s.Name, name) })
 	if !ok {
@@ -30,15 +30,15 @@ func Find(name string) (*Setting, bool) {
 	return &All[i], true
 }
 
-// Of returns the value that holds for a topic, and whether somebody has set it there.
+// Of returns the effective value of s for t, and whether it was set explicitly.
 func (s *Setting) Of(t Topic) (value string, set bool) {
 	value, set = metadata.SettingOf(t.Config, s.Name)
-	held := s.holds(t)
+	held := s.defaultValue(t)
 	switch s.Name {
 	case RetentionMs:
-		value = limitText(t.Config.GetRetentionMs())
+		value = formatLimit(t.Config.GetRetentionMs())
 	case RetentionBytes:
-		value = limitText(t.Config.GetRetentionBytes())
+		value = formatLimit(t.Config.GetRetentionBytes())
 	default:
 		if !set {
 			value = held
@@ -47,19 +47,21 @@ func (s *Setting) Of(t Topic) (value string, set bool) {
 	return value, set || value != held
 }
 
-// Default is what holds for a topic where nobody has set it.
-func (s *Setting) Default(t Topic) string { return s.holds(t) }
+// Default returns the value of s for t when it is not set explicitly.
+func (s *Setting) Default(t Topic) string { return s.defaultValue(t) }
 
-// MessageBytesMax is the largest batch that a topic takes; 0 = as large as nodes take them.
+// MessageBytesMax returns the topic's batch size limit, or 0 if only the node's limit applies.
 func MessageBytesMax(c *metav1.TopicConfig) int {
 	if v, ok := metadata.SettingOf(c, MaxMessageBytes); ok {
-		return int(number(v))
+		return int(parseNumber(v))
 	}
 	return 0
 }
 
-// Apply returns the config that t gets when some settings change; a change without a value takes one back. An error is a
-// *RefusedError, and then nothing changes. min.insync.replicas is judged even if it stays: t may have another number of replicas.
+// Apply returns the config that results from applying changes to t. A change without a value resets
+// the setting to its default. Any error is a *RefusedError, and then no change applies.
+// min.insync.replicas is validated even if it is unchanged, because t's replication factor may have
+// changed.
 func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
 	for i, c := range changes {
 		if _, ok := Find(c.GetName()); !ok {
@@ -81,51 +83,53 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 		if !named && s.GetName() != MinInsync {
 			continue
 		}
-		if err := after.mayBe(s.GetName(), s.GetValue()); err != nil {
+		if err := after.validate(s.GetName(), s.GetValue()); err != nil {
 			return nil, err
 		}
 	}
-	keep(t.Config, next, changes)
+	applyRetention(t.Config, next, changes)
 	if policy, _ := metadata.SettingOf(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
 		return nil, refused(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, nil
 }
 
-// mayBe says why a value can't be had; nil = it can.
-func (t Topic) mayBe(name, value string) error {
+// validate returns a *RefusedError if the setting cannot have this value for t.
+func (t Topic) validate(name, value string) error {
 	s, ok := Find(name)
-	if !ok || value == s.holds(t) || s.takes != nil && s.takes(t, value) { // !ok: a later build has taken it
+	// An unknown name is allowed here, because a newer build must have stored it.
+	if !ok || value == s.defaultValue(t) || s.accepts != nil && s.accepts(t, value) {
 		return nil
 	}
 	if s.Standing == Refused {
-		return refused(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.holds(t), s.Means)
+		return refused(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.defaultValue(t), s.Means)
 	}
 	return refused(name, "cannot be set to %.40q. %s", value, s.Means)
 }
 
-// keep sets how long records are kept, which has fields of its own. Where nobody has said it, that goes by the policy.
-func keep(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
+// applyRetention updates the dedicated retention fields of next. Unless retention.ms is set
+// explicitly, it follows the default of the cleanup policy.
+func applyRetention(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
 	_, aged := metadata.SettingOf(before, RetentionMs)
-	if !aged && limitText(before.GetRetentionMs()) == defaultAge(before) {
-		next.RetentionMs = limitOf(defaultAge(next))
+	if !aged && formatLimit(before.GetRetentionMs()) == defaultRetentionMs(before) {
+		next.RetentionMs = parseLimit(defaultRetentionMs(next))
 	}
 	for _, c := range changes {
 		switch {
 		case c.GetName() == RetentionMs && c.Value == nil:
-			next.RetentionMs = limitOf(defaultAge(next))
+			next.RetentionMs = parseLimit(defaultRetentionMs(next))
 		case c.GetName() == RetentionMs:
-			next.RetentionMs = limitOf(c.GetValue())
+			next.RetentionMs = parseLimit(c.GetValue())
 		case c.GetName() == RetentionBytes:
-			next.RetentionBytes = limitOf(c.GetValue())
+			next.RetentionBytes = parseLimit(c.GetValue())
 		}
 	}
 }
 
-// limitOf is a limit as it is stored, where 0 is none; Kafka says -1.
-func limitOf(v string) int64 { return max(0, number(v)) }
+// parseLimit converts a limit to its stored form, in which 0 means unlimited (Kafka's -1).
+func parseLimit(v string) int64 { return max(0, parseNumber(v)) }
 
-func limitText(n int64) string {
+func formatLimit(n int64) string {
 	if n == 0 {
 		return unlimited
 	}

@@ -1,14 +1,15 @@
-// Package settings says what Kafka's settings of topics mean here. Each one that Kafka has either acts, or promises what holds
-// already, and more, whatever it is set to, or is refused with a sentence that says why: nobody shall believe that he has what he has
-// not.
+// Package settings defines how Kafka's topic settings behave in this server. Each setting either
+// takes effect, is accepted because the server already guarantees at least as much, or is rejected
+// with an explanation. Users are never left believing that an unsupported setting is in force.
 //
-//	All      the table
-//	Apply    what becomes of a topic's config when some of them change: all of it is judged together
-//	Setting  shows what holds, and whether somebody has set it
+//	All      the table of settings
+//	Apply    validates a set of changes together and returns the new topic config
+//	Setting  reports the effective value, and whether it was set explicitly
 //
-// What is set is stored as text with the topic (raftcore/metadata), and shown again as it was set. How long records are kept has fields
-// of its own, which count: there the text follows them, and says that somebody has set it.
+// Settings are stored as text with the topic (raftcore/metadata) and are shown exactly as they were
+// set. Retention also has dedicated fields, which are authoritative: its text follows them and
+// records that it was set explicitly.
 //
-// It knows no requests. Whoever leads the metadata group judges, so the rules may change from build to build; what all replicas must
-// agree on is in raftcore/metadata.
+// The package does not handle requests. Validation runs on the metadata leader, so it may differ
+// between builds. Logic on which all replicas must agree is in raftcore/metadata.
 package settings

@@ -12,8 +12,9 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-// testdata/kafka-4.1.0.tsv is what LogConfig of Kafka 4.1.0 says of itself: name, type, default.
-func TestTheTableHasEverySettingOfKafkaWithItsType(t *testing.T) {
+// testdata/kafka-4.1.0.tsv lists the name, type and default of each setting in Kafka 4.1.0's
+// LogConfig.
+func TestTableMatchesKafkaSettings(t *testing.T) {
 	b, err := os.ReadFile("testdata/kafka-4.1.0.tsv")
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +41,7 @@ func TestTheTableHasEverySettingOfKafkaWithItsType(t *testing.T) {
 	}
 }
 
-func TestWhatHoldsAnywayCanBeSetAndIsShownAsSet(t *testing.T) {
+func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 	topic := Topic{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, Replicas: 3, BytesMax: 1000}
 	for i := range All {
 		s := &All[i]
@@ -66,15 +67,15 @@ func TestWhatHoldsAnywayCanBeSetAndIsShownAsSet(t *testing.T) {
 	}
 }
 
-func TestSettingsAreJudgedTogether(t *testing.T) {
+func TestApplyValidatesSettingsTogether(t *testing.T) {
 	week := RetentionDefault.Milliseconds()
 	for _, x := range []struct {
 		name     string
-		before   string // name=value ...
+		before   string // space-separated name=value pairs
 		replicas int
-		change   string // name= takes one back
-		want     string // of the refusal, or "" and
-		kept     int64  // how long records are kept then
+		change   string // same format; "name=" resets a setting
+		want     string // part of the expected error, or "" for success
+		kept     int64  // expected retention in milliseconds on success
 	}{
 		{"a retention", "", 3, "retention.ms=5", "", 5},
 		{"none", "", 3, "retention.ms=-1", "", 0},
@@ -97,13 +98,13 @@ func TestSettingsAreJudgedTogether(t *testing.T) {
 		{"twice", "", 3, "segment.ms=1 segment.ms=2", "more than once", 0},
 	} {
 		topic := Topic{Config: &metav1.TopicConfig{RetentionMs: week}, Replicas: max(3, x.replicas), BytesMax: 1000}
-		config, err := Apply(topic, parse(x.before))
+		config, err := Apply(topic, parseSettings(x.before))
 		if err != nil {
 			t.Errorf("%s: %v", x.name, err)
 			continue
 		}
 		topic.Config, topic.Replicas = config, x.replicas
-		next, err := Apply(topic, parse(x.change))
+		next, err := Apply(topic, parseSettings(x.change))
 		var refused *RefusedError
 		switch {
 		case x.want == "" && (err != nil || next.GetRetentionMs() != x.kept):
@@ -114,7 +115,7 @@ func TestSettingsAreJudgedTogether(t *testing.T) {
 	}
 }
 
-func parse(text string) (list []*metav1.TopicSetting) {
+func parseSettings(text string) (list []*metav1.TopicSetting) {
 	for _, f := range strings.Fields(text) {
 		name, value, _ := strings.Cut(f, "=")
 		s := &metav1.TopicSetting{Name: name}
