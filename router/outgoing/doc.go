@@ -1,11 +1,12 @@
-// Package outgoing is the way of record batches out of a node: from the store into memory that is used again, and from there to
-// a socket.
+// Package outgoing moves record batches from the store to a socket through pooled memory, without
+// copying large batches again.
 //
-//	store --one read--> Memory <--refers to it-- Message --> gRPC's frames, or writev
+//	store --one read--> Memory <--refers to it-- Message --> gRPC frames, or writev
 //
-// Memory is lent to one answer. Who has it reads entries through its View, changes offsets in place, and sends a Message that refers
-// to the batches where they are. When all of that has been written, and not before, Release gives the memory to the next answer. An
-// answer that gets lost on the way releases nothing: the garbage collector takes it.
+// A Memory belongs to one response. Its owner reads entries through Memory.View, rewrites offsets
+// in place, and sends a Message that refers to the batches. Only after the whole message has been
+// written may Release return the memory to the pool. A response that is dropped releases nothing,
+// and the garbage collector frees its memory.
 //
-// It knows neither records nor protocols, and starts no goroutine.
+// The package knows neither record formats nor protocols, and starts no goroutine.
 package outgoing

@@ -9,30 +9,33 @@ import (
 
 const (
 	expectedBytesMax = 8 << 20
-	// What stands in front of batches in the store takes some room as well.
-	headShare = 64
-	headBytes = 1 << 10
+	// Stored batches are preceded by headers, so Expect adds 1/headerDivisor of the size plus
+	// headerBytes.
+	headerDivisor = 64
+	headerBytes   = 1 << 10
 )
 
-// Memory holds what was read from the store for one answer. The zero value is ready. It is for one goroutine at a time.
+// Memory holds the values read from the store for one response. The zero value is ready to use. It
+// is not safe for concurrent use.
 //
-// Invariant: nobody has a slice of it after Release, since the next answer is written there.
+// No slice of it may be used after Release, because the next response overwrites it.
 type Memory struct {
 	buffers []*[]byte // from pool
-	free    []byte    // the rest of the last one
+	free    []byte    // the unused part of the last buffer
 }
 
-// pool has buffers by the power of two that they fit into.
+// pool holds buffers in power-of-two size classes.
 var pool mem.BufferPool = packing.Buffers()
 
-// Expect makes room for values of about so many bytes in all. What finds none has memory of its own; so a number that cannot be,
-// from a store that is damaged, does no harm.
+// Expect reserves space for values of about the given total size. The size is only a hint: it is
+// capped, and values that do not fit are allocated separately, so a bogus size from a corrupt store
+// is harmless.
 func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return
 	}
 	bytes = min(bytes, expectedBytesMax)
-	if bytes += bytes/headShare + headBytes; bytes <= len(m.free) {
+	if bytes += bytes/headerDivisor + headerBytes; bytes <= len(m.free) {
 		return
 	}
 	b := pool.Get(bytes)
@@ -40,10 +43,10 @@ func (m *Memory) Expect(bytes int) {
 	m.free = (*b)[:cap(*b)]
 }
 
-// View returns v with a Get that reads into m: a value is the caller's until Release.
+// View wraps v so that Get reads into m. The caller owns the returned values until Release.
 func (m *Memory) View(v store.View) store.View { return view{v, m} }
 
-// Release gives the memory back. Of no memory there is nothing to release.
+// Release returns the buffers to the pool. It does nothing if m is nil.
 func (m *Memory) Release() {
 	if m == nil {
 		return
@@ -59,14 +62,14 @@ type view struct {
 	memory *Memory
 }
 
-// Get is part of store.View.
+// Get implements store.View.
 func (v view) Get(key []byte) ([]byte, error) {
 	free := v.memory.free
 	value, err := store.AppendValue(v.View, free[:0:len(free)], key)
 	if err != nil {
 		return nil, err
 	}
-	if len(value) <= len(free) { // else append has found another place
+	if len(value) <= len(free) { // otherwise append allocated a new array
 		v.memory.free = free[len(value):]
 	}
 	return value[:len(value):len(value)], nil

@@ -7,34 +7,36 @@ import (
 )
 
 const (
-	// copiedBytesMax is the largest part that is copied: to write one more piece costs as much.
+	// copiedBytesMax is the size up to which a part is copied. Copying that much costs about the
+	// same as writing one more buffer.
 	copiedBytesMax = 4 << 10
-	// countedBytesMin is above the size of buffers whose readers gRPC does not count.
-	countedBytesMin = 2 << 10
-	// partOwnBytes is about what stands in front of a part.
-	partOwnBytes = 16
+	// refCountedBytesMin exceeds the size below which gRPC does not reference-count a buffer.
+	refCountedBytesMin = 2 << 10
+	// partHeaderBytes estimates the size of the header before each part.
+	partHeaderBytes = 16
 )
 
-// Message is one that is packed for a socket. It refers to its large parts, which must stay as they are until it has been
-// written.
+// Message is an encoded message for a socket. It refers to its large parts instead of copying them,
+// so they must not change until it has been written.
 type Message struct {
-	// Own is what stands between the parts. Who packs the message appends to it what comes next.
+	// Own holds the bytes between the referenced parts. The encoder appends to it directly.
 	Own    []byte
 	parts  []part
-	buffer *[]byte // from pool: that of Own
+	buffer *[]byte // the pooled buffer that backs Own
 }
 
-// part stands behind the first bytes of Own.
+// part is a referenced slice that is inserted into the message after Own[:offset].
 type part struct {
-	behind int
+	offset int
 	bytes  []byte
 }
 
-// NewMessage returns an empty message with room for so many parts, and for what it copies of them.
+// NewMessage returns an empty message with capacity for the headers of parts and for those parts
+// that Add copies.
 func NewMessage(parts [][]byte) *Message {
-	own := countedBytesMin
+	own := refCountedBytesMin
 	for _, p := range parts {
-		if own += partOwnBytes; len(p) <= copiedBytesMax {
+		if own += partHeaderBytes; len(p) <= copiedBytesMax {
 			own += len(p)
 		}
 	}
@@ -42,7 +44,8 @@ func NewMessage(parts [][]byte) *Message {
 	return &Message{Own: (*b)[:0], buffer: b}
 }
 
-// Add appends a part. The last byte is copied from a large one too, so that a message ends with something of its own: see Slice.
+// Add appends a part. Even a large part has its last byte copied, so that the message always ends
+// in Own, which Slice relies on.
 func (m *Message) Add(b []byte) {
 	if last := len(b) - 1; last >= copiedBytesMax {
 		m.parts = append(m.parts, part{len(m.Own), b[:last]})
@@ -51,10 +54,10 @@ func (m *Message) Add(b []byte) {
 	m.Own = append(m.Own, b...)
 }
 
-// Refers says whether the message has parts that are not copies.
+// Refers reports whether the message refers to any part instead of holding a copy.
 func (m *Message) Refers() bool { return len(m.parts) > 0 }
 
-// Len is the size of the message.
+// Len returns the size of the message in bytes.
 func (m *Message) Len() int {
 	n := len(m.Own)
 	for _, p := range m.parts {
@@ -63,22 +66,23 @@ func (m *Message) Len() int {
 	return n
 }
 
-// each calls f for the pieces of the message, in order: with a part, or with where a piece of Own begins and ends.
+// each calls f for each piece of the message in order, with either a part or the bounds of a range
+// of Own.
 func (m *Message) each(f func(part []byte, from, to int)) {
 	done := 0
 	for _, p := range m.parts {
-		if p.behind > done {
-			f(nil, done, p.behind)
+		if p.offset > done {
+			f(nil, done, p.offset)
 		}
 		f(p.bytes, 0, 0)
-		done = p.behind
+		done = p.offset
 	}
 	if done < len(m.Own) {
 		f(nil, done, len(m.Own))
 	}
 }
 
-// Buffers returns the message for writev. Release it when it has been written.
+// Buffers returns the message for writev. Call Release after it has been written.
 func (m *Message) Buffers() net.Buffers {
 	all := make(net.Buffers, 0, 2*len(m.parts)+1)
 	m.each(func(part []byte, from, to int) {
@@ -90,18 +94,19 @@ func (m *Message) Buffers() net.Buffers {
 	return all
 }
 
-// Release gives back what Own was written to.
+// Release returns the buffer of Own to the pool.
 func (m *Message) Release() {
 	*m.buffer = m.Own
 	pool.Put(m.buffer)
 	m.Own, m.parts, m.buffer = nil, nil, nil
 }
 
-// Slice returns the message for gRPC, which releases it when nobody reads it any more, and calls written then. gRPC counts who reads
-// Own, and reads in order: whoever has read the end of it has read all parts.
+// Slice returns the message for gRPC. When gRPC drops its last reference to Own, the buffer is
+// released and written is called. gRPC reads in order and the message ends in Own, so all parts
+// have been read by then.
 func (m *Message) Slice(written func()) mem.BufferSlice {
 	*m.buffer = m.Own
-	own := mem.NewBuffer(m.buffer, counted(written))
+	own := mem.NewBuffer(m.buffer, notifyingPool(written))
 	defer own.Free()
 	all := make(mem.BufferSlice, 0, 2*len(m.parts)+1)
 	m.each(func(part []byte, from, to int) {
@@ -114,14 +119,15 @@ func (m *Message) Slice(written func()) mem.BufferSlice {
 	return all
 }
 
-// counted is the mem.BufferPool of a message's own buffer: it hears when that comes back.
-type counted func()
+// notifyingPool is the mem.BufferPool of a message's own buffer. It is called when that buffer is
+// returned.
+type notifyingPool func()
 
-// Get is part of mem.BufferPool.
-func (counted) Get(length int) *[]byte { return pool.Get(length) }
+// Get implements mem.BufferPool.
+func (notifyingPool) Get(length int) *[]byte { return pool.Get(length) }
 
-// Put is part of mem.BufferPool.
-func (written counted) Put(b *[]byte) {
+// Put implements mem.BufferPool.
+func (written notifyingPool) Put(b *[]byte) {
 	pool.Put(b)
 	written()
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// filled is a store with values of many sizes, each of one byte that is its key.
-func filled(t *testing.T) store.View {
+// newFilledStore returns a store with values of many sizes. Each value repeats its one-byte key.
+func newFilledStore(t *testing.T) store.View {
 	t.Helper()
 	kv, b := store.NewMem(), new(store.Batch)
 	for i := range 64 {
@@ -32,10 +32,11 @@ func filled(t *testing.T) store.View {
 	return v
 }
 
-// answer reads some values into lent memory, and packs them with something in between. It returns what that must look like.
-func answer(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Message, []byte) {
+// buildResponse reads random values into m and packs them with a header before each. It returns the
+// message and its expected bytes.
+func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Message, []byte) {
 	keys := rnd.Perm(64)[:1+rnd.IntN(8)]
-	m.Expect(rnd.IntN(400_000)) // too much or too little
+	m.Expect(rnd.IntN(400_000)) // may be too much or too little
 	view := m.View(v)
 	var values [][]byte
 	for _, k := range keys {
@@ -55,11 +56,11 @@ func answer(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Message, []
 	return packed, want
 }
 
-func TestAMessageIsWhatWasPutTogether(t *testing.T) {
-	v, rnd := filled(t), rand.New(rand.NewPCG(1, 2))
+func TestMessageBuffersMatchInput(t *testing.T) {
+	v, rnd := newFilledStore(t), rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var m Memory
-		packed, want := answer(t, v, &m, rnd)
+		packed, want := buildResponse(t, v, &m, rnd)
 		if got := slices.Concat(packed.Buffers()...); !bytes.Equal(got, want) || packed.Len() != len(want) {
 			t.Fatalf("%d bytes, want %d", len(got), len(want))
 		}
@@ -68,22 +69,22 @@ func TestAMessageIsWhatWasPutTogether(t *testing.T) {
 	}
 }
 
-func TestMemoryIsNotUsedAgainWhileSomebodyReadsIt(t *testing.T) {
-	v := filled(t)
+func TestMemoryNotReusedWhileRead(t *testing.T) {
+	v := newFilledStore(t)
 	var all sync.WaitGroup
 	for seed := range uint64(8) {
 		all.Go(func() {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			for range 200 {
 				m, released := new(Memory), make(chan struct{})
-				packed, want := answer(t, v, m, rnd)
+				packed, want := buildResponse(t, v, m, rnd)
 				s := packed.Slice(func() {
 					m.Release()
 					close(released)
 				})
-				s.Ref() // gRPC's, behind the call that sends
+				s.Ref() // the reference that gRPC holds after the send call returns
 				s.Free()
-				read(t, s, want, rnd)
+				readLikeGRPC(t, s, want, rnd)
 				<-released
 			}
 		})
@@ -91,8 +92,8 @@ func TestMemoryIsNotUsedAgainWhileSomebodyReadsIt(t *testing.T) {
 	all.Wait()
 }
 
-// read takes a message as gRPC does, in pieces, and may break off.
-func read(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) {
+// readLikeGRPC reads a message in pieces, as gRPC does, and sometimes stops early.
+func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) {
 	r := s.Reader()
 	s.Free()
 	for r.Remaining() > 0 && rnd.IntN(50) > 0 {
@@ -109,7 +110,7 @@ func read(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) {
 	_ = r.Close() // never fails
 }
 
-func TestAnExpectationThatCannotBeTakesNoMemoryForIt(t *testing.T) {
+func TestExpectCapsBogusSizes(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
 		if m.Expect(bytes); len(m.free) > 2*expectedBytesMax {
@@ -119,7 +120,8 @@ func TestAnExpectationThatCannotBeTakesNoMemoryForIt(t *testing.T) {
 	}
 }
 
-// Release must return each buffer to the pool once, however often it is called and on whatever Memory.
+// Release must return each buffer to the pool once, even if called repeatedly, and must accept a
+// nil or empty Memory.
 func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	counting, shared := &countingPool{BufferPool: pool}, pool
 	pool = counting
