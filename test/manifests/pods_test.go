@@ -25,29 +25,29 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// container is what a file says of one that runs a node.
+// container is a node's container as a manifest specifies it.
 type container struct {
 	args   []string
 	env    map[string]string
-	config string // text of the file that --config names; empty = none
+	config string // contents of the --config file, if any
 }
 
-// pods are containers that run as processes.
+// pods runs containers as local processes.
 type pods struct {
-	t     *testing.T
-	bin   string
-	dir   string
-	names []string // of the pods: each has the same ports, at a name of its own
-	base  int
-	// replaces puts loopback addresses in the place of names.
-	replaces *strings.Replacer
-	running  map[string]*exec.Cmd
+	t        *testing.T
+	bin      string
+	dir      string
+	names    []string // pod names; in the manifests, all pods use the same ports
+	basePort int
+	// addrReplacer maps the manifests' host:port pairs to loopback addresses.
+	addrReplacer *strings.Replacer
+	running      map[string]*exec.Cmd
 }
 
-// ports of a container, in the order of those on loopback.
+// ports lists the container ports. Each pod gets consecutive loopback ports in this order.
 var ports = []string{"7070", "7080", "7090"}
 
-// bin is where the binaries are that run as pods; empty before they are built.
+// bin is the directory with the built binaries, or empty until they are built.
 var bin string
 
 var buildBinaries = sync.OnceValue(func() (err error) {
@@ -69,8 +69,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// newPods makes room for pods. hosts says under which names a pod's ports are known; service is an address under which
-// the first pod is known as well.
+// newPods allocates loopback ports for the named pods. hosts returns a pod's host names. Each
+// service address is mapped to the first pod's client port.
 func newPods(t *testing.T, names []string, hosts func(name string) []string, service ...string) *pods {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
@@ -79,7 +79,7 @@ func newPods(t *testing.T, names []string, hosts func(name string) []string, ser
 	must(t, buildBinaries())
 	base, err := localcluster.FreePorts(len(names) * len(ports))
 	must(t, err)
-	p := &pods{t: t, bin: bin, dir: t.TempDir(), names: names, base: base, running: map[string]*exec.Cmd{}}
+	p := &pods{t: t, bin: bin, dir: t.TempDir(), names: names, basePort: base, running: map[string]*exec.Cmd{}}
 	var pairs []string
 	for _, name := range names {
 		for _, host := range hosts(name) {
@@ -91,11 +91,11 @@ func newPods(t *testing.T, names []string, hosts func(name string) []string, ser
 	for _, s := range service {
 		pairs = append(pairs, s, p.addr(names[0], "7070"))
 	}
-	p.replaces = strings.NewReplacer(pairs...)
+	p.addrReplacer = strings.NewReplacer(pairs...)
 	t.Cleanup(func() {
 		for _, cmd := range p.running {
 			must(t, cmd.Process.Kill())
-			_ = cmd.Wait() // it was killed
+			_ = cmd.Wait() // the error only reports the kill
 		}
 	})
 	return p
@@ -105,7 +105,7 @@ func (p *pods) addr(name, port string) string {
 	for i, n := range p.names {
 		for j, q := range ports {
 			if n == name && q == port {
-				return fmt.Sprintf("127.0.0.1:%d", p.base+i*len(ports)+j)
+				return fmt.Sprintf("127.0.0.1:%d", p.basePort+i*len(ports)+j)
 			}
 		}
 	}
@@ -113,14 +113,14 @@ func (p *pods) addr(name, port string) string {
 	return ""
 }
 
-// everywhere is what a node that has the network for itself listens on.
-var everywhere = regexp.MustCompile(`(^|")(:\d+)("|$)`)
+// wildcardAddr matches a listen address without a host, such as ":7070".
+var wildcardAddr = regexp.MustCompile(`(^|")(:\d+)("|$)`)
 
-// here puts what there is on loopback in the place of what a container would find.
-func (p *pods) here(name, s string) string {
-	s = p.replaces.Replace(s)
-	s = everywhere.ReplaceAllStringFunc(s, func(m string) string {
-		parts := everywhere.FindStringSubmatch(m)
+// localize replaces the container's addresses and data directory in s with local ones.
+func (p *pods) localize(name, s string) string {
+	s = p.addrReplacer.Replace(s)
+	s = wildcardAddr.ReplaceAllStringFunc(s, func(m string) string {
+		parts := wildcardAddr.FindStringSubmatch(m)
 		return parts[1] + p.addr(name, parts[2][1:]) + parts[3]
 	})
 	return regexp.MustCompile(`(^|data-dir: )/data\b`).ReplaceAllString(s, "${1}"+p.dataDir(name))
@@ -128,7 +128,7 @@ func (p *pods) here(name, s string) string {
 
 func (p *pods) dataDir(name string) string { return filepath.Join(p.dir, name) }
 
-func (p *pods) log(name string) string { return filepath.Join(p.dir, name+".log") }
+func (p *pods) logPath(name string) string { return filepath.Join(p.dir, name+".log") }
 
 func (p *pods) start(name string, c container) {
 	p.t.Helper()
@@ -136,16 +136,16 @@ func (p *pods) start(name string, c container) {
 	for i, arg := range c.args {
 		if strings.HasPrefix(arg, "--config=") {
 			file := filepath.Join(p.dir, name+".yaml")
-			must(p.t, os.WriteFile(file, []byte(p.here(name, c.config)), 0o644))
+			must(p.t, os.WriteFile(file, []byte(p.localize(name, c.config)), 0o644))
 			arg = "--config=" + file
 		}
-		args[i] = p.here(name, arg)
+		args[i] = p.localize(name, arg)
 	}
 	cmd := exec.Command(filepath.Join(p.bin, "multiraftd"), args...)
 	for k, v := range c.env {
-		cmd.Env = append(cmd.Env, k+"="+p.here(name, v))
+		cmd.Env = append(cmd.Env, k+"="+p.localize(name, v))
 	}
-	out, err := os.OpenFile(p.log(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	out, err := os.OpenFile(p.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	must(p.t, err)
 	defer out.Close() // the process has its own descriptor
 	cmd.Stderr = out
@@ -153,24 +153,24 @@ func (p *pods) start(name string, c container) {
 	p.running[name] = cmd
 }
 
-// stop ends a pod as its runtime does, and wants a clean end.
+// stop sends a pod SIGTERM, as a container runtime does, and requires a clean exit.
 func (p *pods) stop(name string) {
 	p.t.Helper()
 	cmd := p.running[name]
 	delete(p.running, name)
 	must(p.t, cmd.Process.Signal(syscall.SIGTERM))
 	if err := cmd.Wait(); err != nil {
-		p.t.Errorf("%s: %v\n%s", name, err, p.said(name))
+		p.t.Errorf("%s: %v\n%s", name, err, p.readLog(name))
 	}
 }
 
-func (p *pods) said(name string) string {
-	text, err := os.ReadFile(p.log(name))
+func (p *pods) readLog(name string) string {
+	text, err := os.ReadFile(p.logPath(name))
 	must(p.t, err)
 	return string(text)
 }
 
-// ctl runs mrctl at the pods that run.
+// ctl runs mrctl against the running pods.
 func (p *pods) ctl(ctx context.Context, args ...string) (string, error) {
 	var addrs []string
 	for _, name := range p.names {
@@ -193,7 +193,7 @@ func (p *pods) mustCtl(ctx context.Context, args ...string) string {
 	out, err := p.ctl(ctx, args...)
 	if err != nil {
 		for name := range p.running {
-			p.t.Logf("%s:\n%s", name, p.said(name))
+			p.t.Logf("%s:\n%s", name, p.readLog(name))
 		}
 		p.t.Fatal(err)
 	}
@@ -207,14 +207,14 @@ func (p *pods) until(what string, check func() error) {
 		err := check()
 		if err != nil {
 			for name := range p.running {
-				err = fmt.Errorf("%w\n%s:\n%s", err, name, p.said(name))
+				err = fmt.Errorf("%w\n%s:\n%s", err, name, p.readLog(name))
 			}
 		}
 		return err
 	}, testkit.Within(runTimeout))
 }
 
-func (p *pods) healthy(ctx context.Context) {
+func (p *pods) waitHealthy(ctx context.Context) {
 	p.t.Helper()
 	p.until("the cluster is healthy", func() error {
 		_, err := p.ctl(ctx, "cluster", "health", "--timeout", "3s")
@@ -222,8 +222,8 @@ func (p *pods) healthy(ctx context.Context) {
 	})
 }
 
-// node is the id of the pod's node; 0 = it is none.
-func (p *pods) node(ctx context.Context, name string) uint64 {
+// nodeID returns the ID of the pod's node, or 0 if it is not a cluster member.
+func (p *pods) nodeID(ctx context.Context, name string) uint64 {
 	p.t.Helper()
 	var nodes []struct {
 		ID   uint64

@@ -14,10 +14,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// runTimeout ends what hangs; no measure of speed.
+// runTimeout only catches hangs; it is not a performance limit.
 const runTimeout = 3 * time.Minute
 
-func TestTheContainersOfTheComposeFileFormACluster(t *testing.T) {
+func TestComposeFormsCluster(t *testing.T) {
 	var file struct {
 		Services map[string]struct {
 			Command     []string
@@ -35,14 +35,14 @@ func TestTheContainersOfTheComposeFileFormACluster(t *testing.T) {
 		s := file.Services[name]
 		p.start(name, container{args: s.Command, env: s.Environment})
 	}
-	p.healthy(ctx)
+	p.waitHealthy(ctx)
 	p.mustCtl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	p.mustCtl(ctx, "append", "hello", "--partition", "1")
 	if got := p.mustCtl(ctx, "read", "hello", "--from", "start", "--to", "end"); got != "one\ntwo\n" {
 		t.Errorf("read %q", got)
 	}
 	for i, name := range names {
-		if id := p.node(ctx, name); id != uint64(i+1) {
+		if id := p.nodeID(ctx, name); id != uint64(i+1) {
 			t.Errorf("%s is node %d", name, id)
 		}
 	}
@@ -51,8 +51,8 @@ func TestTheContainersOfTheComposeFileFormACluster(t *testing.T) {
 	}
 }
 
-// set is what is needed here of a StatefulSet.
-type set struct {
+// manifest holds the fields of a StatefulSet or ConfigMap that the tests need.
+type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
 	Spec     struct {
@@ -74,23 +74,23 @@ type set struct {
 			}
 		}
 	}
-	Data map[string]string // of a ConfigMap
+	Data map[string]string // ConfigMap only
 }
 
-func load(t *testing.T, file string) (s set) {
+func loadManifest(t *testing.T, file string) (s manifest) {
 	t.Helper()
 	text, err := os.ReadFile("../../deploy/kubernetes/" + file)
 	must(t, err)
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	must(t, d.Decode(&s))
-	if err := d.Decode(&set{}); !errors.Is(err, io.EOF) {
+	if err := d.Decode(&manifest{}); !errors.Is(err, io.EOF) {
 		t.Fatalf("%s has more than one object", file)
 	}
 	return s
 }
 
-// pod is the container of one pod of the set, as kubelet starts it.
-func (s *set) pod(t *testing.T, config string, ordinal int) (name string, c container) {
+// pod returns the name and container of one pod of the StatefulSet, as the kubelet would start it.
+func (s *manifest) pod(t *testing.T, config string, ordinal int) (name string, c container) {
 	t.Helper()
 	name = fmt.Sprintf("%s-%d", s.Metadata.Name, ordinal)
 	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logs", "metadata.labels['apps.kubernetes.io/pod-index']": fmt.Sprint(ordinal)}
@@ -115,8 +115,8 @@ func (s *set) pod(t *testing.T, config string, ordinal int) (name string, c cont
 	return name, c
 }
 
-func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t *testing.T) {
-	founders, joiners, settings := load(t, "founders.yaml"), load(t, "joiners.yaml"), load(t, "config.yaml")
+func TestKubernetesScalingAndVolumeLoss(t *testing.T) {
+	founders, joiners, settings := loadManifest(t, "founders.yaml"), loadManifest(t, "joiners.yaml"), loadManifest(t, "config.yaml")
 	config := settings.Data["multiraftd.yaml"]
 	names := []string{"multiraftd-1", "multiraftd-2", "multiraftd-3", "multiraftd-more-0"}
 	p := newPods(t, names, func(name string) []string {
@@ -127,31 +127,32 @@ func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t
 	for i := range founders.Spec.Replicas {
 		p.start(founders.pod(t, config, founders.Spec.Ordinals.Start+i))
 	}
-	p.healthy(ctx)
+	p.waitHealthy(ctx)
 	p.mustCtl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	p.mustCtl(ctx, "append", "hello", "--partition", "1")
 
 	// Scale up and down by one node, as docs/kubernetes.md describes.
 	p.start(joiners.pod(t, config, 0))
 	p.until("the node has joined", func() error {
-		if p.node(ctx, "multiraftd-more-0") == 0 {
+		if p.nodeID(ctx, "multiraftd-more-0") == 0 {
 			return errors.New("it is not in the list")
 		}
 		return nil
 	})
-	id := fmt.Sprint(p.node(ctx, "multiraftd-more-0"))
+	id := fmt.Sprint(p.nodeID(ctx, "multiraftd-more-0"))
 	p.mustCtl(ctx, "node", "drain", id, "--timeout", "2m")
 	p.stop("multiraftd-more-0")
 	p.mustCtl(ctx, "node", "remove", id)
-	p.healthy(ctx)
+	p.waitHealthy(ctx)
 
-	// The volume of a founder is lost. Its own command line refuses to found a second cluster; that of a joiner is taken.
+	// A bootstrap node loses its volume. With its own command line it must refuse to bootstrap a
+	// second cluster. With a joining node's command line it joins under a new ID.
 	p.stop("multiraftd-2")
 	must(t, os.RemoveAll(p.dataDir("multiraftd-2")))
 	name, asFounder := founders.pod(t, config, 2)
 	p.start(name, asFounder)
 	if err := p.running[name].Wait(); p.running[name].ProcessState.ExitCode() != 3 {
-		t.Fatalf("a wiped founder ends with %v:\n%s", err, p.said(name))
+		t.Fatalf("a wiped founder ends with %v:\n%s", err, p.readLog(name))
 	}
 	delete(p.running, name)
 	p.mustCtl(ctx, "node", "remove", "2", "--force")
@@ -161,12 +162,12 @@ func TestThePodsOfKubernetesFormAClusterThatGrowsShrinksAndOutlivesALostVolume(t
 	}
 	p.start(name, asJoiner)
 	p.until("the founder is back under another id", func() error {
-		if id := p.node(ctx, name); id <= 3 {
+		if id := p.nodeID(ctx, name); id <= 3 {
 			return fmt.Errorf("it is node %d", id)
 		}
 		return nil
 	})
-	p.healthy(ctx)
+	p.waitHealthy(ctx)
 	if got := p.mustCtl(ctx, "read", "hello", "--from", "start", "--to", "end"); got != "one\ntwo\n" {
 		t.Errorf("read %q", got)
 	}
