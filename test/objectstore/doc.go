@@ -1,4 +1,4 @@
-// Package objectstore makes backups of a real cluster under load into a real object store, SeaweedFS, while both are stopped and killed. It
-// knows the binaries and their command lines, and none of the project's code. `make test-s3` fetches the store and runs it; without that its
-// tests are skipped.
+// Package objectstore tests backups of a real cluster under load to a real object store, SeaweedFS,
+// while the store and the backup process are killed. It uses only the binaries and their command
+// lines. `make test-s3` downloads the store and runs the tests, which are otherwise skipped.
 package objectstore

@@ -23,13 +23,13 @@ const (
 	bucket    = "backups"
 )
 
-// store is a SeaweedFS on loopback with a folder of its own.
+// store is a SeaweedFS server on loopback with its own data directory.
 type store struct {
 	*testing.T
-	weed    string
-	dir     string
-	base    int // ports
-	process *localcluster.Process
+	weed     string
+	dir      string
+	basePort int // first of its ports
+	process  *localcluster.Process
 }
 
 func newStore(t *testing.T) *store {
@@ -42,7 +42,7 @@ func newStore(t *testing.T) *store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &store{T: t, weed: filepath.Join(bin, "seaweedfs", "bin", "weed"), dir: t.TempDir(), base: base}
+	s := &store{T: t, weed: filepath.Join(bin, "seaweedfs", "bin", "weed"), dir: t.TempDir(), basePort: base}
 	t.Cleanup(s.stop)
 	identities, err := json.Marshal(map[string]any{"identities": []any{map[string]any{"name": "test", "actions": []string{"Admin", "Read", "Write", "List", "Tagging"},
 		"credentials": []any{map[string]any{"accessKey": accessKey, "secretKey": secretKey}}}}})
@@ -53,7 +53,7 @@ func newStore(t *testing.T) *store {
 		t.Fatal(err)
 	}
 	s.start()
-	client, err := minio.New(fmt.Sprintf("127.0.0.1:%d", s.base), &minio.Options{Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Region: "us-east-1"})
+	client, err := minio.New(fmt.Sprintf("127.0.0.1:%d", s.basePort), &minio.Options{Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Region: "us-east-1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,12 +61,12 @@ func newStore(t *testing.T) *store {
 	return s
 }
 
-func (s *store) url() string { return fmt.Sprintf("http://127.0.0.1:%d", s.base) }
+func (s *store) url() string { return fmt.Sprintf("http://127.0.0.1:%d", s.basePort) }
 
-// start starts it, with what it had.
+// start starts the server on its existing data, and waits until it responds.
 func (s *store) start() {
 	s.Helper()
-	port := func(name string, i int) string { return fmt.Sprintf("-%s=%d", name, s.base+i) }
+	port := func(name string, i int) string { return fmt.Sprintf("-%s=%d", name, s.basePort+i) }
 	cmd := exec.Command(s.weed, "server", "-dir="+s.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-volume.max=100", "-master.volumeSizeLimitMB=64", "-filer", "-s3",
 		port("s3.port", 0), port("master.port", 1), port("master.port.grpc", 2), port("volume.port", 3), port("volume.port.grpc", 4), port("filer.port", 5), port("filer.port.grpc", 6),
 		port("s3.port.grpc", 7), "-s3.config="+filepath.Join(s.dir, "s3.json"))

@@ -1,0 +1,206 @@
+package objectstore
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+)
+
+// fixture is a cluster and an object store for its backups.
+type fixture struct {
+	*store
+	ctx       context.Context
+	cluster   *localcluster.Cluster
+	bin       string
+	backupURL string
+}
+
+func newFixture(t *testing.T) *fixture {
+	t.Helper()
+	r := &fixture{store: newStore(t), bin: os.Getenv("S3_TEST_BIN"), backupURL: "s3://" + bucket + "/nightly"}
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	t.Cleanup(cancel)
+	r.ctx = ctx
+	r.cluster = r.newCluster()
+	return r
+}
+
+func (r *fixture) newCluster() *localcluster.Cluster {
+	r.Helper()
+	c, err := localcluster.New(localcluster.Config{Bin: r.bin, Dir: r.TempDir()})
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			r.Error(err)
+		}
+	})
+	if err := c.StartAll(); err != nil {
+		r.Fatal(err)
+	}
+	if err := c.Healthy(r.ctx); err != nil {
+		r.Fatal(err)
+	}
+	return c
+}
+
+// command returns an mrctl command with the object store's address and credentials.
+func (r *fixture) command(c *localcluster.Cluster, args ...string) *exec.Cmd {
+	cmd := c.Ctl(r.ctx, args...)
+	cmd.Env = append(os.Environ(), "AWS_ENDPOINT_URL="+r.url(), "AWS_ACCESS_KEY_ID="+accessKey, "AWS_SECRET_ACCESS_KEY="+secretKey)
+	return cmd
+}
+
+func (r *fixture) ctl(c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
+	var out, says bytes.Buffer
+	cmd := r.command(c, args...)
+	cmd.Stdout, cmd.Stderr = &out, &says
+	err = cmd.Run()
+	return out.String(), says.String(), err
+}
+
+func (r *fixture) mustCtl(c *localcluster.Cluster, args ...string) string {
+	r.Helper()
+	out, says, err := r.ctl(c, args...)
+	if err != nil {
+		r.Fatalf("mrctl %v: %v\n%s", args, err, says)
+	}
+	return out
+}
+
+// startBackups starts a process that takes a backup every second.
+func (r *fixture) startBackups(log string) *localcluster.Process {
+	r.Helper()
+	p, err := localcluster.Launch(r.command(r.cluster, "backup", r.backupURL, "--every", "1s", "--keep", "8"), log)
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() {
+		if p.Running() {
+			if _, err := p.Kill(); err != nil {
+				r.Error(err)
+			}
+		}
+	})
+	return p
+}
+
+// waitForLog waits until text occurs in the log file at least the given number of times.
+func (r *fixture) waitForLog(log, text string, lines int) {
+	r.Helper()
+	r.until(fmt.Sprintf("%d times %q", lines, text), func() error {
+		b, err := os.ReadFile(log)
+		if n := strings.Count(string(b), text); err == nil && n < lines {
+			err = fmt.Errorf("%d so far:\n%s", n, b)
+		}
+		return err
+	})
+}
+
+// startLoad starts appending to a topic, for longer than the test runs.
+func (r *fixture) startLoad() *localcluster.Process {
+	r.Helper()
+	p, err := localcluster.Launch(r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.Addr(), "--topic", "orders", "--create", "--partitions", "6", "--replicas", "3",
+		"--size", "1000", "--rate", "500", "--duration", "8m"), filepath.Join(r.TempDir(), "load"))
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() {
+		if p.Running() {
+			if _, err := p.Kill(); err != nil {
+				r.Error(err)
+			}
+		}
+	})
+	r.until("the topic is there", func() error {
+		_, _, err := r.ctl(r.cluster, "topic", "describe", "orders")
+		return err
+	})
+	return p
+}
+
+func TestContinuousBackupAndRestore(t *testing.T) {
+	r := newFixture(t)
+	load := r.startLoad()
+	log := filepath.Join(t.TempDir(), "keeper")
+	backups := r.startBackups(log)
+	r.waitForLog(log, "restore points", 4)
+
+	// Existing backups survive an outage of the store, and backups resume afterwards.
+	r.stop()
+	r.waitForLog(log, "backup failed: ", 1)
+	r.start()
+	r.waitForLog(log, "restore points", 6)
+
+	// Kill the backup process repeatedly. The previous backup must stay intact, and the next
+	// process must resume.
+	for i := range 3 {
+		if _, err := backups.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		r.mustCtl(r.cluster, "backup", "verify", r.backupURL)
+		again := filepath.Join(t.TempDir(), fmt.Sprint("keeper", i))
+		backups = r.startBackups(again)
+		r.waitForLog(again, "restore points", 2)
+		log = again
+	}
+	r.waitForLog(log, "restore points: 8", 1)
+	if _, err := backups.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := load.Kill(); err != nil {
+		t.Fatal(err)
+	}
+
+	var shown struct {
+		Points []struct{ Ended time.Time }
+	}
+	if err := json.Unmarshal([]byte(r.mustCtl(r.cluster, "backup", "show", r.backupURL, "-o", "json")), &shown); err != nil || len(shown.Points) != 8 {
+		t.Fatalf("%+v, %v", shown, err)
+	}
+	t.Log(r.mustCtl(r.cluster, "backup", "rehearse", r.backupURL))
+
+	// Restore to another cluster, both in full and to a point in time, and compare every record.
+	r.mustCtl(r.cluster, "backup", r.backupURL, "--keep", "8")
+	other := r.newCluster()
+	r.mustCtl(other, "restore", r.backupURL)
+	r.mustCtl(other, "restore", r.backupURL, "--topic", "orders", "--as", "before", "--until", shown.Points[3].Ended.Format(time.RFC3339))
+	for partition := range 6 {
+		args := []string{"--partition", fmt.Sprint(partition), "--print", "offset,key,value"}
+		want := r.mustCtl(r.cluster, append([]string{"read", "orders"}, args...)...)
+		if got := r.mustCtl(other, append([]string{"read", "orders"}, args...)...); got != want || want == "" {
+			t.Errorf("partition %d: %d bytes came back as %d", partition, len(want), len(got))
+		}
+		if got := r.mustCtl(other, append([]string{"read", "before"}, args...)...); !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
+			t.Errorf("partition %d before the moment: %d bytes of %d", partition, len(got), len(want))
+		}
+	}
+}
+
+func TestBackupExplainsStoreErrors(t *testing.T) {
+	r := newFixture(t)
+	for _, tt := range []struct{ env, place, says string }{
+		{"", "s3://other/x", "bucket other does not exist"},
+		{"AWS_ACCESS_KEY_ID=nobody", r.backupURL, "check AWS_ACCESS_KEY_ID"},
+		{"AWS_SECRET_ACCESS_KEY=wrong", r.backupURL, "check AWS_SECRET_ACCESS_KEY"},
+		{"AWS_ENDPOINT_URL=http://127.0.0.1:1", r.backupURL, "is unreachable"},
+	} {
+		cmd := r.command(r.cluster, "backup", tt.place, "--timeout", "5s")
+		if tt.env != "" {
+			cmd.Env = append(cmd.Env, tt.env)
+		}
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), tt.says) {
+			t.Errorf("%s %s: %v\n%s", tt.env, tt.place, err, out)
+		}
+	}
+}
