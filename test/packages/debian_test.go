@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// firstRecordMax is how long it may take from the package to the first record that is read.
+// firstRecordMax is the time limit from installing the package to reading the first record.
 const firstRecordMax = 2 * time.Minute
 
-// ssh stands in for the real one on the first machine: the others are folders in it.
-const ssh = "#!/bin/sh\nhost=$1; shift\nexec chroot /machines/$host \"$@\"\n"
+// fakeSSH replaces ssh on the first machine. The other machines are chroot directories inside it.
+const fakeSSH = "#!/bin/sh\nhost=$1; shift\nexec chroot /machines/$host \"$@\"\n"
 
-func TestABareDebianBecomesAClusterOfThreeAndKeepsItsDataUntilItIsPurged(t *testing.T) {
-	deb := one(t, "*_linux_amd64.deb")
+func TestDebianInstallUpgradeAndPurge(t *testing.T) {
+	deb := distFile(t, "*_linux_amd64.deb")
 	first := newMachine(t, filepath.Join(t.TempDir(), "1"))
 	begin := time.Now()
-	first.dpkg(deb)
+	first.install(deb)
 	first.start()
 	first.sh("mrctl topic create hello --partitions 2 --replicas 1 && echo first | mrctl append hello")
 	want := "first\n"
-	reads(t, first, want)
+	wantRecords(t, first, want)
 	if took := time.Since(begin); took > firstRecordMax {
 		t.Errorf("%v from the package to the first record", took)
 	} else {
@@ -32,47 +32,48 @@ func TestABareDebianBecomesAClusterOfThreeAndKeepsItsDataUntilItIsPurged(t *test
 	}
 	first.verifyUnit()
 
-	others := grow(t, first, deb)
+	others := growCluster(t, first, deb)
 	first.sh("echo second | mrctl append hello")
 	want += "second\n"
-	reads(t, first, want)
+	wantRecords(t, first, want)
 
 	later := laterPackage(t, deb)
 	for _, m := range append(others, first) {
 		m.stop()
 		settings := m.sh("cat /etc/multiraftd/multiraftd.yaml")
-		m.dpkg(later)
+		m.install(later)
 		if m.sh("cat /etc/multiraftd/multiraftd.yaml") != settings {
 			t.Error("the upgrade has changed the settings")
 		}
 		m.start()
 	}
-	reads(t, first, want)
+	wantRecords(t, first, want)
 
 	for _, m := range append(others, first) {
 		m.stop()
 	}
 	first.sh("dpkg -r multiraftd")
-	if isThere(first.path("usr/bin/multiraftd")) || !isThere(first.path("var/lib/multiraftd/data")) || !isThere(first.path("etc/multiraftd/tls/node.key")) {
+	if exists(first.path("usr/bin/multiraftd")) || !exists(first.path("var/lib/multiraftd/data")) || !exists(first.path("etc/multiraftd/tls/node.key")) {
 		t.Error("removing takes the programs, and nothing else")
 	}
-	first.dpkg(later)
-	other := others[0].begin() // a majority takes both
+	first.install(later)
+	other := others[0].startAsync() // start two nodes together to get a quorum
 	first.start()
 	other()
-	reads(t, first, want)
+	wantRecords(t, first, want)
 	others[0].stop()
 	first.stop()
 	first.sh("dpkg -P multiraftd")
 	for _, name := range []string{"var/lib/multiraftd", "etc/multiraftd"} {
-		if isThere(first.path(name)) {
+		if exists(first.path(name)) {
 			t.Errorf("%s is there after a purge", name)
 		}
 	}
 }
 
-// reads compares all records, which two partitions give in any order.
-func reads(t *testing.T, m *machine, want string) {
+// wantRecords checks all records of the topic. It sorts them, because they come from two
+// partitions.
+func wantRecords(t *testing.T, m *machine, want string) {
 	t.Helper()
 	if got := m.sh("mrctl read hello --from start --to end | sort"); got != want {
 		t.Errorf("it reads %q, want %q", got, want)
@@ -81,17 +82,18 @@ func reads(t *testing.T, m *machine, want string) {
 
 var joinLine = regexp.MustCompile(`(?m)^    (ssh .+)$`)
 
-// grow types what multiraftd open prints.
-func grow(t *testing.T, first *machine, deb string) (others []*machine) {
+// growCluster adds two machines by running the commands that `multiraftd open` prints.
+func growCluster(t *testing.T, first *machine, deb string) (others []*machine) {
 	t.Helper()
-	must(t, os.WriteFile(first.path("usr/local/bin/ssh"), []byte(ssh), 0o755))
+	must(t, os.WriteFile(first.path("usr/local/bin/ssh"), []byte(fakeSSH), 0o755))
 	for i := 2; i <= 3; i++ {
 		m := newMachine(t, first.path(fmt.Sprintf("machines/127.0.0.%d", i)))
-		m.dpkg(deb)
-		m.ports(i)
+		m.install(deb)
+		m.setPorts(i)
 		others = append(others, m)
 	}
-	others[0].start() // as systemd does: what it founds is no obstacle
+	// Systemd starts a fresh install, and the cluster that it bootstraps must not prevent joining.
+	others[0].start()
 	others[0].stop()
 	first.stop()
 	said := first.sh("multiraftd open 127.0.0.1 127.0.0.2 127.0.0.3")
@@ -111,7 +113,7 @@ func grow(t *testing.T, first *machine, deb string) (others []*machine) {
 	return others
 }
 
-// laterPackage is the same package under a later version.
+// laterPackage rebuilds the package with a higher version number.
 func laterPackage(t *testing.T, deb string) string {
 	t.Helper()
 	dir := t.TempDir()

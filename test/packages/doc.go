@@ -1,5 +1,6 @@
-// Package packages tries what make dist has built, as who installs it does: on a bare Debian, from the container image, from the .rpm, and
-// with go install. It has tests alone; make test-dist builds what they need, and gives them a network of their own.
+// Package packages installs the output of `make dist` as a user would: on a minimal Debian, from
+// the container image, from the .rpm, and with go install. It has only tests. `make test-dist`
+// builds what they need and runs them in an isolated network.
 //
-// It does not run systemd: a node is started by the line of its unit, as its user.
+// The tests do not run systemd. They start a node with the unit's command line, as the unit's user.
 package packages

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// descriptor is what an OCI layout says of a blob, and content what is in the blobs that name others.
+// descriptor refers to a blob in an OCI layout.
 type descriptor struct {
 	Digest   string `json:"digest"`
 	Platform struct {
@@ -17,13 +17,13 @@ type descriptor struct {
 	} `json:"platform"`
 }
 
-type content struct {
+type ociDocument struct {
 	Manifests []descriptor `json:"manifests"`
 	Layers    []descriptor `json:"layers"`
 	Config    json.RawMessage
 }
 
-func load(t *testing.T, file string) (c content) {
+func readOCIDocument(t *testing.T, file string) (c ociDocument) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must(t, err)
@@ -31,24 +31,24 @@ func load(t *testing.T, file string) (c content) {
 	return c
 }
 
-func TestTheImageHasBothPlatformsAndItsEntryPointRuns(t *testing.T) {
+func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	dir, root := t.TempDir(), t.TempDir()
-	output(t, "tar", "-C", dir, "-xf", one(t, "*_oci.tar"))
+	output(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
 	blob := func(d descriptor) string {
 		return filepath.Join(dir, "blobs", strings.Replace(d.Digest, ":", "/", 1))
 	}
-	top := load(t, filepath.Join(dir, "index.json"))
+	top := readOCIDocument(t, filepath.Join(dir, "index.json"))
 	if len(top.Manifests) != 1 {
 		t.Fatalf("%d images, want one for all platforms", len(top.Manifests))
 	}
 	platforms := map[string]descriptor{}
-	for _, d := range load(t, blob(top.Manifests[0])).Manifests {
+	for _, d := range readOCIDocument(t, blob(top.Manifests[0])).Manifests {
 		platforms[d.Platform.Architecture] = d
 	}
 	if len(platforms) != 2 || platforms["amd64"].Digest == "" || platforms["arm64"].Digest == "" {
 		t.Fatalf("the image is for %v", platforms)
 	}
-	manifest := load(t, blob(platforms[runtime.GOARCH]))
+	manifest := readOCIDocument(t, blob(platforms[runtime.GOARCH]))
 	for _, layer := range manifest.Layers {
 		output(t, "tar", "-C", root, "-xzf", blob(layer))
 	}

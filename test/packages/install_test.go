@@ -10,23 +10,25 @@ import (
 
 const module = "github.com/multiraftd/multiraftd"
 
-// outside is somebody's module, whose git has this repository for the one that the module's name means.
-type outside struct {
+// externalModule is a user's Go module. Git is configured to fetch multiraftd from a local clone of
+// this repository.
+type externalModule struct {
 	t           *testing.T
 	dir, commit string
 }
 
-func newOutside(t *testing.T) *outside {
+func newExternalModule(t *testing.T) *externalModule {
 	t.Helper()
-	shipped(t)
+	distDir(t)
 	dir := t.TempDir()
 	output(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
 	commit := strings.TrimSpace(output(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
-	return &outside{t, dir, commit}
+	return &externalModule{t, dir, commit}
 }
 
-// goes runs go, which finds the module by git, and all that it needs in its cache, where our go.sum has vouched for it.
-func (o *outside) goes(args ...string) string {
+// runGo runs the go command offline. It gets multiraftd through git, and the dependencies from the
+// module cache, where our go.sum has already verified them.
+func (o *externalModule) runGo(args ...string) string {
 	o.t.Helper()
 	cmd := exec.CommandContext(o.t.Context(), "go", args...)
 	cmd.Dir = o.dir
@@ -39,25 +41,25 @@ func (o *outside) goes(args ...string) string {
 	return string(out)
 }
 
-func TestGoInstallsTheProgramsFromGit(t *testing.T) {
-	o := newOutside(t)
-	o.goes("install", module+"/cmd/mrctl@"+o.commit, module+"/cmd/multiraftd@"+o.commit)
+func TestGoInstallFromGit(t *testing.T) {
+	o := newExternalModule(t)
+	o.runGo("install", module+"/cmd/mrctl@"+o.commit, module+"/cmd/multiraftd@"+o.commit)
 	if said := output(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
 		t.Errorf("it says %q, and is of %s", said, o.commit)
 	}
 }
 
-func TestProgramsImportNodeAndClientFromGit(t *testing.T) {
-	o := newOutside(t)
+func TestGoGetLibrariesFromGit(t *testing.T) {
+	o := newExternalModule(t)
 	for _, name := range []string{"client", "node"} {
 		text, err := os.ReadFile("../programs/testdata/" + name + ".go.txt")
 		must(t, err)
 		must(t, os.MkdirAll(filepath.Join(o.dir, name), 0o755))
 		must(t, os.WriteFile(filepath.Join(o.dir, name, "example_test.go"), text, 0o644))
 	}
-	o.goes("mod", "init", "example.com/program")
-	o.goes("get", module+"/client@"+o.commit, module+"/node@"+o.commit)
-	if out := o.goes("test", "-count=1", "-v", "./client", "./node"); strings.Count(out, "--- PASS: Example") < 2 {
+	o.runGo("mod", "init", "example.com/program")
+	o.runGo("get", module+"/client@"+o.commit, module+"/node@"+o.commit)
+	if out := o.runGo("test", "-count=1", "-v", "./client", "./node"); strings.Count(out, "--- PASS: Example") < 2 {
 		t.Errorf("fewer than 2 examples have run:\n%s", out)
 	}
 }

@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// machine is a bare Debian in a folder.
+// machine is a minimal Debian system in a chroot directory.
 type machine struct {
 	t    *testing.T
 	root string
 	node *exec.Cmd
 }
 
-// newMachine unpacks Debian. What no program reads stays away.
+// newMachine unpacks Debian into root, omitting files that the tests do not need.
 func newMachine(t *testing.T, root string) *machine {
 	t.Helper()
 	must(t, os.MkdirAll(root, 0o755))
@@ -32,14 +32,14 @@ func newMachine(t *testing.T, root string) *machine {
 
 func (m *machine) path(name string) string { return filepath.Join(m.root, name) }
 
-// sh types a line as root.
+// sh runs a shell command as root on the machine.
 func (m *machine) sh(line string) string {
 	m.t.Helper()
 	return output(m.t, "chroot", m.root, "sh", "-ec", line)
 }
 
-// dpkg gives the package manager a package that is outside.
-func (m *machine) dpkg(deb string) {
+// install copies a .deb into the machine and installs it.
+func (m *machine) install(deb string) {
 	m.t.Helper()
 	inside := m.path("package.deb")
 	must(m.t, os.RemoveAll(inside))
@@ -51,14 +51,15 @@ const unitFile = "usr/lib/systemd/system/multiraftd.service"
 
 var execStart = regexp.MustCompile(`(?m)^ExecStart=(.+)$`)
 
-// start runs the node, and returns when it is ready.
+// start starts the node and waits until it is ready.
 func (m *machine) start() {
 	m.t.Helper()
-	m.begin()()
+	m.startAsync()()
 }
 
-// begin runs the line of the unit as its user. What it returns waits until the node says that it is ready.
-func (m *machine) begin() (wait func()) {
+// startAsync runs the unit's command line as the unit's user. The returned function waits until the
+// node logs that it is ready.
+func (m *machine) startAsync() (wait func()) {
 	m.t.Helper()
 	unit, err := os.ReadFile(m.path(unitFile))
 	must(m.t, err)
@@ -67,42 +68,43 @@ func (m *machine) begin() (wait func()) {
 	stderr, err := m.node.StderrPipe()
 	must(m.t, err)
 	must(m.t, m.node.Start())
-	said := make(chan string, 1)
-	go listen(stderr, said)
+	logged := make(chan string, 1)
+	go collectLog(stderr, logged)
 	return func() {
 		m.t.Helper()
-		if all := <-said; !strings.Contains(all, ready) {
+		if all := <-logged; !strings.Contains(all, readyLogLine) {
 			m.t.Fatalf("the node has ended:\n%s", all)
 		}
 	}
 }
 
-const ready = "msg=ready"
+const readyLogLine = "msg=ready"
 
-// listen passes on what a node says until it is ready, or ends, and lets it speak on.
-func listen(stderr io.Reader, said chan<- string) {
+// collectLog sends the node's log to logged once the node is ready or has exited, and discards the
+// rest.
+func collectLog(stderr io.Reader, logged chan<- string) {
 	var all strings.Builder
 	lines := bufio.NewScanner(stderr)
 	for lines.Scan() {
 		all.WriteString(lines.Text() + "\n")
-		if strings.Contains(lines.Text(), ready) {
+		if strings.Contains(lines.Text(), readyLogLine) {
 			break
 		}
 	}
-	said <- all.String()
-	for lines.Scan() { // else the pipe would be full at some time
+	logged <- all.String()
+	for lines.Scan() { // keep draining so that the pipe never fills up
 	}
 }
 
-// verifyUnit shows the unit to this machine's systemd: the bare one has none.
+// verifyUnit checks the unit with the host's systemd, because the chroot has none.
 func (m *machine) verifyUnit() {
 	m.t.Helper()
 	unit, err := os.ReadFile(m.path(unitFile))
 	must(m.t, err)
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.path("usr/bin")+"/")), 0o644))
-	if said := output(m.t, "systemd-analyze", "verify", shown); strings.Contains(said, "multiraftd.service") {
-		m.t.Error(said)
+	if logged := output(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
+		m.t.Error(logged)
 	}
 }
 
@@ -114,8 +116,8 @@ func (m *machine) stop() {
 	}
 }
 
-// ports moves the node to ports of its own: here all machines have one network.
-func (m *machine) ports(i int) {
+// setPorts gives the node its own ports, because all machines share the host's network.
+func (m *machine) setPorts(i int) {
 	m.t.Helper()
 	m.sh(fmt.Sprintf(`sed -i 's/127.0.0.1:70\([789]\)1/127.0.0.1:70\1%d/' /etc/multiraftd/multiraftd.yaml`, i))
 }

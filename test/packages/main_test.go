@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// shipped is the folder that make dist has written.
-func shipped(t *testing.T) string {
+// distDir returns the output directory of `make dist`, or skips the test.
+func distDir(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("TEST_DIST")
 	if dir == "" {
@@ -17,10 +17,10 @@ func shipped(t *testing.T) string {
 	return dir
 }
 
-// one is the only file of that kind.
-func one(t *testing.T, pattern string) string {
+// distFile returns the only file in distDir that matches pattern.
+func distFile(t *testing.T, pattern string) string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(shipped(t), pattern))
+	found, err := filepath.Glob(filepath.Join(distDir(t), pattern))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("%s: %v, %v, want one file", pattern, found, err)
 	}
@@ -34,7 +34,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// output runs a command that must succeed.
+// output runs a command that must succeed, and returns its output.
 func output(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
@@ -44,7 +44,7 @@ func output(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-func isThere(name string) bool {
+func exists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }

@@ -6,21 +6,21 @@ import (
 	"testing"
 )
 
-func TestTheRPMHasWhatItNeedsAndUnpacks(t *testing.T) {
-	file, root := one(t, "*_linux_amd64.rpm"), t.TempDir()
+func TestRPMInstallAndErase(t *testing.T) {
+	file, root := distFile(t, "*_linux_amd64.rpm"), t.TempDir()
 	if said := output(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}", file); said != "multiraftd x86_64 Apache-2.0" {
 		t.Errorf("it is %q", said)
 	}
 	if settings := output(t, "rpm", "-qpc", file); strings.TrimSpace(settings) != "/etc/multiraftd/multiraftd.yaml" {
 		t.Errorf("files of settings: %q", settings)
 	}
-	// Its scripts need a distribution of the kind; its files do not.
+	// Skip the install scripts, which need an RPM-based distribution.
 	output(t, "rpm", "--root", root, "--nodeps", "--noscripts", "--ignorearch", "-i", file)
 	if said := output(t, filepath.Join(root, "usr/bin/multiraftd"), "version"); !strings.HasPrefix(said, "multiraftd ") {
 		t.Errorf("it says %q", said)
 	}
 	output(t, "rpm", "--root", root, "--noscripts", "-e", "multiraftd")
-	if isThere(filepath.Join(root, "usr/bin/multiraftd")) {
+	if exists(filepath.Join(root, "usr/bin/multiraftd")) {
 		t.Error("it is there after it was erased")
 	}
 }
