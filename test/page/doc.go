@@ -1,5 +1,7 @@
-// Package page looks at the page that nodes show to people, with a real browser, at a real cluster: well, with a node killed, without a
-// majority, with 10,000 topics, and with markup wherever somebody can put a name or a record.
+// Package page tests the web console with a real browser against a real cluster: healthy, with a
+// node killed, without a quorum, with 10,000 topics, and with HTML in every user-supplied name and
+// record.
 //
-// It has no code outside its tests. make test-page runs them; PAGE_TEST_PICTURES names a directory that gets what the browser has seen.
+// The package has only tests, which `make test-page` runs. If PAGE_TEST_PICTURES names a directory,
+// screenshots are saved there.
 package page

@@ -13,22 +13,22 @@ import (
 	"time"
 )
 
-// flags keep Chromium from looking for anything but what it is told to open.
+// flags run Chromium headless and disable its background network traffic.
 var flags = []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 	"--disable-sync", "--disable-extensions", "--hide-scrollbars", "--remote-debugging-pipe"}
 
-// Browser is a Chromium with one tab. Its methods are for one goroutine at a time.
+// Browser is a Chromium process with one tab. It is not safe for concurrent use.
 type Browser struct {
-	cmd     *exec.Cmd
-	profile string
-	to      *os.File
-	session string
-	next    int
+	cmd      *exec.Cmd
+	profile  string
+	requests *os.File
+	session  string
+	lastID   int
 
 	mu      sync.Mutex
 	waiting map[int]chan message
-	heard   func(method string, params json.RawMessage)
-	ended   chan struct{} // closed when it says nothing more
+	onEvent func(method string, params json.RawMessage)
+	ended   chan struct{} // closed when the browser closes its output pipe
 }
 
 type message struct {
@@ -41,20 +41,20 @@ type message struct {
 	} `json:"error"`
 }
 
-// Start starts the Chromium that is on the PATH. heard gets what the browser tells without being asked, such as "Log.entryAdded"; it must not
-// call the Browser. Close ends it.
-func Start(heard func(method string, params json.RawMessage)) (*Browser, error) {
+// Start starts the Chromium on the PATH. onEvent receives DevTools events, such as
+// "Log.entryAdded", and must not call the Browser. The caller must call Close.
+func Start(onEvent func(method string, params json.RawMessage)) (*Browser, error) {
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		return nil, err
 	}
-	b := &Browser{waiting: map[int]chan message{}, heard: heard, ended: make(chan struct{})}
+	b := &Browser{waiting: map[int]chan message{}, onEvent: onEvent, ended: make(chan struct{})}
 	if b.profile, err = os.MkdirTemp("", "browser-"); err != nil {
 		return nil, err
 	}
 	args := append([]string{"--user-data-dir=" + b.profile}, flags...)
 	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox") // it does not start as root otherwise
+		args = append(args, "--no-sandbox") // Chromium does not start as root without this
 	}
 	if err := b.launch(exec.Command(path, append(args, "about:blank")...)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(b.profile))
@@ -65,7 +65,8 @@ func Start(heard func(method string, params json.RawMessage)) (*Browser, error) 
 	return b, nil
 }
 
-// launch gives the browser its two pipes: it reads what is asked from file 3, and answers on file 4.
+// launch starts the browser with two pipes: it reads requests from file descriptor 3 and writes
+// responses to 4.
 func (b *Browser) launch(cmd *exec.Cmd) error {
 	asked, to, err := os.Pipe()
 	if err != nil {
@@ -76,15 +77,15 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 		return errors.Join(err, asked.Close(), to.Close())
 	}
 	cmd.ExtraFiles = []*os.File{asked, answers}
-	b.cmd, b.to = cmd, to
+	b.cmd, b.requests = cmd, to
 	err = errors.Join(cmd.Start(), asked.Close(), answers.Close())
-	go b.listen(from)
+	go b.readMessages(from)
 	return err
 }
 
-func (b *Browser) listen(from io.ReadCloser) {
+func (b *Browser) readMessages(from io.ReadCloser) {
 	defer close(b.ended)
-	defer from.Close() // it has ended
+	defer from.Close() // read-only, so the error does not matter
 	for r := bufio.NewReader(from); ; {
 		line, err := r.ReadBytes(0)
 		if err != nil {
@@ -92,7 +93,7 @@ func (b *Browser) listen(from io.ReadCloser) {
 		}
 		var m message
 		if json.Unmarshal(line[:len(line)-1], &m) != nil {
-			continue // not of the protocol
+			continue // not a protocol message
 		}
 		b.mu.Lock()
 		answer := b.waiting[m.ID]
@@ -102,30 +103,30 @@ func (b *Browser) listen(from io.ReadCloser) {
 		case answer != nil:
 			answer <- m
 		case m.Method != "":
-			b.heard(m.Method, m.Params)
+			b.onEvent(m.Method, m.Params)
 		}
 	}
 }
 
 const callTimeout = 30 * time.Second
 
-// Call asks the browser for something, as its protocol names it.
+// Call calls a method of the DevTools protocol and decodes its result.
 func (b *Browser) Call(method string, params, result any) error {
-	b.next++
+	b.lastID++
 	answer := make(chan message, 1)
 	b.mu.Lock()
-	b.waiting[b.next] = answer
+	b.waiting[b.lastID] = answer
 	b.mu.Unlock()
 	data, err := json.Marshal(struct {
 		ID      int    `json:"id"`
 		Session string `json:"sessionId,omitempty"`
 		Method  string `json:"method"`
 		Params  any    `json:"params,omitempty"`
-	}{b.next, b.session, method, params})
+	}{b.lastID, b.session, method, params})
 	if err != nil {
 		return err
 	}
-	if _, err := b.to.Write(append(data, 0)); err != nil {
+	if _, err := b.requests.Write(append(data, 0)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
@@ -168,10 +169,10 @@ func (b *Browser) attach() error {
 	return nil
 }
 
-// Close ends the browser, and removes what it has written.
+// Close kills the browser and removes its profile directory.
 func (b *Browser) Close() error {
 	kill := b.cmd.Process.Kill()
-	_ = b.cmd.Wait() // it was killed
+	_ = b.cmd.Wait() // the error only reports the kill
 	<-b.ended
-	return errors.Join(kill, b.to.Close(), os.RemoveAll(b.profile))
+	return errors.Join(kill, b.requests.Close(), os.RemoveAll(b.profile))
 }

@@ -1,4 +1,6 @@
-// Package browser drives a headless Chromium: it opens pages, presses keys, asks what is there and takes pictures.
+// Package browser drives a headless Chromium: it opens pages, presses keys, evaluates JavaScript
+// and takes screenshots.
 //
-// It speaks the browser's own protocol over two pipes, so it needs neither a driver nor a port. It does not know what the pages are about.
+// It uses the DevTools protocol over two pipes, so it needs neither a WebDriver nor a port. It
+// knows nothing about the pages under test.
 package browser

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Look is how somebody looks at pages.
+// Look describes the emulated display: its size, color scheme and device type.
 type Look struct {
 	Width, Height int
 	Dark, Phone   bool
 }
 
-// As has the pages looked at like this from now on.
+// As switches to the emulated display l.
 func (b *Browser) As(l Look) error {
 	scheme := "light"
 	if l.Dark {
@@ -25,7 +25,7 @@ func (b *Browser) As(l Look) error {
 	return b.Call("Emulation.setDeviceMetricsOverride", map[string]any{"width": l.Width, "height": l.Height, "deviceScaleFactor": 1, "mobile": l.Phone}, nil)
 }
 
-// Open opens a page, and returns when it is complete.
+// Open navigates to url and waits until the page has loaded.
 func (b *Browser) Open(url string) error {
 	var went struct {
 		ErrorText string `json:"errorText"`
@@ -39,7 +39,7 @@ func (b *Browser) Open(url string) error {
 	return b.Until(`document.readyState === "complete" && location.href !== "about:blank"`, callTimeout)
 }
 
-// Eval returns what an expression is on the page, as JSON has it.
+// Eval evaluates a JavaScript expression in the page and decodes its JSON result into value.
 func (b *Browser) Eval(expression string, value any) error {
 	var resp struct {
 		Result struct {
@@ -64,25 +64,25 @@ func (b *Browser) Eval(expression string, value any) error {
 	return json.Unmarshal(resp.Result.Value, value)
 }
 
-const lookInterval = 50 * time.Millisecond
+const pollInterval = 50 * time.Millisecond
 
-// Until waits until a condition holds on the page.
-func (b *Browser) Until(condition string, patience time.Duration) error {
-	t := time.NewTicker(lookInterval)
+// Until waits until a JavaScript condition is true in the page.
+func (b *Browser) Until(condition string, timeout time.Duration) error {
+	t := time.NewTicker(pollInterval)
 	defer t.Stop()
-	for end := time.Now().Add(patience); ; <-t.C {
+	for end := time.Now().Add(timeout); ; <-t.C {
 		var holds bool
 		err := b.Eval("Boolean("+condition+")", &holds)
 		if holds {
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("after %v it does not hold that %s (%v)", patience, condition, err)
+			return fmt.Errorf("after %v it does not hold that %s (%v)", timeout, condition, err)
 		}
 	}
 }
 
-// Press presses a key, such as "/" or "Tab", as it types text where it does.
+// Press presses a key, such as "/" or "Tab". text is what the key types, if anything.
 func (b *Browser) Press(key, text string) error {
 	for _, kind := range []string{"keyDown", "keyUp"} {
 		params := map[string]any{"type": kind, "key": key}
@@ -99,7 +99,7 @@ func (b *Browser) Press(key, text string) error {
 	return nil
 }
 
-// Picture writes the whole page into a PNG file.
+// Picture saves a screenshot of the whole page as a PNG file.
 func (b *Browser) Picture(file string) error {
 	var shot struct {
 		Data []byte `json:"data"`

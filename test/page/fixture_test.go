@@ -27,28 +27,28 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// rig is a cluster with somebody who looks at it.
-type rig struct {
+// fixture is a cluster with a client and a browser.
+type fixture struct {
 	*testing.T
 	ctx     context.Context
 	cluster *localcluster.Cluster
 	client  *client.Client
 	browser *browser.Browser
 
-	mu       sync.Mutex
-	faults   []string       // that the browser has told of
-	requests map[string]int // bytes that came over the wire, by address; -1 = not known
-	urls     map[string]string
+	mu            sync.Mutex
+	browserErrors []string       // errors that the browser has reported
+	requests      map[string]int // bytes transferred per URL; -1 if unknown
+	urls          map[string]string
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	bin := os.Getenv("PAGE_TEST_BIN")
 	if bin == "" {
 		t.Skip("make test-page builds the programs, and says where they are")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	r := &rig{T: t, ctx: ctx, requests: map[string]int{}, urls: map[string]string{}}
+	r := &fixture{T: t, ctx: ctx, requests: map[string]int{}, urls: map[string]string{}}
 	var err error
 	r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}})
 	must(t, err)
@@ -58,14 +58,15 @@ func newRig(t *testing.T) *rig {
 	r.client, err = client.Open(client.Config{Addrs: strings.Split(r.cluster.Addr(), ",")})
 	must(t, err)
 	t.Cleanup(func() { must(t, r.client.Close()) })
-	r.browser, err = browser.Start(r.heard)
+	r.browser, err = browser.Start(r.onEvent)
 	must(t, err)
 	t.Cleanup(func() { must(t, r.browser.Close()) })
 	return r
 }
 
-// heard notes what a page asks for, and all that it should not do: scripts that are not ours, dialogs, errors.
-func (r *rig) heard(method string, params json.RawMessage) {
+// onEvent records the page's network requests and any unexpected events: console output, exceptions
+// and dialogs.
+func (r *fixture) onEvent(method string, params json.RawMessage) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var p struct {
@@ -75,7 +76,7 @@ func (r *rig) heard(method string, params json.RawMessage) {
 	}
 	switch method {
 	case "Log.entryAdded", "Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Page.javascriptDialogOpening":
-		r.faults = append(r.faults, method+" "+string(params))
+		r.browserErrors = append(r.browserErrors, method+" "+string(params))
 	case "Network.requestWillBeSent":
 		if json.Unmarshal(params, &p) == nil {
 			r.urls[p.RequestID] = p.Request.URL
@@ -88,26 +89,28 @@ func (r *rig) heard(method string, params json.RawMessage) {
 	}
 }
 
-// quiet fails the test if the browser had to complain.
-func (r *rig) quiet() {
+// wantNoBrowserErrors fails the test if the browser has reported errors since the last call.
+func (r *fixture) wantNoBrowserErrors() {
 	r.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, f := range r.faults {
+	for _, f := range r.browserErrors {
 		r.Error(f)
 	}
-	r.faults = nil
+	r.browserErrors = nil
 }
 
-func (r *rig) url(node int, path string) string { return "http://" + r.cluster.HTTPAddr(node) + path }
+func (r *fixture) url(node int, path string) string {
+	return "http://" + r.cluster.HTTPAddr(node) + path
+}
 
-func (r *rig) open(url string) {
+func (r *fixture) open(url string) {
 	r.Helper()
 	must(r, r.browser.Open(url))
 }
 
-// until waits for words on the page, as its reader sees them.
-func (r *rig) until(words string) {
+// waitForText waits until the page's visible text contains words.
+func (r *fixture) waitForText(words string) {
 	r.Helper()
 	quoted, err := json.Marshal(words)
 	must(r, err)
@@ -118,8 +121,8 @@ func (r *rig) until(words string) {
 	}
 }
 
-// picture keeps what the browser shows, if somebody wants to see it.
-func (r *rig) picture(name string, l browser.Look) {
+// screenshot saves a screenshot if PAGE_TEST_PICTURES is set.
+func (r *fixture) screenshot(name string, l browser.Look) {
 	r.Helper()
 	dir := os.Getenv("PAGE_TEST_PICTURES")
 	if dir == "" {
@@ -131,8 +134,8 @@ func (r *rig) picture(name string, l browser.Look) {
 	must(r, r.browser.Picture(filepath.Join(dir, name+".png")))
 }
 
-// median is how long the middle one of some requests takes.
-func (r *rig) median(url string) time.Duration {
+// medianLatency returns the median duration of 15 requests for url.
+func (r *fixture) medianLatency(url string) time.Duration {
 	r.Helper()
 	var all []time.Duration
 	for range 15 {
@@ -151,8 +154,8 @@ func (r *rig) median(url string) time.Duration {
 	return all[len(all)/2]
 }
 
-// many has each number up to n worked on, some at a time.
-func (r *rig) many(n int, f func(i int) error) {
+// inParallel calls f for each i in [0, n) from 100 goroutines.
+func (r *fixture) inParallel(n int, f func(i int) error) {
 	r.Helper()
 	next, errs := make(chan int), make(chan error, n)
 	var workers sync.WaitGroup
@@ -174,21 +177,21 @@ func (r *rig) many(n int, f func(i int) error) {
 	must(r, <-errs)
 }
 
-func (r *rig) topic(name string, partitions, replicas uint32) uint64 {
+func (r *fixture) createTopic(name string, partitions, replicas uint32) uint64 {
 	r.Helper()
 	id, _, err := r.client.CreateTopic(r.ctx, name, partitions, replicas)
 	must(r, err)
 	return id
 }
 
-func (r *rig) commit(group string, topic uint64, offset int64) error {
+func (r *fixture) commit(group string, topic uint64, offset int64) error {
 	return r.client.CommitOffsets(r.ctx, group, &multiraftv1.OffsetToCommit{TopicId: topic, Offset: offset})
 }
 
 func escaped(s string) string { return url.QueryEscape(s) }
 
-// withoutStatus leaves out that a page was answered with an error, which the browser tells of too.
-func withoutStatus(faults []string) []string {
+// withoutStatusErrors removes the errors that the browser logs for HTTP 400 responses.
+func withoutStatusErrors(faults []string) []string {
 	return slices.DeleteFunc(faults, func(f string) bool {
 		return strings.Contains(f, "Failed to load resource: the server responded with a status of 400")
 	})
