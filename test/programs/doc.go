@@ -1,4 +1,5 @@
-// Package programs runs programs as others have written them, in a module outside the project: the one of docs/go-client.md, and
-// the examples of commit 7d1c418. All that they import keeps its name for good. testdata/api has what the public packages
-// exported in each release, and make lint compares.
+// Package programs checks API compatibility by running programs as users would write them, in a
+// module outside the project: the program in docs/go-client.md and the examples of commit 7d1c418.
+// Nothing that they import may ever be renamed. testdata/api holds the exported API of the public
+// packages in each release, which `make lint` compares with the current one.
 package programs

@@ -65,7 +65,7 @@ func newWorkspace(t *testing.T) *workspace {
 	}
 	top, err := filepath.Abs("../..")
 	must(t, err)
-	// The module has our requirements, so the go command looks nothing up.
+	// The module copies our requirements, so the go command downloads nothing.
 	mod := strings.Replace(read(t, filepath.Join(top, "go.mod")), "module "+module, "module example.com/programs", 1)
 	write(t, filepath.Join(w.src, "go.mod"), mod+"\nrequire "+module+" v0.0.0\n\nreplace "+module+" => "+top+"\n")
 	write(t, filepath.Join(w.src, "go.sum"), read(t, filepath.Join(top, "go.sum")))
