@@ -14,8 +14,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// needed skips a test that `make test-deploy` runs, and fails there when a tool is missing.
-func needed(t *testing.T, tools ...string) {
+// requireTools skips the test unless it runs under `make test-deploy`, and then fails it if a tool
+// is missing.
+func requireTools(t *testing.T, tools ...string) {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
@@ -41,8 +42,8 @@ func read(t *testing.T, file string) []byte {
 	return text
 }
 
-// strictly decodes YAML into v, and refuses keys that v does not have.
-func strictly(t *testing.T, file string, v any) {
+// decodeStrict decodes a YAML file into v and rejects unknown keys.
+func decodeStrict(t *testing.T, file string, v any) {
 	t.Helper()
 	d := yaml.NewDecoder(bytes.NewReader(read(t, file)))
 	d.KnownFields(true)
@@ -51,7 +52,7 @@ func strictly(t *testing.T, file string, v any) {
 	}
 }
 
-type rules struct {
+type ruleFile struct {
 	Groups []struct {
 		Name  string
 		Rules []struct {
@@ -61,11 +62,11 @@ type rules struct {
 	}
 }
 
-// alerts are the names of the rules, in order.
-func alerts(t *testing.T) (names []string) {
+// alertNames returns the names of the alerts in order, and checks their severity and annotations.
+func alertNames(t *testing.T) (names []string) {
 	t.Helper()
-	var r rules
-	strictly(t, "alerts.yaml", &r)
+	var r ruleFile
+	decodeStrict(t, "alerts.yaml", &r)
 	for _, g := range r.Groups {
 		for _, rule := range g.Rules {
 			names = append(names, rule.Alert)
@@ -83,10 +84,10 @@ func alerts(t *testing.T) (names []string) {
 	return names
 }
 
-// unitTests are promtool's own.
+// unitTests lists the files with promtool unit tests.
 var unitTests = []string{"alerts_test.yaml", "alerts_hours_test.yaml"}
 
-type units struct {
+type unitTestFile struct {
 	RuleFiles []string `yaml:"rule_files"`
 	Interval  string   `yaml:"evaluation_interval"`
 	Tests     []struct {
@@ -100,11 +101,11 @@ type units struct {
 	}
 }
 
-func TestEachAlertFiresInAUnitTestAndIsQuietInAnother(t *testing.T) {
+func TestAlertsHaveFiringAndSilentTests(t *testing.T) {
 	fires, quiet := map[string]bool{}, map[string]bool{}
 	for _, file := range unitTests {
-		var u units
-		strictly(t, file, &u)
+		var u unitTestFile
+		decodeStrict(t, file, &u)
 		for _, test := range u.Tests {
 			for _, c := range test.Checks {
 				if len(c.Want) > 0 {
@@ -115,7 +116,7 @@ func TestEachAlertFiresInAUnitTestAndIsQuietInAnother(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range alerts(t) {
+	for _, name := range alertNames(t) {
 		if !fires[name] || !quiet[name] {
 			t.Errorf("%s: fires in a test: %v, is quiet in one: %v", name, fires[name], quiet[name])
 		}
@@ -129,7 +130,8 @@ var (
 	causeAndFix = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
 )
 
-// TestAlertsAreExplained checks that docs/troubleshooting.md gives a cause and a fix for each alert.
+// TestAlertsAreExplained checks that docs/troubleshooting.md gives a cause and a fix for each
+// alert.
 func TestAlertsAreExplained(t *testing.T) {
 	explained := map[string]bool{}
 	for section := range strings.SplitSeq(string(read(t, "../../docs/troubleshooting.md")), "\n#") {
@@ -137,13 +139,13 @@ func TestAlertsAreExplained(t *testing.T) {
 			explained[alert[1]] = causeAndFix.MatchString(section)
 		}
 	}
-	for _, name := range alerts(t) {
+	for _, name := range alertNames(t) {
 		if !explained[name] {
 			t.Errorf("docs/troubleshooting.md has no section with a cause and a fix for %s", name)
 		}
 		delete(explained, name)
 	}
-	for name := range explained { // each is a finding: the order does not matter
+	for name := range explained { // each is reported separately, so order does not matter
 		t.Errorf("docs/troubleshooting.md has a section for %s, which is not an alert", name)
 	}
 }
@@ -152,15 +154,15 @@ func TestAlertsAreExplained(t *testing.T) {
 // duration, and that neither page on alerts names an alert that does not exist.
 func TestAlertTableMatchesRules(t *testing.T) {
 	page := read(t, "../../docs/monitoring.md")
-	var r rules
-	strictly(t, "alerts.yaml", &r)
+	var r ruleFile
+	decodeStrict(t, "alerts.yaml", &r)
 	for _, rule := range r.Groups[0].Rules {
 		row := fmt.Sprintf("(?m)^\\| `%s` \\| %s \\| [^|]+ \\| %s ?\\|$", rule.Alert, rule.Labels["severity"], rule.For)
 		if !regexp.MustCompile(row).Match(page) {
 			t.Errorf("docs/monitoring.md has no row that matches %s", row)
 		}
 	}
-	names := alerts(t)
+	names := alertNames(t)
 	for _, file := range []string{"monitoring.md", "troubleshooting.md"} {
 		for _, name := range alertName.FindAllString(string(read(t, "../../docs/"+file)), -1) {
 			if !slices.Contains(names, name) {
@@ -175,8 +177,8 @@ func promtool(args ...string) (string, error) {
 	return string(out), err
 }
 
-func TestPromtoolFindsNoFaultInTheRulesTheirTestsAndTheConfiguration(t *testing.T) {
-	needed(t, "promtool")
+func TestPromtoolChecksPass(t *testing.T) {
+	requireTools(t, "promtool")
 	for _, args := range [][]string{
 		{"check", "rules", "--lint=all", "--lint-fatal", "alerts.yaml"}, append([]string{"test", "rules"}, unitTests...), {"check", "config", "prometheus.yaml"},
 	} {
@@ -186,10 +188,10 @@ func TestPromtoolFindsNoFaultInTheRulesTheirTestsAndTheConfiguration(t *testing.
 	}
 }
 
-// Every expression is turned into one that never holds: promtool must miss each alert then.
-func TestTheUnitTestsNoticeAlertsThatNeverFire(t *testing.T) {
-	needed(t, "promtool")
-	var r rules
+// With every alert expression replaced by one that never fires, promtool must report each alert.
+func TestAlertUnitTestsCatchDeadAlerts(t *testing.T) {
+	requireTools(t, "promtool")
+	var r ruleFile
 	text := read(t, "alerts.yaml")
 	must(t, yaml.Unmarshal(text, &r))
 	dir := t.TempDir()

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// dashboard is what is checked of Grafana's model here; test/tools/manifests checks all of it.
+// dashboard holds the fields of Grafana's model that these tests check. test/tools/manifests checks
+// the whole model.
 type dashboard struct {
 	UID, Title string
 	Panels     []panel
@@ -45,10 +46,10 @@ func dashboards(t *testing.T) map[string]dashboard {
 
 var variable = regexp.MustCompile(`\$\{?([a-z_]+)`)
 
-// Built in, or of the data source.
+// builtIn lists the variables that Grafana or the data source provides.
 var builtIn = map[string]bool{"__rate_interval": true}
 
-func TestPanelsOfADashboardHaveTheirOwnIDAndPlaceAndKnownVariables(t *testing.T) {
+func TestDashboardPanelsAreWellFormed(t *testing.T) {
 	uids := map[string]bool{}
 	for _, d := range dashboards(t) {
 		uids[d.UID] = true
@@ -92,10 +93,10 @@ func overlap(a, b panel) bool {
 	return p.X < q.X+q.W && q.X < p.X+p.W && p.Y < q.Y+q.H && q.Y < p.Y+p.H || p.X+p.W > 24
 }
 
-// metricName finds the metrics in an expression.
+// metricName matches the metric names in a PromQL expression.
 var metricName = regexp.MustCompile(`\bmultiraft_[a-z_]+`)
 
-func TestDashboardsAndAlertsAskOnlyForMetricsThatAreInTheTable(t *testing.T) {
+func TestQueriesUseDocumentedMetrics(t *testing.T) {
 	table := string(read(t, "../../docs/metrics.md"))
 	check := func(where, expr string) {
 		for _, m := range metricName.FindAllString(expr, -1) {
@@ -115,8 +116,8 @@ func TestDashboardsAndAlertsAskOnlyForMetricsThatAreInTheTable(t *testing.T) {
 			}
 		}
 	}
-	var r rules
-	strictly(t, "alerts.yaml", &r)
+	var r ruleFile
+	decodeStrict(t, "alerts.yaml", &r)
 	for _, rule := range r.Groups[0].Rules {
 		check(rule.Alert, rule.Expr)
 	}

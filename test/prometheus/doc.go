@@ -1,7 +1,8 @@
-// Package prometheus tries deploy/prometheus, the alerts on what a node's /metrics say: promtool checks them and runs their unit
-// tests, and so does a real Prometheus, on three real processes of which one is killed. The alert fires, it resolves when the
-// node is back, and each query of the dashboards in deploy/grafana has returned data by then.
+// Package prometheus tests the alerts in deploy/prometheus. promtool checks them and runs their
+// unit tests. A real Prometheus then monitors three real nodes, one of which is killed. The alert
+// must fire and resolve when the node is back, and every query of the dashboards in deploy/grafana
+// must have returned data by then.
 //
-// It has no code outside its tests. It does not run Grafana: what is known of the dashboards is that their JSON has
-// the parts that Grafana's schema asks for, and that their queries are right.
+// The package has only tests. It does not run Grafana, so it checks only the structure of the
+// dashboards' JSON and their queries.
 package prometheus

@@ -14,30 +14,30 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// The live test's time runs faster than an operator's: the durations in the rules and dashboards are divided by
-// quicker, and so is the interval between scrapes.
+// The live test runs in accelerated time: the scrape interval and the durations in the rules and
+// dashboards are divided by speedup.
 const (
-	quicker        = 30
-	scrapeInterval = 15 * time.Second / quicker
-	rateWindow     = 5 * time.Minute / quicker
-	liveTimeout    = 4 * time.Minute // ends what hangs; no measure of speed
+	speedup        = 30
+	scrapeInterval = 15 * time.Second / speedup
+	rateWindow     = 5 * time.Minute / speedup
+	liveTimeout    = 4 * time.Minute // only catches hangs
 )
 
-var span = regexp.MustCompile(`(for: |\[)(\d+[smh])\b`)
+var durationPattern = regexp.MustCompile(`(for: |\[)(\d+[smh])\b`)
 
-// faster divides the durations in rules or in a query.
-func faster(t *testing.T, text string) string {
+// accelerate divides the durations in rules or in a query by speedup.
+func accelerate(t *testing.T, text string) string {
 	t.Helper()
-	return span.ReplaceAllStringFunc(text, func(m string) string {
-		parts := span.FindStringSubmatch(m)
+	return durationPattern.ReplaceAllStringFunc(text, func(m string) string {
+		parts := durationPattern.FindStringSubmatch(m)
 		d, err := time.ParseDuration(parts[2])
 		must(t, err)
-		return fmt.Sprintf("%s%dms", parts[1], (d / quicker).Milliseconds())
+		return fmt.Sprintf("%s%dms", parts[1], (d / speedup).Milliseconds())
 	})
 }
 
-// watched is a cluster under load that a Prometheus watches.
-func watched(ctx context.Context, t *testing.T) (*localcluster.Cluster, *server) {
+// startMonitoredCluster starts a cluster and a Prometheus that scrapes it.
+func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Cluster, *server) {
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl", "../../cmd/mrbench").CombinedOutput(); err != nil {
@@ -52,15 +52,15 @@ func watched(ctx context.Context, t *testing.T) (*localcluster.Cluster, *server)
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(faster(t, string(read(t, "alerts.yaml")))), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(accelerate(t, string(read(t, "alerts.yaml")))), 0o644))
 	config := filepath.Join(dir, "prometheus.yaml")
 	must(t, os.WriteFile(config, fmt.Appendf(nil, "global: {scrape_interval: %dms, evaluation_interval: %[1]dms}\nrule_files: [alerts.yaml]\n"+
 		"scrape_configs: [{job_name: multiraftd, static_configs: [{targets: [%s]}]}]\n", scrapeInterval.Milliseconds(), strings.Join(targets, ", ")), 0o644))
 	return c, startServer(ctx, t, config)
 }
 
-// underLoad appends and reads until the test ends.
-func underLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// startLoad appends and reads until the test ends.
+func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.Addr(), "--topic", "events", "--create", "--partitions", "6", "--replicas", "3",
@@ -75,34 +75,34 @@ func underLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	})
 }
 
-func TestAnAlertFiresWhenANodeIsKilledAndResolvesWhenItIsBackAndTheDashboardsHaveData(t *testing.T) {
-	needed(t, "prometheus", "promtool")
+func TestLiveAlertsAndDashboards(t *testing.T) {
+	requireTools(t, "prometheus", "promtool")
 	ctx, cancel := context.WithTimeout(t.Context(), liveTimeout)
 	defer cancel()
-	c, prom := watched(ctx, t)
+	c, prom := startMonitoredCluster(ctx, t)
 	begin := time.Now()
-	underLoad(ctx, t, c)
+	startLoad(ctx, t, c)
 	prom.wait(t, "all nodes are scraped and appends are counted", func() bool {
 		n, err := prom.samples(t, "(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)", time.Now().Add(-time.Second))
 		must(t, err)
 		return n > 0
 	})
-	shown := readFromALeader(ctx, t, c)
-	leaveBehind(ctx, t, c)
-	// Of another node that a busy machine keeps from answering in time, nothing is asked.
+	shown := readFromLeader(ctx, t, c)
+	createLaggingGroup(ctx, t, c)
+	// Check NodeDown only for node 3, because a busy machine may make the others miss a scrape.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
 	for _, a := range watch {
-		prom.wait(t, a.name+" is quiet before anything happens", func() bool { return prom.state(t, a.name, a.instance) == "" })
+		prom.wait(t, a.name+" is quiet before anything happens", func() bool { return prom.alertState(t, a.name, a.instance) == "" })
 	}
 	_, err := c.Kill(3)
 	must(t, err)
 	for _, a := range watch {
-		took := prom.wait(t, a.name+" fires", func() bool { return prom.state(t, a.name, a.instance) == "firing" })
+		took := prom.wait(t, a.name+" fires", func() bool { return prom.alertState(t, a.name, a.instance) == "firing" })
 		t.Logf("%s fired after another %v", a.name, took.Round(time.Millisecond))
 	}
 	must(t, c.Start(3))
 	for _, a := range watch {
-		took := prom.wait(t, a.name+" has resolved", func() bool { return prom.state(t, a.name, a.instance) == "" })
+		took := prom.wait(t, a.name+" has resolved", func() bool { return prom.alertState(t, a.name, a.instance) == "" })
 		t.Logf("%s had resolved after another %v", a.name, took.Round(time.Millisecond))
 	}
 	prom.wait(t, "a consumer group is behind", func() bool {
@@ -110,13 +110,13 @@ func TestAnAlertFiresWhenANodeIsKilledAndResolvesWhenItIsBackAndTheDashboardsHav
 		must(t, err)
 		return n > 0
 	})
-	everyQueryHasData(t, prom, c.HTTPAddr(shown), begin)
-	metricsAreClean(ctx, t, c.HTTPAddr(shown))
+	wantDataForAllQueries(t, prom, c.HTTPAddr(shown), begin)
+	lintMetrics(ctx, t, c.HTTPAddr(shown))
 }
 
-// readFromALeader reads to the end of a partition from the node that leads it, and returns that node: not 3, which will
-// be killed. The dashboard of one node shows reads as well.
-func readFromALeader(ctx context.Context, t *testing.T, c *localcluster.Cluster) int {
+// readFromLeader reads a whole partition from its leader, so that the node dashboard has read
+// metrics, and returns that node. It avoids node 3, which will be killed.
+func readFromLeader(ctx context.Context, t *testing.T, c *localcluster.Cluster) int {
 	t.Helper()
 	for p := range 6 {
 		id, _, err := c.Leader(ctx, "events", p)
@@ -134,15 +134,15 @@ func readFromALeader(ctx context.Context, t *testing.T, c *localcluster.Cluster)
 	return 0
 }
 
-// leaveBehind makes a consumer group that has read nothing, and that nobody reads for.
-func leaveBehind(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// createLaggingGroup creates a consumer group that has read nothing and has no members.
+func createLaggingGroup(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	if out, err := c.Ctl(ctx, "consumer", "reset", "audit", "--topic", "events", "--to", "start").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
 
-func everyQueryHasData(t *testing.T, prom *server, instance string, since time.Time) {
+func wantDataForAllQueries(t *testing.T, prom *server, instance string, since time.Time) {
 	t.Helper()
 	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job", "multiraftd", "$instance", instance)
 	asked, answered := 0, 0
@@ -150,7 +150,7 @@ func everyQueryHasData(t *testing.T, prom *server, instance string, since time.T
 		for _, p := range d.Panels {
 			for _, q := range p.Targets {
 				asked++
-				n, err := prom.samples(t, values.Replace(faster(t, q.Expr)), since)
+				n, err := prom.samples(t, values.Replace(accelerate(t, q.Expr)), since)
 				if err != nil || n == 0 {
 					t.Errorf("%s: %q has no data: %v: %s", name, p.Title, err, q.Expr)
 					continue
@@ -162,7 +162,7 @@ func everyQueryHasData(t *testing.T, prom *server, instance string, since time.T
 	t.Logf("%d of %d dashboard queries have data", answered, asked)
 }
 
-func metricsAreClean(ctx context.Context, t *testing.T, addr string) {
+func lintMetrics(ctx context.Context, t *testing.T, addr string) {
 	t.Helper()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", `curl -sf "http://$0/metrics" | promtool check metrics`, addr)
 	if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {

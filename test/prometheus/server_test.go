@@ -19,7 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// server is a real Prometheus of the test's own.
+// server is a Prometheus process started by the test.
 type server struct {
 	base string
 	log  string
@@ -39,7 +39,7 @@ func startServer(ctx context.Context, t *testing.T, config string) *server {
 	t.Cleanup(func() {
 		must(t, cmd.Process.Signal(syscall.SIGTERM))
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("prometheus: %v\n%s", err, s.said())
+			t.Errorf("prometheus: %v\n%s", err, s.logTail())
 		}
 		must(t, out.Close())
 	})
@@ -54,7 +54,7 @@ func startServer(ctx context.Context, t *testing.T, config string) *server {
 	return s
 }
 
-func (s *server) said() string {
+func (s *server) logTail() string {
 	text, err := os.ReadFile(s.log)
 	if err != nil {
 		return err.Error()
@@ -62,20 +62,21 @@ func (s *server) said() string {
 	return string(text[max(0, len(text)-4096):])
 }
 
-// wait waits until a condition holds, and returns how long that took. A failure shows Prometheus's log.
+// wait waits until a condition holds and returns how long that took. A failure shows Prometheus's
+// log.
 func (s *server) wait(t *testing.T, what string, holds func() bool) (took time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	testkit.Eventually(t, what, func() error {
 		if !holds() {
-			return fmt.Errorf("the log of Prometheus:\n%s", s.said())
+			return fmt.Errorf("the log of Prometheus:\n%s", s.logTail())
 		}
 		return nil
 	}, testkit.Within(liveTimeout))
 	return time.Since(begin)
 }
 
-// get asks Prometheus's API.
+// get calls the Prometheus HTTP API and decodes the result into data.
 func (s *server) get(t *testing.T, path string, params url.Values, data any) error {
 	t.Helper()
 	resp, err := http.Get(s.base + path + "?" + params.Encode())
@@ -96,8 +97,9 @@ func (s *server) get(t *testing.T, path string, params url.Values, data any) err
 	return nil
 }
 
-// state is that of the alert of a name, and of an instance where there is one: pending, firing or empty.
-func (s *server) state(t *testing.T, name, instance string) string {
+// alertState returns "pending", "firing" or "" for the alert with the given name and instance
+// label.
+func (s *server) alertState(t *testing.T, name, instance string) string {
 	t.Helper()
 	var data struct {
 		Alerts []struct {
@@ -114,7 +116,7 @@ func (s *server) state(t *testing.T, name, instance string) string {
 	return ""
 }
 
-// samples counts the numbers that an expression has had since a time; NaN is none.
+// samples counts the samples of an expression since the given time, ignoring NaN.
 func (s *server) samples(t *testing.T, expr string, since time.Time) (n int, err error) {
 	t.Helper()
 	var data struct {
