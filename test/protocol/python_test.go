@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	python  = "/usr/bin/python3" // Debian's, which finds Debian's grpc
+	python  = "/usr/bin/python3" // Debian's Python, which finds Debian's grpc package
 	records = 3000
-	timeout = 3 * time.Minute // ends what hangs; no measure of speed
+	timeout = 3 * time.Minute // only catches hangs
 )
 
 func must(t *testing.T, err error) {
@@ -29,8 +29,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// block is the page's only block of a language.
-func block(t *testing.T, page, language string) string {
+// codeBlock returns the page's only fenced code block in the given language.
+func codeBlock(t *testing.T, page, language string) string {
 	t.Helper()
 	found := regexp.MustCompile("(?s)```"+language+"\n(.*?)```\n").FindAllStringSubmatch(page, -1)
 	if len(found) != 1 {
@@ -39,13 +39,13 @@ func block(t *testing.T, page, language string) string {
 	return found[0][1]
 }
 
-// installed generates the stubs and writes the client into a folder.
-func installed(t *testing.T) (dir string) {
+// installClient generates the stubs and writes the example client into a temporary directory.
+func installClient(t *testing.T) (dir string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	dir = t.TempDir()
-	_, protoc, ok := strings.Cut(block(t, string(text), "sh"), "\nprotoc ")
+	_, protoc, ok := strings.Cut(codeBlock(t, string(text), "sh"), "\nprotoc ")
 	if !ok {
 		t.Fatal("the page does not run protoc")
 	}
@@ -56,17 +56,17 @@ func installed(t *testing.T) (dir string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("protoc: %v\n%s", err, out)
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "client.py"), []byte(block(t, string(text), "python")), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "client.py"), []byte(codeBlock(t, string(text), "python")), 0o644))
 	return dir
 }
 
-func TestThePythonClientOfThePageAppendsExactlyOnceThroughTheLossOfALeader(t *testing.T) {
+func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	bin, dir := t.TempDir(), installed(t)
+	bin, dir := t.TempDir(), installClient(t)
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
 		t.Fatalf("building: %v\n%s", err, out)
 	}
