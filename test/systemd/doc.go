@@ -1,6 +1,7 @@
-// Package systemd tries deploy/systemd, the unit with which systemd runs multiraftd: systemd-analyze finds no fault in it, and a
-// real daemon starts from the sample configuration and makes no system call that the unit forbids.
+// Package systemd tests the unit in deploy/systemd. It checks that systemd-analyze finds no
+// problem, and that a real daemon starts from the sample configuration and makes no system call
+// that the unit forbids.
 //
-// It has no code outside its tests. It does not run systemd: whether the sandbox as a whole lets the daemon live can
-// only be seen on a machine that systemd has booted.
+// The package has only tests. It does not run systemd, so only a machine booted with systemd can
+// show that the daemon works inside the complete sandbox.
 package systemd

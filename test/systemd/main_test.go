@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestMain has the tests look at the files where they are.
+// TestMain runs the tests in deploy/systemd, where the files under test are.
 func TestMain(m *testing.M) {
 	if err := os.Chdir("../../deploy/systemd"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

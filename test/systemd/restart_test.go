@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// setting is what the unit says last of a key.
-func setting(t *testing.T, key string) (value string) {
+// unitSetting returns the last value of key in the unit file.
+func unitSetting(t *testing.T, key string) (value string) {
 	t.Helper()
 	text, err := os.ReadFile(unit)
 	must(t, err)
@@ -26,29 +26,30 @@ func setting(t *testing.T, key string) (value string) {
 	return value
 }
 
-// clean are the signals by which a process ends without a failure, as systemd.service(5) has them for Restart=on-failure.
-var clean = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
+// cleanSignals are the signals that count as a clean exit for Restart=on-failure; see
+// systemd.service(5).
+var cleanSignals = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
 
-// comesBack says whether systemd starts the unit again after an end.
-func comesBack(t *testing.T, end syscall.WaitStatus) bool {
+// wouldRestart reports whether systemd would restart the unit after this exit.
+func wouldRestart(t *testing.T, end syscall.WaitStatus) bool {
 	t.Helper()
-	if got := setting(t, "Restart"); got != "on-failure" {
+	if got := unitSetting(t, "Restart"); got != "on-failure" {
 		t.Fatalf("Restart=%s: the test knows on-failure", got)
 	}
 	if end.Signaled() {
-		return !slices.Contains(clean, end.Signal())
+		return !slices.Contains(cleanSignals, end.Signal())
 	}
-	prevented := strings.Fields(setting(t, "RestartPreventExitStatus"))
+	prevented := strings.Fields(unitSetting(t, "RestartPreventExitStatus"))
 	return end.ExitStatus() != 0 && !slices.Contains(prevented, fmt.Sprint(end.ExitStatus()))
 }
 
-func TestANodeThatCrashedComesBackAndOneThatAPersonHasToLookAtStaysDown(t *testing.T) {
-	needed(t)
+func TestUnitRestartsOnlyAfterCrash(t *testing.T) {
+	requireTools(t)
 	m := newMachines(t)
 	for _, test := range []struct {
 		name   string
 		args   []string
-		signal syscall.Signal // 0 = it ends by itself
+		signal syscall.Signal // 0 if the daemon exits by itself
 		back   bool
 	}{
 		{"the watchdog ends it", nil, syscall.SIGABRT, true},
@@ -59,19 +60,20 @@ func TestANodeThatCrashedComesBackAndOneThatAPersonHasToLookAtStaysDown(t *testi
 		{"its data directory is something else", []string{"--data-dir", "."}, 0, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			end := run(t, m, test.signal, test.args...)
-			if got := comesBack(t, end); got != test.back {
+			end := runDaemon(t, m, test.signal, test.args...)
+			if got := wouldRestart(t, end); got != test.back {
 				t.Errorf("after exit %d, signal %d: systemd starts it again: %v", end.ExitStatus(), end.Signal(), got)
 			}
 		})
 	}
-	if got := setting(t, "LimitCORE"); got != "0" {
+	if got := unitSetting(t, "LimitCORE"); got != "0" {
 		t.Errorf("LimitCORE=%s: each SIGABRT would write out all memory", got)
 	}
 }
 
-// run starts the daemon from the sample configuration, sends it a signal when it is ready, and returns how it ended.
-func run(t *testing.T, m *machines, signal syscall.Signal, args ...string) syscall.WaitStatus {
+// runDaemon starts the daemon from the sample configuration, sends it the signal once it is ready,
+// and returns its exit status.
+func runDaemon(t *testing.T, m *machines, signal syscall.Signal, args ...string) syscall.WaitStatus {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -80,7 +82,7 @@ func run(t *testing.T, m *machines, signal syscall.Signal, args ...string) sysca
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(ctx, filepath.Join(m.bin, "multiraftd"), append([]string{"start", "--config", m.edited(t, 1),
+	cmd := exec.CommandContext(ctx, filepath.Join(m.bin, "multiraftd"), append([]string{"start", "--config", m.writeConfig(t, 1),
 		"--data-dir", filepath.Join(dir, "data"), "--bootstrap", "1=" + m.addr(1, "7081")}, args...)...)
 	cmd.Stderr = stderr
 	must(t, cmd.Start())
@@ -88,7 +90,7 @@ func run(t *testing.T, m *machines, signal syscall.Signal, args ...string) sysca
 		waitReady(ctx, t, "http://"+m.addr(1, "7091")+"/readyz", log)
 		must(t, cmd.Process.Signal(signal))
 	}
-	_ = cmd.Wait() // the end is what the caller looks at
+	_ = cmd.Wait() // the caller checks the exit status
 	if ctx.Err() != nil {
 		t.Fatal("it did not end")
 	}

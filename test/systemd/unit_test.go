@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	unit       = "multiraftd.service"
-	configured = "/usr/local/bin/multiraftd" // where the unit has the daemon
+	unit           = "multiraftd.service"
+	unitDaemonPath = "/usr/local/bin/multiraftd" // the daemon's path in the unit
 )
 
-// needed skips a test that `make test-deploy` runs, and fails there when a tool is missing.
-func needed(t *testing.T, tools ...string) {
+// requireTools skips the test unless it runs under `make test-deploy`, and then fails it if a tool
+// is missing.
+func requireTools(t *testing.T, tools ...string) {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
@@ -53,27 +54,27 @@ func build(t *testing.T) (daemon string) {
 	return daemon
 }
 
-// installed is the unit as it would be if the daemon were where this one is.
-func installed(t *testing.T, daemon string) (file string) {
+// writeUnit writes a copy of the unit that starts the given daemon binary, and returns its path.
+func writeUnit(t *testing.T, daemon string) (file string) {
 	t.Helper()
 	text, err := os.ReadFile(unit)
 	must(t, err)
-	if !bytes.Contains(text, []byte("ExecStart="+configured+" ")) {
-		t.Fatalf("%s does not start %s", unit, configured)
+	if !bytes.Contains(text, []byte("ExecStart="+unitDaemonPath+" ")) {
+		t.Fatalf("%s does not start %s", unit, unitDaemonPath)
 	}
 	file = filepath.Join(t.TempDir(), unit)
-	must(t, os.WriteFile(file, bytes.Replace(text, []byte(configured), []byte(daemon), 1), 0o644))
+	must(t, os.WriteFile(file, bytes.Replace(text, []byte(unitDaemonPath), []byte(daemon), 1), 0o644))
 	return file
 }
 
-func TestSystemdFindsNoFaultInTheUnit(t *testing.T) {
-	needed(t, "systemd-analyze")
-	file := installed(t, build(t))
+func TestUnitPassesSystemdVerify(t *testing.T) {
+	requireTools(t, "systemd-analyze")
+	file := writeUnit(t, build(t))
 	out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
-	// The same command finds a fault that is there.
+	// Check that the same command detects a deliberate mistake.
 	text, err := os.ReadFile(file)
 	must(t, err)
 	must(t, os.WriteFile(file, bytes.Replace(text, []byte("ProtectSystem="), []byte("ProtectSistem="), 1), 0o644))
@@ -82,25 +83,25 @@ func TestSystemdFindsNoFaultInTheUnit(t *testing.T) {
 	}
 }
 
-// exposureMax is systemd's score of what a unit leaves open, times ten; 100 is an unprotected root. What is left is
-// that the daemon talks to the network.
+// exposureMax is the limit for systemd's exposure score, times ten; 100 is an unconfined root
+// service. The remaining exposure comes from the daemon's network access.
 const exposureMax = 15
 
-func TestTheUnitLeavesLittleOpen(t *testing.T) {
-	needed(t, "systemd-analyze")
-	file := installed(t, build(t))
+func TestUnitExposureScore(t *testing.T) {
+	requireTools(t, "systemd-analyze")
+	file := writeUnit(t, build(t))
 	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", exposureMax), "--no-pager", file).CombinedOutput()
 	if err != nil {
 		t.Errorf("systemd-analyze security: %v\n%s", err, out)
 	}
 }
 
-// filters reads the system calls that the unit's SystemCallFilter lines allow, set by set.
-func filters(t *testing.T) map[string]bool {
+// allowedSyscalls returns the system calls that the unit's SystemCallFilter lines allow.
+func allowedSyscalls(t *testing.T) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile(unit)
 	must(t, err)
-	allowed := callsOf(t, "@default")
+	allowed := syscallsInSet(t, "@default")
 	for line := range strings.Lines(string(text)) {
 		sets, ok := strings.CutPrefix(strings.TrimSpace(line), "SystemCallFilter=")
 		if !ok {
@@ -108,7 +109,7 @@ func filters(t *testing.T) map[string]bool {
 		}
 		sets, denied := strings.CutPrefix(sets, "~")
 		for _, set := range strings.Fields(sets) {
-			for call := range callsOf(t, set) {
+			for call := range syscallsInSet(t, set) {
 				if denied {
 					delete(allowed, call)
 				} else {
@@ -120,8 +121,8 @@ func filters(t *testing.T) map[string]bool {
 	return allowed
 }
 
-// callsOf lists the system calls of a set of systemd's, and of the sets in it.
-func callsOf(t *testing.T, set string) map[string]bool {
+// syscallsInSet returns the system calls in a systemd set, including its nested sets.
+func syscallsInSet(t *testing.T, set string) map[string]bool {
 	t.Helper()
 	out, err := exec.Command("systemd-analyze", "syscall-filter", "--no-pager", set).Output()
 	must(t, err)
@@ -134,15 +135,15 @@ func callsOf(t *testing.T, set string) map[string]bool {
 			calls[word] = true
 			continue
 		}
-		for call := range callsOf(t, word) {
+		for call := range syscallsInSet(t, word) {
 			calls[call] = true
 		}
 	}
 	return calls
 }
 
-func TestTheDaemonStartsFromTheSampleConfigurationAndMakesNoCallThatTheUnitForbids(t *testing.T) {
-	needed(t, "systemd-analyze", "strace")
+func TestDaemonObeysSyscallFilter(t *testing.T) {
+	requireTools(t, "systemd-analyze", "strace")
 	m := newMachines(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -151,9 +152,10 @@ func TestTheDaemonStartsFromTheSampleConfigurationAndMakesNoCallThatTheUnitForbi
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", trace, daemon, "start", "--config", m.edited(t, 1), "--bootstrap", "1="+m.addr(1, "7081"))
+	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", trace, daemon, "start", "--config", m.writeConfig(t, 1), "--bootstrap", "1="+m.addr(1, "7081"))
 	cmd.Stderr = stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // strace does not pass a signal on: the group gets it
+	// Strace does not forward signals, so signal the whole process group.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must(t, cmd.Start())
 	defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	waitReady(ctx, t, "http://"+m.addr(1, "7091")+"/readyz", log)
@@ -162,7 +164,7 @@ func TestTheDaemonStartsFromTheSampleConfigurationAndMakesNoCallThatTheUnitForbi
 		said, _ := os.ReadFile(log)
 		t.Fatalf("%v\n%s", err, said)
 	}
-	made, allowed := callsMade(t, trace), filters(t)
+	made, allowed := tracedSyscalls(t, trace), allowedSyscalls(t)
 	if len(made) < 20 {
 		t.Errorf("strace saw only %v", made)
 	}
@@ -175,7 +177,7 @@ func TestTheDaemonStartsFromTheSampleConfigurationAndMakesNoCallThatTheUnitForbi
 
 var callName = regexp.MustCompile(`(?m)^\d+ +([a-z_0-9]+)\(`)
 
-func callsMade(t *testing.T, trace string) []string {
+func tracedSyscalls(t *testing.T, trace string) []string {
 	t.Helper()
 	text, err := os.ReadFile(trace)
 	must(t, err)
@@ -187,7 +189,7 @@ func callsMade(t *testing.T, trace string) []string {
 	return slices.Compact(calls)
 }
 
-// waitReady asks until the node is ready.
+// waitReady polls url until the node is ready.
 func waitReady(ctx context.Context, t *testing.T, url, log string) {
 	t.Helper()
 	testkit.Eventually(t, "the node is ready", func() error {

@@ -17,16 +17,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-const sample = "multiraftd.yaml"
+const sampleConfig = "multiraftd.yaml"
 
 // machines runs the cluster from "Three machines with systemd" in docs/deploy.md as processes on
 // loopback. Each process uses the sample configuration, edited by the command on that page.
 type machines struct {
 	bin, dir string
-	port     int // of the first one's client address
+	port     int // client port of the first machine
 }
 
-// newMachines makes the certificates as the page says.
+// newMachines creates the certificates as docs/deploy.md describes.
 func newMachines(t *testing.T) *machines {
 	t.Helper()
 	port, err := localcluster.FreePorts(9)
@@ -50,7 +50,8 @@ func newMachines(t *testing.T) *machines {
 
 func (m *machines) home(i int) string { return filepath.Join(m.dir, fmt.Sprint("machine-", i)) }
 
-// addr is where machine i has one of the three ports, which all machines have alike.
+// addr returns the loopback address that replaces a standard port (7071, 7081 or 7091) of machine
+// i.
 func (m *machines) addr(i int, port string) string {
 	return fmt.Sprintf("127.0.0.1:%d", m.port+3*(i-1)+strings.Index("789", port[2:3]))
 }
@@ -64,8 +65,9 @@ func (m *machines) ctl(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// edited writes the configuration of machine i, by the line of the page that does it, and returns its name.
-func (m *machines) edited(t *testing.T, i int) string {
+// writeConfig writes the configuration of machine i with the sed command from docs/deploy.md, and
+// returns its path.
+func (m *machines) writeConfig(t *testing.T, i int) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/deploy.md")
 	must(t, err)
@@ -84,14 +86,14 @@ func (m *machines) edited(t *testing.T, i int) string {
 			pairs = append(pairs, fmt.Sprintf("machine-%d.example:%s", j, port), m.addr(j, port))
 		}
 	}
-	file := filepath.Join(m.home(i), sample)
+	file := filepath.Join(m.home(i), sampleConfig)
 	must(t, os.WriteFile(file, []byte(strings.NewReplacer(pairs...).Replace(string(own))), 0o600))
 	return file
 }
 
-func TestTheSampleConfigurationFoundsNothingBeforeItIsEdited(t *testing.T) {
-	needed(t)
-	out, err := exec.CommandContext(t.Context(), build(t), "start", "--config", sample, "--data-dir", t.TempDir()).CombinedOutput()
+func TestUneditedSampleConfigIsRejected(t *testing.T) {
+	requireTools(t)
+	out, err := exec.CommandContext(t.Context(), build(t), "start", "--config", sampleConfig, "--data-dir", t.TempDir()).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("%v, want exit 2", err)
@@ -103,8 +105,8 @@ func TestTheSampleConfigurationFoundsNothingBeforeItIsEdited(t *testing.T) {
 	}
 }
 
-func TestThreeMachinesFoundOneClusterByTheRecipe(t *testing.T) {
-	needed(t)
+func TestDeployGuideBootstrapsCluster(t *testing.T) {
+	requireTools(t)
 	m := newMachines(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -112,7 +114,7 @@ func TestThreeMachinesFoundOneClusterByTheRecipe(t *testing.T) {
 		log, err := os.Create(filepath.Join(m.home(i), "log"))
 		must(t, err)
 		defer log.Close()
-		cmd := exec.CommandContext(ctx, filepath.Join(m.bin, "multiraftd"), "start", "--config", m.edited(t, i))
+		cmd := exec.CommandContext(ctx, filepath.Join(m.bin, "multiraftd"), "start", "--config", m.writeConfig(t, i))
 		cmd.Stderr = log
 		must(t, cmd.Start())
 		defer func() {
@@ -126,7 +128,7 @@ func TestThreeMachinesFoundOneClusterByTheRecipe(t *testing.T) {
 		waitReady(ctx, t, "http://"+m.addr(i, "7091")+"/readyz", filepath.Join(m.home(i), "log"))
 	}
 	certs := filepath.Join(m.dir, "certs")
-	for i := 1; i <= 3; i++ { // each is asked alone
+	for i := 1; i <= 3; i++ { // query each node separately
 		said := m.ctl(t, "--addr", m.addr(i, "7071"), "--tls-ca", certs+"/ca.crt", "--tls-cert", certs+"/client-me.crt", "--tls-key", certs+"/client-me.key", "node", "list")
 		for j := 1; j <= 3; j++ {
 			if !strings.Contains(said, m.addr(j, "7071")) {
