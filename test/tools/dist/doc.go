@@ -1,2 +1,3 @@
-// Package dist pins what make dist builds packages, images and lists of contents with, in a module of its own.
+// Package dist pins, in a separate module, the tools with which `make dist` builds packages, images
+// and software bills of materials.
 package dist

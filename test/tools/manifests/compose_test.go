@@ -56,7 +56,7 @@ func TestComposeTakesTheFileAndWhatItNamesExists(t *testing.T) {
 	}
 }
 
-// The files that Grafana reads at its start name each other, Prometheus and Jaeger.
+// Grafana's provisioning files must refer only to services and volumes in the Compose file.
 func TestGrafanaIsGivenServicesAndFoldersThatTheComposeFileHas(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(docker, "compose.yaml"))
 	must(t, err)

@@ -21,7 +21,8 @@ func TestGrafanasModelHasEveryFieldOfTheDashboards(t *testing.T) {
 		text, err := os.ReadFile(file)
 		must(t, err)
 		var d dashboard.Dashboard
-		if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" { // it is an empty list where there is no fault
+		// On success it returns an empty list, not nil.
+		if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
 			t.Errorf("%s: %v", file, err)
 		}
 		if err := d.Validate(); err != nil {

@@ -1,7 +1,9 @@
-// Package manifests checks what deploy/docker, deploy/kubernetes and deploy/grafana hold against the types and parsers of
-// those who read them: k8s.io/api, compose-go, BuildKit's Dockerfile parser, Grafana's dashboard model. It also carries
-// out the Dockerfile without Docker: the build's commands, and the image as a root directory.
+// Package manifests validates the files in deploy/docker, deploy/kubernetes and deploy/grafana with
+// the types and parsers of the tools that read them: k8s.io/api, compose-go, BuildKit's Dockerfile
+// parser and Grafana's dashboard model. It also executes the Dockerfile without Docker, and runs
+// the resulting image in a chroot.
 //
-// It is a module of its own, so that none of them is a dependency of multiraftd's. It has no code outside its tests, and
-// it talks to no cluster and no Docker: that they take what they can read is not shown here.
+// It is a separate module, so that multiraftd does not depend on those libraries. It has only
+// tests. They use neither Kubernetes nor Docker, so they do not prove that either accepts the
+// files.
 package manifests

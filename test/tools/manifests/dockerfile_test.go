@@ -25,7 +25,7 @@ import (
 
 const top = "../../.."
 
-// stages parses the Dockerfile: the build and the image.
+// stages parses the Dockerfile and returns its build stage and its final stage.
 func stages(t *testing.T) (build, image instructions.Stage) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(docker, "Dockerfile"))
@@ -67,10 +67,10 @@ func TestTheImageHoldsNoSystemAndRunsAsNobody(t *testing.T) {
 	}
 }
 
-// outside carries out instructions without Docker: what is absolute in a build is below root here.
+// outside executes Dockerfile instructions without Docker, mapping absolute paths to below root.
 type outside struct {
 	t       *testing.T
-	root    string // of the build
+	root    string // root directory of the build stage
 	workdir string
 	env     []string
 }
@@ -108,7 +108,8 @@ func (o *outside) do(cmd instructions.Command) {
 	}
 }
 
-// copyContext copies a file or folder of the tree, without what Dockerfile.dockerignore names.
+// copyContext copies a file or directory of the repository, skipping what Dockerfile.dockerignore
+// excludes.
 func copyContext(t *testing.T, src, dst string, into bool) {
 	t.Helper()
 	list, err := os.Open(filepath.Join(docker, "Dockerfile.dockerignore"))
@@ -158,7 +159,7 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, data, info.Mode().Perm())
 }
 
-// imageRoot carries out the Dockerfile and returns the image's root directory, and the environment that it gives.
+// imageRoot executes the Dockerfile and returns the image's root directory and environment.
 func imageRoot(t *testing.T) (dir string, env []string) {
 	t.Helper()
 	build, image := stages(t)
@@ -180,7 +181,7 @@ func imageRoot(t *testing.T) (dir string, env []string) {
 		}
 		for _, src := range c.SourcePaths {
 			from := filepath.Join(o.root, src)
-			if !strings.HasPrefix(src, "/out/") { // of the image that the build runs in: here, of this machine
+			if !strings.HasPrefix(src, "/out/") { // take files of the builder image from the host
 				from = src
 			}
 			info, err := os.Stat(from)
@@ -205,7 +206,8 @@ func imageRoot(t *testing.T) (dir string, env []string) {
 
 const nobody = 65532
 
-// inImage is a program of the image, run as the image says: with nothing but what the image holds, as nobody.
+// inImage returns a command that runs in a chroot of the image, as the image's unprivileged user
+// and with an empty environment.
 func inImage(ctx context.Context, root string, line ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir, cmd.Env = "/", []string{}
@@ -248,7 +250,7 @@ func TestTheDockerfileBuildsWhatRunsInAnEmptyRootAsNobody(t *testing.T) {
 	devRuns(ctx, t, root, env)
 }
 
-// devRuns runs `multiraftd dev`, which wants a place for data that nobody has named.
+// devRuns checks that `multiraftd dev` starts in the image, where it needs a temporary directory.
 func devRuns(ctx context.Context, t *testing.T, root string, env []string) {
 	t.Helper()
 	var stderr bytes.Buffer
@@ -263,7 +265,7 @@ func devRuns(ctx context.Context, t *testing.T, root string, env []string) {
 	}
 }
 
-// devPorts is a --base-port whose three ports for one node are free.
+// devPorts returns a --base-port for which the three ports of one node are free.
 func devPorts(t *testing.T) int {
 	t.Helper()
 	for range 100 {
@@ -282,7 +284,8 @@ func devPorts(t *testing.T) int {
 	return 0
 }
 
-// freeAddrs are below the range from which outgoing connections get their ports (see test/localcluster).
+// freeAddrs returns n free loopback addresses below the ephemeral port range (see
+// test/localcluster).
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for tries := 0; len(addrs) < n; tries++ {

@@ -32,7 +32,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// cluster is what the manifests ask for.
+// cluster holds the Kubernetes objects in the manifests.
 type cluster struct {
 	sets     []*appsv1.StatefulSet
 	services []*corev1.Service
@@ -41,7 +41,7 @@ type cluster struct {
 	policies []*networkingv1.NetworkPolicy
 }
 
-// take decodes one object, and refuses fields that its type does not have, and fields given twice.
+// take decodes one object into c. It rejects unknown and duplicate fields.
 func (c *cluster) take(doc []byte) error {
 	var kind metav1.TypeMeta
 	if err := yaml.Unmarshal(doc, &kind); err != nil {
@@ -112,7 +112,7 @@ func TestKubernetesTypesHaveEveryFieldOfTheManifests(t *testing.T) {
 	}
 }
 
-// selects says whether a selector picks the pods of a set.
+// selects fails the test unless the selector matches the pods of the StatefulSet.
 func selects(t *testing.T, s labels.Selector, set *appsv1.StatefulSet) {
 	t.Helper()
 	if s.Empty() || !s.Matches(labels.Set(set.Spec.Template.Labels)) {
@@ -167,7 +167,8 @@ func wantPort(t *testing.T, ports map[string]bool, p intstr.IntOrString) {
 	}
 }
 
-// wantVolumes says that what is mounted is there, and that the paths in the command line are in it.
+// wantVolumes checks that every mounted volume exists, and that the configuration file and data
+// directory are on mounted volumes.
 func wantVolumes(t *testing.T, c *cluster, set *appsv1.StatefulSet) {
 	t.Helper()
 	there := map[string]bool{}
@@ -201,7 +202,8 @@ func TestPodsRunWithoutAnyRightAndEndOnlyAfterTheHandover(t *testing.T) {
 		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
 			t.Errorf("%s: %+v %+v", set.Name, pod.SecurityContext, own)
 		}
-		// 10 s for the handover (docs/deploy.md), the hook's before it, and as much again to close.
+		// Allow for the preStop hook and 10 s of leadership transfer (docs/deploy.md), and as much
+		// again for shutdown.
 		if grace, hook := *pod.TerminationGracePeriodSeconds, pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; grace < 2*(10+hook) {
 			t.Errorf("%s: %d s are too few", set.Name, grace)
 		}

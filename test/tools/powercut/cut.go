@@ -12,10 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/tools/powercut/forgetful"
 )
 
-// readyMax is how long a cluster may take until all partitions take records, also after a cut. Kafka looks through its logs then.
+// readyMax is how long a cluster may take until all partitions accept records. It allows for
+// Kafka's log recovery after a power cut.
 const readyMax = 3 * time.Minute
 
-// cutOnce cuts the power of one new cluster.
+// cutOnce starts a new cluster and simulates one power cut.
 func cutOnce(ctx context.Context, o options, s system) (got outcome, err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-powercut-")
 	if err != nil {
@@ -38,7 +39,7 @@ func cutOnce(ctx context.Context, o options, s system) (got outcome, err error) 
 	return through(ctx, c, disk, at.clients, o.load/2+rand.N(o.load/2))
 }
 
-// newDisk starts this program again, as the server of a disk.
+// newDisk starts another instance of this program to serve the simulated disk.
 func newDisk(folder string) (*forgetful.Process, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -50,7 +51,8 @@ func newDisk(folder string) (*forgetful.Process, error) {
 	return forgetful.Launch(exec.Command(self, asDisk, folder))
 }
 
-// through takes a cluster through a power cut, so long after the load has begun.
+// through starts the cluster and the load, cuts the power after the given time, restarts the
+// cluster and verifies the records.
 func through(ctx context.Context, c cluster, disk *forgetful.Process, addrs []string, after time.Duration) (got outcome, err error) {
 	starting, cancel := context.WithTimeout(ctx, readyMax)
 	defer cancel()
@@ -59,7 +61,7 @@ func through(ctx context.Context, c cluster, disk *forgetful.Process, addrs []st
 	}
 	l, err := begin(starting, addrs)
 	if err == nil {
-		err = disk.Sync() // as if it had run for long
+		err = disk.Sync() // make the setup durable, as on a long-running cluster
 	}
 	if err != nil {
 		return got, errors.Join(err, c.kill())

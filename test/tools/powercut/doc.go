@@ -1,13 +1,15 @@
-// Command powercut shows what a power cut costs: which acknowledged records are gone when all servers of a cluster lose their
-// power in the same moment. It runs multiraftd and Apache Kafka, three processes each, with their data on a disk that forgets
-// what was not fsynced (package forgetful), under the same load of the same client. In the middle of it all processes are
-// killed at once and the disk forgets; then they are started again, and everything is read back.
+// Command powercut measures how many acknowledged records are lost when all servers of a cluster
+// lose power at the same moment. It runs three processes of multiraftd or Apache Kafka under the
+// same load from the same client, on a disk that loses data that was not fsynced (package
+// forgetful). During the load it kills all processes and discards the unsynced data. It then
+// restarts them and reads everything back.
 //
 //	bin/powercut -rounds 5 -systems multiraftd,kafka-default
 //
-// `make power-cut` builds what it needs. It needs root and /dev/fuse, and runs in a namespace of mounts of its
-// own: one that is made elsewhere meanwhile would hold the disk, which then can't be unmounted.
+// `make power-cut` builds what it needs. It requires root and /dev/fuse, and runs in its own mount
+// namespace: otherwise a namespace created elsewhere during the run would hold the disk and prevent
+// unmounting it.
 //
-// A record counts as lost if it was acknowledged and is not there, and as doubled if it is there twice. Records that were in
-// flight may be there or not.
+// A record counts as lost if it was acknowledged but is missing, and as doubled if it appears
+// twice. Records that were in flight may or may not appear.
 package main

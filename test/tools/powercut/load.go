@@ -19,21 +19,21 @@ const (
 	valueBytes = 100
 	inFlight   = 1000
 	again      = 200 * time.Millisecond
-	recordsMax = 20_000_000 // of one load
-	endMark    = 1<<64 - 1  // in place of a record's number: the last of its partition
+	recordsMax = 20_000_000 // per run
+	endMark    = 1<<64 - 1  // record number that marks the end of a partition
 )
 
-// outcome is what became of the records of a load.
+// outcome counts the acknowledged, lost and duplicated records of a run.
 type outcome struct{ acknowledged, lost, doubled int }
 
-// load numbers its records, and remembers which were acknowledged.
+// load produces numbered records and tracks which were acknowledged.
 type load struct {
 	client       *kgo.Client
-	acknowledged []atomic.Bool // by number
+	acknowledged []atomic.Bool // indexed by record number
 	err          error
 }
 
-// begin creates the topic, and returns when every partition takes records.
+// begin creates the topic and waits until every partition accepts records.
 func begin(ctx context.Context, addrs []string) (*load, error) {
 	cl, err := connect(addrs, kgo.MaxBufferedRecords(inFlight))
 	if err != nil {
@@ -70,7 +70,7 @@ func create(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// mark writes one record with a number to every partition.
+// mark writes one record with the given number to every partition.
 func mark(ctx context.Context, cl *kgo.Client, number uint64) error {
 	var all []*kgo.Record
 	for p := range partitions {
@@ -85,7 +85,8 @@ func record(partition int, number uint64) *kgo.Record {
 	return &kgo.Record{Topic: topic, Partition: int32(partition), Value: value}
 }
 
-// run produces until cut has ended the servers, which is called after a time.
+// run produces records for the given time, then calls cut to kill the servers while still
+// producing.
 func (l *load) run(ctx context.Context, after time.Duration, cut func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
@@ -102,10 +103,10 @@ func (l *load) run(ctx context.Context, after time.Duration, cut func() error) {
 	l.err = cut()
 	cancel()
 	<-ended
-	l.client.Close() // tells the fate of all that is left
+	l.client.Close() // completes all pending callbacks
 }
 
-// verify reads everything back, up to a mark that it writes to every partition.
+// verify writes an end marker to every partition and reads all records up to it.
 func (l *load) verify(ctx context.Context, addrs []string) (got outcome, err error) {
 	cl, err := connect(addrs, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/tools/powercut/forgetful"
 )
 
-// asDisk is the first argument of a process that serves a disk; the second is its folder.
+// asDisk, as the first argument, makes the program serve a disk in the directory that follows.
 const asDisk = "disk"
 
 type options struct {
@@ -71,14 +71,14 @@ func parse(args []string) (o options, err error) {
 	return o, nil
 }
 
-// sum is what became of a system's records in all rounds.
+// sum totals a system's outcomes over all rounds.
 type sum struct {
 	outcome
 	rounds, withLoss int
 }
 
-// compare cuts the power of all systems, round by round, until each has had as many as are wanted, earlier runs included. It ends
-// early with what there is when ctx does.
+// compare runs power cuts on all systems in rounds, until each has had o.rounds including earlier
+// runs. If ctx is done, it stops early and prints the results so far.
 func compare(ctx context.Context, o options, out, progress io.Writer) error {
 	done, err := readResults(o.results)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"os"
 )
 
-// result is one power cut, as a line of the file of results.
+// result is the outcome of one power cut, stored as one line of the results file.
 type result struct {
 	System       string `json:"system"`
 	Acknowledged int    `json:"acknowledged"`
@@ -17,13 +17,13 @@ type result struct {
 	Doubled      int    `json:"doubled"`
 }
 
-// results are all power cuts that have been, so that a run can go on where an earlier one has ended.
+// results holds all outcomes so far, so that a run can resume an earlier one.
 type results struct {
 	path string
 	all  []result
 }
 
-// readResults reads a file, which need not be there yet.
+// readResults reads the results file, which need not exist yet.
 func readResults(path string) (*results, error) {
 	r := &results{path: path}
 	f, err := os.Open(path)
@@ -33,7 +33,7 @@ func readResults(path string) (*results, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // it was only read
+	defer f.Close() // read-only, so the error does not matter
 	for d := json.NewDecoder(f); ; {
 		var one result
 		switch err := d.Decode(&one); {
@@ -61,7 +61,7 @@ func (r *results) add(system string, o outcome) error {
 	return errors.Join(err, f.Close())
 }
 
-// of adds up what became of a system's records.
+// of totals the outcomes of a system.
 func (r *results) of(system string) (s sum) {
 	for _, one := range r.all {
 		if one.System == system {

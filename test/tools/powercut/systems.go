@@ -11,17 +11,17 @@ import (
 
 const serverCount = 3
 
-// cluster is three servers with their data on a disk.
+// cluster is three servers that store their data on the simulated disk.
 type cluster interface {
-	// start starts all servers, for the first time or again.
+	// start starts or restarts all servers.
 	start(context.Context) error
-	// kill ends all of them in the same moment.
+	// kill kills all servers at the same moment.
 	kill() error
 }
 
-// place is where a cluster may live.
+// place holds the directories and addresses for a cluster.
 type place struct {
-	bin, disk, dir string   // programs, data, all else
+	bin, disk, dir string   // directories for binaries, data and everything else
 	clients, peers []string // addresses
 }
 
@@ -78,7 +78,7 @@ func makeKafka(settings ...string) func(context.Context, place) (cluster, error)
 	}
 }
 
-// start does not wait: the clients do.
+// start does not wait for readiness, because the clients retry.
 func (k *kafka) start(context.Context) error {
 	k.processes = nil
 	for i := range serverCount {

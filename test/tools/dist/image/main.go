@@ -1,5 +1,6 @@
-// Command image writes a container image for several platforms as an OCI archive, without an engine: a layer with the programs onto
-// nothing. deploy/docker/Dockerfile makes the same image.
+// Command image writes a multi-platform container image as an OCI archive, without a container
+// engine. The image is one layer with the binaries on an empty base. deploy/docker/Dockerfile
+// builds the same image.
 //
 //	image -o FILE -version V -time SECONDS linux/amd64=DIR linux/arm64=DIR
 package main
@@ -18,10 +19,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// image is what there is to know of one but its programs.
+// image holds the metadata that is the same for all platforms.
 type image struct {
 	version string
-	at      time.Time // of all that is in it
+	at      time.Time // timestamp of the image and all its files
 }
 
 func main() {
@@ -55,7 +56,7 @@ func (i image) write(out string, platforms []string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	// The layout names one image, for all platforms: that is what engines look for.
+	// Container engines expect the layout to name a single multi-platform index.
 	path, err := layout.Write(scratch, empty.Index)
 	if err != nil {
 		return err
@@ -67,7 +68,7 @@ func (i image) write(out string, platforms []string) error {
 	return i.archive(scratch, out)
 }
 
-// build puts a layer onto nothing, and says how the image runs.
+// build creates the image for one platform from an empty base, one layer and the run configuration.
 func (i image) build(platform *v1.Platform, dir string) (v1.Image, error) {
 	layer, err := i.layer(dir)
 	if err != nil {
@@ -84,7 +85,7 @@ func (i image) build(platform *v1.Platform, dir string) (v1.Image, error) {
 func (i image) config(img v1.Image, platform *v1.Platform) *v1.ConfigFile {
 	file, err := img.ConfigFile()
 	if err != nil {
-		panic(err) // it was made in memory, of nothing
+		panic(err) // cannot fail for an image built in memory
 	}
 	file = file.DeepCopy()
 	file.OS, file.Architecture, file.Created = platform.OS, platform.Architecture, v1.Time{Time: i.at}

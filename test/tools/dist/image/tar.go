@@ -19,11 +19,12 @@ import (
 const (
 	owner   = "65532:65532"
 	ownerID = 65532
-	// roots is where Go looks for those whom to trust.
+	// roots is the path at which Go looks for trusted CA certificates.
 	roots = "etc/ssl/certs/ca-certificates.crt"
 )
 
-// layer holds the programs, whom to trust, and a folder for data that belongs to the image's user.
+// layer builds the layer with the binaries, the CA certificates, and a data directory owned by the
+// image's user.
 func (i image) layer(dir string) (v1.Layer, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -53,8 +54,9 @@ func (i image) add(w *tar.Writer, h tar.Header, content []byte) error {
 	return err
 }
 
-// trusted are the CAs that browsers know, as of a version that go.mod pins: this machine's would make another image elsewhere. Those
-// that are trusted under conditions only, which a file can't say, are left out.
+// trusted returns the CA certificates that browsers trust, from a bundle pinned in go.mod so that
+// the image is reproducible. CAs with constraints are omitted, because a PEM file cannot express
+// them.
 func trusted() []byte {
 	var b bytes.Buffer
 	for root := range bundle.Roots() {
@@ -65,7 +67,7 @@ func trusted() []byte {
 	return b.Bytes()
 }
 
-// archive puts a folder into a file, in the order of names.
+// archive writes dir to a tar file, sorted by name.
 func (i image) archive(dir, out string) error {
 	file, err := os.Create(out)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package franzgo names franz-go's client, whose own tests `make test-kafka` builds from here.
+// Package franzgo pins the franz-go client. `make test-kafka` builds the client's own test suite
+// from this module.
 package franzgo
 
 import _ "github.com/twmb/franz-go/pkg/kgo"

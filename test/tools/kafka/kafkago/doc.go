@@ -1,4 +1,5 @@
-// Package kafkago names segmentio's client, whose own tests `make test-kafka` builds from here.
+// Package kafkago pins segmentio's kafka-go client. `make test-kafka` builds the client's own test
+// suite from this module.
 package kafkago
 
 import _ "github.com/segmentio/kafka-go"

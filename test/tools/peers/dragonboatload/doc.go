@@ -1,5 +1,6 @@
-// Command dragonboatload puts mrbench's load on dragonboat. It is a library without a client protocol, so this one process
-// is all of it: three NodeHosts that talk over loopback, a Raft group per partition, and the clients, who propose to the
-// NodeHost that leads. No record passes a client's connection, and the state machine does nothing: both are in
-// dragonboat's favour.
+// Command dragonboatload runs mrbench's workload against dragonboat. Dragonboat is a library
+// without a client protocol, so this one process contains everything: three NodeHosts connected
+// over loopback, one Raft group per partition, and the clients, which propose to the leader's
+// NodeHost. Records cross no client connection and the state machine does nothing, both of which
+// favor dragonboat.
 package main

@@ -6,26 +6,26 @@ import (
 	"github.com/lni/dragonboat/v3/statemachine"
 )
 
-// nothing is a state machine that keeps nothing.
+// nothing is a state machine that discards all updates.
 type nothing struct{}
 
 func newNothing(uint64, uint64) statemachine.IStateMachine { return nothing{} }
 
-// Update is part of IStateMachine.
+// Update implements IStateMachine.
 func (nothing) Update([]byte) (statemachine.Result, error) { return statemachine.Result{}, nil }
 
-// Lookup is part of IStateMachine.
+// Lookup implements IStateMachine.
 func (nothing) Lookup(interface{}) (interface{}, error) { return nil, nil }
 
-// SaveSnapshot is part of IStateMachine. Snapshots are off.
+// SaveSnapshot implements IStateMachine. Snapshots are disabled.
 func (nothing) SaveSnapshot(io.Writer, statemachine.ISnapshotFileCollection, <-chan struct{}) error {
 	return nil
 }
 
-// RecoverFromSnapshot is part of IStateMachine.
+// RecoverFromSnapshot implements IStateMachine.
 func (nothing) RecoverFromSnapshot(io.Reader, []statemachine.SnapshotFile, <-chan struct{}) error {
 	return nil
 }
 
-// Close is part of IStateMachine.
+// Close implements IStateMachine.
 func (nothing) Close() error { return nil }

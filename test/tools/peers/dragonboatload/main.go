@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/tools/peers/driver"
 )
 
-// As in dragonboat's own examples: election after 2 s.
+// Timing as in dragonboat's own examples, with an election timeout of 2 s.
 const (
 	rttMillis    = 200
 	electionRTT  = 10
@@ -23,7 +23,8 @@ const (
 
 func main() { driver.Main(open) }
 
-// cluster is three NodeHosts. The group of partition p has the id p+1, its replicas the ids 1 to 3 in the hosts' order.
+// cluster is three NodeHosts. Partition p has group ID p+1, and its replicas have IDs 1 to 3 in
+// host order.
 type cluster struct {
 	options  driver.Options
 	hosts    []*dragonboat.NodeHost
@@ -70,7 +71,8 @@ func (c *cluster) start(partition int, members map[uint64]dragonboat.Target) err
 	return nil
 }
 
-// led notes who leads a partition once a first proposal has gone through it. A leader that changes later forwards.
+// led records a partition's leader once a first proposal has succeeded. If leadership changes
+// later, that host forwards proposals.
 func (c *cluster) led(ctx context.Context, partition int) error {
 	id := uint64(partition + 1)
 	leader, known, err := c.hosts[0].GetLeaderID(id)
@@ -89,7 +91,7 @@ func (c *cluster) led(ctx context.Context, partition int) error {
 	return nil
 }
 
-// Close is part of driver.System.
+// Close implements driver.System.
 func (c *cluster) Close() error {
 	for _, host := range c.hosts {
 		host.Stop()

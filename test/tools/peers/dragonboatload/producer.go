@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/tools/peers/driver"
 )
 
-// busyPause is before a proposal that was not taken in is made again.
+// busyPause is the delay before retrying a rejected proposal.
 const busyPause = time.Millisecond
 
 // proposal is one record in flight.
@@ -23,15 +23,16 @@ type proposal struct {
 	state    *dragonboat.RequestState
 }
 
-// producer is one client. It proposes from the load's goroutine, and waits for the results of each group in their order.
+// producer is one client. It proposes from the load generator's goroutine, and waits for each
+// group's results in order.
 type producer struct {
 	cluster *cluster
 	to      *load.Generator
-	groups  []chan proposal // by partition; each has a goroutine to the end of Close
+	groups  []chan proposal // by partition; one goroutine drains each until Close
 	flight  driver.Flight
 }
 
-// Producer is part of driver.System.
+// Producer implements driver.System.
 func (c *cluster) Producer(_ context.Context, _ int, to *load.Generator) (load.Producer, error) {
 	p := &producer{cluster: c, to: to}
 	for partition := range c.options.Partitions {
@@ -47,7 +48,7 @@ func (c *cluster) Producer(_ context.Context, _ int, to *load.Generator) (load.P
 	return p, nil
 }
 
-// Append is part of load.Producer.
+// Append implements load.Producer.
 func (p *producer) Append(_ context.Context, partition int, sequence uint64, value []byte) error {
 	state, err := p.propose(partition, value)
 	if err != nil {
@@ -58,8 +59,8 @@ func (p *producer) Append(_ context.Context, partition int, sequence uint64, val
 	return nil
 }
 
-// propose proposes a record to its group's leader. A full queue of the library's is no failure: as its documentation says,
-// the proposal is made again.
+// propose proposes a record to its group's leader. It retries while dragonboat's queue is full, as
+// dragonboat's documentation recommends.
 func (p *producer) propose(partition int, value []byte) (*dragonboat.RequestState, error) {
 	for {
 		state, err := p.cluster.leaders[partition].Propose(p.cluster.sessions[partition], value, p.cluster.options.Timeout)
@@ -70,8 +71,8 @@ func (p *producer) propose(partition int, value []byte) (*dragonboat.RequestStat
 	}
 }
 
-// result returns when the record is applied at its leader. A proposal that was dropped has appended nothing: it is made
-// again.
+// result waits until the leader has applied the record. A dropped proposal appended nothing and is
+// retried.
 func (p *producer) result(partition int, one proposal) error {
 	for {
 		r := <-one.state.ResultC()
@@ -90,7 +91,7 @@ func (p *producer) result(partition int, one proposal) error {
 	}
 }
 
-// Close is part of load.Producer.
+// Close implements load.Producer.
 func (p *producer) Close(context.Context) error {
 	for _, group := range p.groups {
 		close(group)

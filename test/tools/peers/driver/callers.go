@@ -9,15 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// record waits for a caller.
+// record is a record queued for a worker goroutine.
 type record struct {
 	partition int
 	sequence  uint64
 	value     []byte
 }
 
-// callers is the producer of a system whose calls end with the acknowledgement: as many goroutines as there may be
-// records in flight, each with one call at a time.
+// callers is a producer for systems with a blocking append call. It runs one goroutine per record
+// that may be in flight.
 type callers struct {
 	records chan record
 	flight  Flight
@@ -25,8 +25,8 @@ type callers struct {
 	ended   sync.WaitGroup
 }
 
-// NewCallers makes a producer with n callers, each with one call of call at a time. It tells to what became of a record.
-// limit is how long Close waits for the last ones.
+// NewCallers returns a producer with n goroutines, each of which makes one call at a time and
+// reports the result to the generator. limit is how long Close waits for the last calls.
 func NewCallers(n int, to *load.Generator, limit time.Duration, call func(partition int, sequence uint64, value []byte) error) load.Producer {
 	c := &callers{records: make(chan record, n), limit: limit}
 	for range n {
@@ -40,7 +40,7 @@ func NewCallers(n int, to *load.Generator, limit time.Duration, call func(partit
 	return c
 }
 
-// Append is part of load.Producer.
+// Append implements load.Producer.
 func (c *callers) Append(ctx context.Context, partition int, sequence uint64, value []byte) error {
 	c.flight.Add()
 	select {
@@ -52,7 +52,7 @@ func (c *callers) Append(ctx context.Context, partition int, sequence uint64, va
 	}
 }
 
-// Close is part of load.Producer.
+// Close implements load.Producer.
 func (c *callers) Close(context.Context) error {
 	close(c.records)
 	if err := c.flight.Wait(c.limit); err != nil {

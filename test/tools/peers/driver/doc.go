@@ -1,8 +1,9 @@
-// Package driver is what the load programs of other systems have in common: the command line, the load of mrbench
-// (cmd/mrbench/load: the same clients, windows, turns of partitions and histogram), and the report, of which test/trial
-// reads the same lines as of mrbench's.
+// Package driver is the code shared by the load generators for other systems: the command line,
+// mrbench's workload (cmd/mrbench/load, with the same clients, windows, partition rotation and
+// histogram), and the report, which test/trial parses like mrbench's.
 //
-// A program opens a System, which is ready when every partition takes records, and makes a producer for each client.
+// A program opens a System, which is ready when every partition accepts records, and creates a
+// producer for each client.
 //
-// It starts no servers: test/peers does.
+// The package starts no servers; test/peers does.
 package driver

@@ -20,42 +20,48 @@ import (
 )
 
 const (
-	gcPercent = 400                  // as mrbench: memory for processor time, which the load shares with the servers
-	linger    = 2 * time.Millisecond // mrbench's default: the longest stay on a partition
+	// As in mrbench: trade memory for CPU, which the servers also need.
+	gcPercent = 400
+	// Mrbench's default for the longest time spent on one partition.
+	linger = 2 * time.Millisecond
 )
 
 // Options are the flags of a load program.
 type Options struct {
-	// Addrs are where the servers take clients. A system that runs in this process has its nodes there.
+	// Addrs are the servers' client addresses. An in-process system starts its nodes on them.
 	Addrs []string
-	// Dir is an existing folder for what a system that runs in this process stores.
+	// Dir is an existing directory for the data of an in-process system.
 	Dir string
-	// Partitions to append to: streams, groups, or prefixes of keys.
+	// Partitions is the number of partitions, which map to streams, Raft groups or key prefixes.
 	Partitions int
-	// Clients of the load, and records in flight of all of them together.
+	// Clients is the number of clients. Window is the number of records in flight across all of
+	// them.
 	Clients, Window int
 	// Size of a record's value, in bytes.
 	Size int
-	// RunBytes go to a partition before a client takes the next one; 1 = a record at a time.
+	// RunBytes is how much a client appends to one partition before moving to the next. With 1, it
+	// moves on after every record.
 	RunBytes int
 	// Duration of the load.
 	Duration time.Duration
-	// Timeout for all to be ready, and for the last acknowledgements.
+	// Timeout limits the wait for readiness and the wait for the last acknowledgments.
 	Timeout time.Duration
 }
 
-// PerClient is how many records one client has in flight at most.
+// PerClient returns the maximum number of records in flight for one client.
 func (o *Options) PerClient() int { return o.Window / o.Clients }
 
 // System is a cluster that is ready for the load.
 type System interface {
-	// Producer appends for one client. It tells the fate of each record to AckedOne of to, also from other goroutines.
+	// Producer returns the producer for one client. The producer reports each record's result to
+	// to.AckedOne, possibly from other goroutines.
 	Producer(ctx context.Context, client int, to *load.Generator) (load.Producer, error)
 	// Close is called when all producers are closed.
 	Close() error
 }
 
-// Main is main of a load program: it prints one line of JSON, or exits with 1.
+// Main implements the main function of a load program. It prints one line of JSON, or exits with
+// status 1.
 func Main(open func(context.Context, Options) (System, error)) {
 	debug.SetGCPercent(gcPercent)
 	var o Options
@@ -117,16 +123,16 @@ func run(ctx context.Context, o Options, open func(context.Context, Options) (Sy
 	return json.NewEncoder(out).Encode(map[string]any{"append": res.Figures(o.Size)})
 }
 
-// Flight counts records whose fate is not known yet.
+// Flight counts the records in flight.
 type Flight struct{ records sync.WaitGroup }
 
-// Add one record. From the goroutine that calls Wait.
+// Add counts one more record. It must be called from the goroutine that calls Wait.
 func (f *Flight) Add() { f.records.Add(1) }
 
-// Done with one record.
+// Done marks one record as completed.
 func (f *Flight) Done() { f.records.Done() }
 
-// Wait returns when there is none, or fails after limit.
+// Wait waits until no record is in flight, or fails after limit.
 func (f *Flight) Wait(limit time.Duration) error {
 	landed := make(chan struct{})
 	go func() {

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// memory is a system that acknowledges at once, or refuses.
+// memory is a fake System that acknowledges or rejects each record immediately.
 type memory struct {
 	options        Options
 	refuse         error

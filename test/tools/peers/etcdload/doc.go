@@ -1,6 +1,6 @@
-// Command etcdload puts mrbench's load on etcd: every record is a Put of a key of its own, partitions are prefixes of keys,
-// for etcd has one Raft group, and each client has connections of its own and as many concurrent callers as it may have
-// records in flight.
+// Command etcdload runs mrbench's workload against etcd. Each record is a Put of a unique key. etcd
+// has one Raft group, so partitions are key prefixes. Each client has its own connections and one
+// goroutine per record in flight.
 //
-// It starts no servers: test/peers does.
+// It starts no servers; test/peers does.
 package main

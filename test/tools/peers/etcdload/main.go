@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/tools/peers/driver"
 )
 
-// busyPause is before a call that was refused as one too many is made again.
+// busyPause is the delay before retrying a call that failed with ErrTooManyRequests.
 const busyPause = 10 * time.Millisecond
 
 func main() { driver.Main(open) }
@@ -25,7 +25,7 @@ type cluster struct {
 	conns   []*clientv3.Client
 }
 
-// open waits until every server takes a record: then all have joined.
+// open waits until every server accepts a write, which shows that all have joined.
 func open(ctx context.Context, o driver.Options) (driver.System, error) {
 	c := &cluster{options: o}
 	for _, addr := range o.Addrs {
@@ -52,7 +52,7 @@ func (c *cluster) connect(addrs ...string) (*clientv3.Client, error) {
 	return conn, nil
 }
 
-// Producer is part of driver.System.
+// Producer implements driver.System.
 func (c *cluster) Producer(_ context.Context, client int, to *load.Generator) (load.Producer, error) {
 	conn, err := c.connect(c.options.Addrs...)
 	if err != nil {
@@ -63,8 +63,8 @@ func (c *cluster) Producer(_ context.Context, client int, to *load.Generator) (l
 	}), nil
 }
 
-// put returns when the record is applied. A server that is 5,000 entries behind in applying refuses what comes in; nothing
-// is wrong then, and the client tries again.
+// put returns when the record is applied. A server that lags 5,000 entries in applying rejects new
+// requests. That is normal backpressure, so put retries.
 func (c *cluster) put(conn *clientv3.Client, key, value string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.options.Timeout)
 	defer cancel()
@@ -77,7 +77,7 @@ func (c *cluster) put(conn *clientv3.Client, key, value string) error {
 	}
 }
 
-// Close is part of driver.System.
+// Close implements driver.System.
 func (c *cluster) Close() error {
 	var errs []error
 	for _, conn := range c.conns {

@@ -1,6 +1,7 @@
-// Command kafkaload puts mrbench's load on whatever speaks Kafka's protocol, Apache Kafka as well as multiraftd: a client of
-// franz-go for each client of the load, idempotent, with acks=all, without compression, with batches as large as Kafka takes
-// them. With read as its first word it reads instead what a load has left, from the first record of all partitions on, and says how fast.
+// Command kafkaload runs mrbench's workload against any Kafka-compatible server, including Apache
+// Kafka and multiraftd. Each client is an idempotent franz-go producer with acks=all, no
+// compression, and batches as large as Kafka allows. With "read" as its first argument, it instead
+// reads all partitions from the beginning and reports the throughput.
 //
-// It starts no servers: test/peers does.
+// It starts no servers; test/peers does.
 package main

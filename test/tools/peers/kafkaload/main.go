@@ -32,7 +32,8 @@ type cluster struct {
 	clients []*kgo.Client
 }
 
-// open creates the topic as soon as there are servers for all replicas, and waits until every partition takes records.
+// open creates the topic as soon as enough brokers are up, and waits until every partition accepts
+// records.
 func open(ctx context.Context, o driver.Options) (driver.System, error) {
 	c := &cluster{options: o}
 	admin, err := c.connect()
@@ -49,7 +50,7 @@ func open(ctx context.Context, o driver.Options) (driver.System, error) {
 	return c, admin.ProduceSync(ctx, first...).FirstErr()
 }
 
-// create creates the topic, or finds it created.
+// create creates the topic unless it already exists.
 func create(ctx context.Context, cl *kgo.Client, partitions int) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, int32(partitions), replicas
@@ -68,7 +69,7 @@ func create(ctx context.Context, cl *kgo.Client, partitions int) error {
 func (c *cluster) connect() (*kgo.Client, error) {
 	wait := linger
 	if c.options.Window == 1 {
-		wait = 0 // nothing would come
+		wait = 0 // no second record can join the batch
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.options.Addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(wait), kgo.MaxBufferedRecords(2*c.options.Window))
@@ -78,13 +79,13 @@ func (c *cluster) connect() (*kgo.Client, error) {
 	return cl, err
 }
 
-// Producer is part of driver.System.
+// Producer implements driver.System.
 func (c *cluster) Producer(_ context.Context, _ int, to *load.Generator) (load.Producer, error) {
 	cl, err := c.connect()
 	return &producer{cl: cl, to: to, limit: c.options.Timeout}, err
 }
 
-// Close is part of driver.System.
+// Close implements driver.System.
 func (c *cluster) Close() error {
 	for _, cl := range c.clients {
 		cl.Close()

@@ -15,28 +15,30 @@ type producer struct {
 	cl    *kgo.Client
 	to    *load.Generator
 	limit time.Duration
-	// records that have been acknowledged and are used again: the load shares the processors with the servers.
+	// records recycles acknowledged records, because the load generator shares the CPUs with the
+	// servers.
 	records sync.Pool
 }
 
-// Append is part of load.Producer.
+// Append implements load.Producer.
 func (p *producer) Append(_ context.Context, partition int, _ uint64, value []byte) error {
 	r, ok := p.records.Get().(*kgo.Record)
 	if !ok {
 		r = new(kgo.Record)
 	}
 	*r = kgo.Record{Topic: topic, Partition: int32(partition), Value: append(r.Value[:0], value...)}
-	p.cl.Produce(context.Background(), r, p.settled) // a record that was taken in is settled after the end of the load too
+	// Use a background context, so that an accepted record still completes after the run ends.
+	p.cl.Produce(context.Background(), r, p.settled)
 	return nil
 }
 
-// settled hears what became of a record.
+// settled is the callback that receives a record's result.
 func (p *producer) settled(r *kgo.Record, err error) {
 	p.to.AckedOne(int(r.Partition), load.Sequence(r.Value), err)
 	p.records.Put(r)
 }
 
-// Close is part of load.Producer.
+// Close implements load.Producer.
 func (p *producer) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.limit)
 	defer cancel()

@@ -13,15 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// reading says whether the first argument asks for it: its flags are others than those of a load.
+// reading reports whether the first argument selects read mode, which has its own flags.
 func reading() bool { return len(os.Args) > 1 && os.Args[1] == "read" }
 
-// read prints one line of JSON, or exits with 1.
+// read runs read mode. It prints one line of JSON, or exits with status 1.
 func read() {
 	f := flag.NewFlagSet("read", flag.ExitOnError)
 	addrs := f.String("addr", "", "addresses, separated by commas")
 	limit := f.Duration("timeout", 5*time.Minute, "for all of it")
-	f.Parse(os.Args[2:]) // exits when it fails
+	f.Parse(os.Args[2:]) // exits on error
 	ctx, cancel := context.WithTimeout(context.Background(), *limit)
 	defer cancel()
 	figures, err := readAll(ctx, strings.Split(*addrs, ","))
@@ -34,14 +34,14 @@ func read() {
 	}
 }
 
-// consumed is what was read. MB are 10^6 bytes of values.
+// consumed is the result of read mode. One MB is 10^6 bytes of record values.
 type consumed struct {
 	Records     int64   `json:"records"`
 	RecordsPerS float64 `json:"records_per_s"`
 	MBPerS      float64 `json:"mb_per_s"`
 }
 
-// readAll reads all partitions up to where they end at the beginning.
+// readAll reads all partitions up to the end offsets that they have when it starts.
 func readAll(ctx context.Context, addrs []string) (c consumed, err error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -68,7 +68,8 @@ func readAll(ctx context.Context, addrs []string) (c consumed, err error) {
 	return c, nil
 }
 
-// ends adds up where the partitions end. They begin at 0: the load is their only one.
+// ends returns the sum of the partitions' end offsets. That is the number of records, because all
+// partitions start at 0.
 func ends(ctx context.Context, cl *kgo.Client) (total int64, err error) {
 	meta := kmsg.NewPtrMetadataRequest()
 	t := kmsg.NewMetadataRequestTopic()
@@ -82,12 +83,12 @@ func ends(ctx context.Context, cl *kgo.Client) (total int64, err error) {
 	list.Topic = topic
 	for _, p := range described.Topics[0].Partitions {
 		one := kmsg.NewListOffsetsRequestTopicPartition()
-		one.Partition, one.Timestamp = p.Partition, -1 // the end
+		one.Partition, one.Timestamp = p.Partition, -1 // -1 requests the end offset
 		list.Partitions = append(list.Partitions, one)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID, req.Topics = -1, append(req.Topics, list)
-	for _, shard := range cl.RequestSharded(ctx, req) { // to the leaders
+	for _, shard := range cl.RequestSharded(ctx, req) { // one request per leader
 		if shard.Err != nil {
 			return 0, shard.Err
 		}

@@ -1,8 +1,9 @@
-// Command kafkarestarts is a group of consumers that is restarted one member after the other while records come in, against
-// whatever speaks Kafka's protocol, Apache Kafka as well as multiraftd. It says how long the first member waited for its first
-// record, and how late records were read while the members changed.
+// Command kafkarestarts measures a rolling restart of a consumer group under load, against any
+// Kafka-compatible server, including Apache Kafka and multiraftd. It reports how long the first
+// member waited for its first record, and the end-to-end latency of records during the rebalances.
 //
-// Each record carries the time at which it was made, and all clients are in this process: no clocks are compared.
+// Each record carries its creation time, and all clients run in this process, so only one clock is
+// involved.
 //
-// It starts no servers: test/peers does.
+// It starts no servers; test/peers does.
 package main

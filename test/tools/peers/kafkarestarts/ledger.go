@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ledger is what all members together have read.
+// ledger tracks the records that all members have read.
 type ledger struct {
 	mu     sync.Mutex
-	next   []int64 // by partition: the record that nobody has read yet
+	next   []int64 // first unread offset of each partition
 	delays []time.Duration
 	twice  int
-	grew   chan struct{} // closed and renewed with each record
+	grew   chan struct{} // closed and replaced after each read
 }
 
 func newLedger(partitions int) *ledger {
@@ -38,7 +38,7 @@ func (l *ledger) read(records []*kgo.Record) {
 	l.grew = make(chan struct{})
 }
 
-// until waits until enough says so of the number of partitions that were read since the call.
+// until waits until new records have been read from at least the given number of partitions.
 func (l *ledger) until(ctx context.Context, partitions int) error {
 	l.mu.Lock()
 	begun := slices.Clone(l.next)
@@ -63,7 +63,8 @@ func (l *ledger) until(ctx context.Context, partitions int) error {
 	}
 }
 
-// figures are how late records were read since the ledger was last cleared.
+// figures is the JSON report. The latencies cover the records read since the ledger was last
+// cleared.
 type figures struct {
 	FirstMS   float64 `json:"first_record_ms"`
 	RestartS  float64 `json:"restart_s"`

@@ -28,8 +28,8 @@ type options struct {
 	members    int
 	partitions int
 	interval   time.Duration // between two records of a partition
-	served     bool          // the servers assign
-	heartbeat  time.Duration // 0 = the library's default
+	served     bool          // use server-side assignment (KIP-848)
+	heartbeat  time.Duration // 0 means the library's default
 	timeout    time.Duration
 }
 
@@ -60,7 +60,7 @@ func parse() (o options) {
 	return o
 }
 
-// run restarts a group under load.
+// run performs a rolling restart of a consumer group under load.
 func run(ctx context.Context, o options) (*figures, error) {
 	admin, err := kgo.NewClient(kgo.SeedBrokers(o.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(topic))
 	if err != nil {
@@ -86,7 +86,7 @@ func run(ctx context.Context, o options) (*figures, error) {
 	return f, errors.Join(err, <-ended, r.close())
 }
 
-// create creates the topic, or finds it created.
+// create creates the topic unless it already exists.
 func create(ctx context.Context, cl *kgo.Client, partitions int) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, int32(partitions), replicas

@@ -10,22 +10,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// readers are the members of the group.
+// readers are the members of the consumer group.
 type readers struct {
 	options
 	ledger *ledger
 	all    []*reader
 }
 
-// reader is one member. It commits what it has read when it gives partitions up, as the library does by itself.
+// reader is one group member. The library commits its offsets when its partitions are revoked.
 type reader struct {
 	cl       *kgo.Client
-	assigned chan struct{} // closed when it has partitions
+	assigned chan struct{} // closed on its first assignment
 	ended    sync.WaitGroup
 	err      error
 }
 
-// warm lets a group of its own read a record: servers make what coordinates groups when the first one comes.
+// warm reads a record with a separate consumer group, because servers create their group
+// coordinators on first use.
 func (r *readers) warm(ctx context.Context) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.addrs...), kgo.ConsumerGroup("first"), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -77,12 +78,12 @@ func (m *reader) run(l *ledger) error {
 }
 
 func (m *reader) stop() error {
-	m.cl.Close() // it commits and leaves
+	m.cl.Close() // commits offsets and leaves the group
 	m.ended.Wait()
 	return m.err
 }
 
-// roll starts all members, and then one after the other anew.
+// roll starts all members and then restarts them one at a time.
 func (r *readers) roll(ctx context.Context) (*figures, error) {
 	f, begun := new(figures), time.Now()
 	for i := range r.members {
@@ -120,7 +121,7 @@ func (r *readers) roll(ctx context.Context) (*figures, error) {
 	return f, err
 }
 
-// restart is what a rolling update does: the next member goes when the one before is back.
+// restart replaces member i and waits for its assignment, as one step of a rolling update.
 func (r *readers) restart(ctx context.Context, i int) error {
 	if err := r.all[i].stop(); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// source appends a record to each partition again and again. Its value is the time.
+// source periodically appends a record to each partition, with the current time as its value.
 type source struct {
 	cl         *kgo.Client
 	partitions int
@@ -19,7 +19,7 @@ func (s *source) record(partition int) *kgo.Record {
 	return &kgo.Record{Partition: int32(partition), Value: binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))}
 }
 
-// warm waits until every partition takes records.
+// warm waits until every partition accepts records.
 func (s *source) warm(ctx context.Context) error {
 	var first []*kgo.Record
 	for p := range s.partitions {
@@ -28,7 +28,7 @@ func (s *source) warm(ctx context.Context) error {
 	return s.cl.ProduceSync(ctx, first...).FirstErr()
 }
 
-// run ends with ctx, or with the first record that is refused.
+// run produces until ctx is done or a record fails.
 func (s *source) run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	settled := func(_ *kgo.Record, err error) {
@@ -55,5 +55,5 @@ func (s *source) run(ctx context.Context) error {
 	}
 }
 
-// madeAt is when a record was made.
+// madeAt returns the creation time stored in a record.
 func madeAt(r *kgo.Record) time.Time { return time.Unix(0, int64(binary.BigEndian.Uint64(r.Value))) }

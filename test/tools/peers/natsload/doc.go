@@ -1,6 +1,6 @@
-// Command natsload puts mrbench's load on NATS JetStream: one replicated file stream per partition, and for each client
-// a connection of its own that publishes asynchronously, which is the client library's means for many messages in flight.
-// There is no batch of several records in one message.
+// Command natsload runs mrbench's workload against NATS JetStream, with one replicated file stream
+// per partition. Each client has its own connection and publishes asynchronously, which is how the
+// client library keeps many messages in flight. Each message holds one record.
 //
-// It starts no servers: test/peers does.
+// It starts no servers; test/peers does.
 package main

@@ -21,8 +21,8 @@ import (
 
 const (
 	replicas      = 3
-	answerMax     = 200 * time.Millisecond // for servers that have found each other
-	createMax     = 10 * time.Second       // for a stream; then it is asked for again
+	answerMax     = 200 * time.Millisecond // timeout of one readiness probe
+	createMax     = 10 * time.Second       // timeout of one attempt to set up a stream
 	subjectPrefix = "p."
 )
 
@@ -34,7 +34,7 @@ type cluster struct {
 	conns    []*nats.Conn
 }
 
-// open creates the streams, and waits until each takes records through every server.
+// open creates the streams and waits until each accepts records through every server.
 func open(ctx context.Context, o driver.Options) (driver.System, error) {
 	c := &cluster{options: o}
 	for p := range o.Partitions {
@@ -50,7 +50,7 @@ func open(ctx context.Context, o driver.Options) (driver.System, error) {
 		if err != nil {
 			return nil, err
 		}
-		// A request that comes before the servers have found each other is never answered.
+		// A request sent before the servers have formed a cluster never gets a response.
 		if err := driver.Until(ctx, func() error {
 			ctx, cancel := context.WithTimeout(ctx, answerMax)
 			defer cancel()
@@ -72,7 +72,7 @@ func (c *cluster) create(ctx context.Context, through []jetstream.JetStream) err
 		config := jetstream.StreamConfig{Name: fmt.Sprintf("stream%d", p), Subjects: []string{subject}, Replicas: replicas, Storage: jetstream.FileStorage}
 		creating.Go(func() {
 			err := driver.Until(ctx, func() error { return created(ctx, through[0], config) })
-			for _, js := range through { // a server may hear of the stream later than the others
+			for _, js := range through { // servers learn of the stream at different times
 				err = cmp.Or(err, driver.Until(ctx, func() error { return publish(ctx, js, subject) }))
 			}
 			if err != nil {
@@ -91,7 +91,7 @@ func publish(ctx context.Context, js jetstream.JetStream, subject string) error 
 	return err
 }
 
-// created makes a stream, or finds it made, and asks whether all of it is there.
+// created creates a stream if needed, and checks that it has a leader and all its replicas.
 func created(ctx context.Context, js jetstream.JetStream, config jetstream.StreamConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, createMax)
 	defer cancel()
@@ -124,21 +124,21 @@ func (c *cluster) connect(ctx context.Context, client int) (conn *nats.Conn, err
 	return conn, nil
 }
 
-// Producer is part of driver.System.
+// Producer implements driver.System.
 func (c *cluster) Producer(ctx context.Context, client int, to *load.Generator) (load.Producer, error) {
 	conn, err := c.connect(ctx, client)
 	if err != nil {
 		return nil, err
 	}
 	p := &producer{to: to, subjects: c.subjects, limit: c.options.Timeout}
-	// The window of the load alone holds a client back: the library's own limit is never reached.
+	// Only the workload's window throttles a client. The library's own limit is never reached.
 	p.js, err = jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*c.options.PerClient()),
 		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.settled(m, nil) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.settled(m, err) }))
 	return p, err
 }
 
-// Close is part of driver.System.
+// Close implements driver.System.
 func (c *cluster) Close() error {
 	for _, conn := range c.conns {
 		conn.Close()
@@ -155,7 +155,7 @@ type producer struct {
 	limit    time.Duration
 }
 
-// Append is part of load.Producer.
+// Append implements load.Producer.
 func (p *producer) Append(_ context.Context, partition int, _ uint64, value []byte) error {
 	p.flight.Add()
 	_, err := p.js.PublishMsgAsync(&nats.Msg{Subject: p.subjects[partition], Data: bytes.Clone(value)})
@@ -165,15 +165,15 @@ func (p *producer) Append(_ context.Context, partition int, _ uint64, value []by
 	return err
 }
 
-// settled hears what became of a message. The library hands it back as it was published.
+// settled is the callback that receives a message's result, with the message as it was published.
 func (p *producer) settled(m *nats.Msg, err error) {
 	defer p.flight.Done()
 	partition, bad := strconv.Atoi(strings.TrimPrefix(m.Subject, subjectPrefix))
 	if bad != nil {
-		panic(bad) // it is ours
+		panic(bad) // cannot happen: this program created the subject
 	}
 	p.to.AckedOne(partition, load.Sequence(m.Data), err)
 }
 
-// Close is part of load.Producer.
+// Close implements load.Producer.
 func (p *producer) Close(context.Context) error { return p.flight.Wait(p.limit) }

@@ -14,7 +14,8 @@ import (
 	wire "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// As Linux has them: dirty_expire_centisecs and dirty_writeback_centisecs.
+// The writeback intervals are Linux's defaults for dirty_expire_centisecs and
+// dirty_writeback_centisecs.
 const (
 	writebackAge   = 30 * time.Second
 	writebackEvery = 5 * time.Second
@@ -22,28 +23,29 @@ const (
 	cachedFor      = time.Second
 )
 
-// Fault is what a disk does that is not as it should be.
+// Fault is a failure mode of the disk.
 type Fault int32
 
-// The faults.
+// The failure modes. Sound means that the disk works correctly.
 const (
 	Sound Fault = iota
-	// Lying: it says that it has stored what it has not.
+	// Lying makes fsync report success without storing the data.
 	Lying
-	// Failing: it stores nothing, and says so at the next fsync.
+	// Failing stores nothing and makes fsync return an error.
 	Failing
 )
 
-// Disk is a mounted file system. Its methods are for one goroutine.
+// Disk is a mounted file system. It is not safe for concurrent use.
 type Disk struct {
 	live, kept, at string
 	server         *wire.Server
 	files          *files
-	stop           chan struct{} // ends the writing back
+	stop           chan struct{} // closed to stop writeBack
 	stopped        chan struct{}
 }
 
-// Mount makes a new disk in an empty folder, and mounts it on the folder at below it, which it returns.
+// Mount creates a disk in the empty directory dir, mounts it on a subdirectory, and returns that
+// mount point.
 func Mount(dir string) (d *Disk, at string, err error) {
 	d = &Disk{live: filepath.Join(dir, "live"), kept: filepath.Join(dir, "kept"), at: filepath.Join(dir, "disk")}
 	for _, folder := range []string{d.live, d.kept, d.at} {
@@ -73,7 +75,7 @@ func (d *Disk) mount() error {
 	return nil
 }
 
-// writeBack keeps what has waited for long, until the disk is unmounted.
+// writeBack periodically persists old unsynced data, until the disk is unmounted.
 func (d *Disk) writeBack(stop <-chan struct{}) {
 	defer close(d.stopped)
 	tick := time.NewTicker(writebackEvery)
@@ -90,26 +92,26 @@ func (d *Disk) writeBack(stop <-chan struct{}) {
 	}
 }
 
-// Sync keeps everything that there is, as sync(1) does.
+// Sync persists all data, like sync(1).
 func (d *Disk) Sync() error { return d.keep(0) }
 
-// keep writes back what has waited for an age at least.
+// keep persists the files that have had unsynced data for at least age.
 func (d *Disk) keep(age time.Duration) error {
 	return filepath.WalkDir(d.live, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
 			err = d.files.keepPath(path, age)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // it was deleted or renamed meanwhile, or its folder was
+			return nil // the file or its directory was deleted or renamed concurrently
 		}
 		return err
 	})
 }
 
-// Become changes what the disk does from now on.
+// Become sets the disk's failure mode.
 func (d *Disk) Become(f Fault) { d.files.fault.Store(int32(f)) }
 
-// Tear is Cut, but for half of the sectors that were not fsynced, which stay.
+// Tear is like Cut, but a random half of the unsynced sectors survives.
 func (d *Disk) Tear() error {
 	err := filepath.WalkDir(d.live, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
@@ -120,7 +122,8 @@ func (d *Disk) Tear() error {
 	return errors.Join(err, d.Cut())
 }
 
-// Cut forgets what was not kept. Nobody may use the disk any more: its users have lost their power too.
+// Cut simulates a power cut by discarding all unsynced data. The processes that use the disk must
+// have exited first.
 func (d *Disk) Cut() error {
 	if err := d.unmount(); err != nil {
 		return err
@@ -134,12 +137,12 @@ func (d *Disk) Cut() error {
 	return d.mount()
 }
 
-// Close unmounts the disk. Its folders stay.
+// Close unmounts the disk and leaves its directories in place.
 func (d *Disk) Close() error { return d.unmount() }
 
 func (d *Disk) unmount() error {
 	if d.stop == nil {
-		return nil // Cut has done that, and got no further
+		return nil // a failed Cut has already unmounted it
 	}
 	close(d.stop)
 	d.stop = nil

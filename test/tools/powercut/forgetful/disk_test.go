@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// diskEnv makes this test a process that serves a disk in a folder: it cuts the power when it reads a line, and ends with its input.
+// If diskEnv is set, the test binary runs Serve on that directory instead of the tests.
 const diskEnv = "FORGETFUL_TEST_DIR"
 
 func TestMain(m *testing.M) {
@@ -88,7 +88,7 @@ func TestADiskIsAsBadAsItIsToldToBe(t *testing.T) {
 	}
 }
 
-// writeAll writes files whose names say what becomes of them.
+// writeAll writes one file for each scenario, named after it.
 func writeAll(disk string) error {
 	folder := filepath.Join(disk, "folder")
 	at := func(name string) string { return filepath.Join(folder, name) }
@@ -101,7 +101,7 @@ func writeAll(disk string) error {
 		write(at("deleted"), "six", ""), os.Remove(at("deleted")))
 }
 
-// write writes what is fsynced, unless it is nothing, and then what is not.
+// write writes and fsyncs synced, unless it is empty, and then appends unsynced without an fsync.
 func write(path, synced, unsynced string) error {
 	f, err := os.Create(path)
 	if err != nil {

@@ -1,14 +1,17 @@
-// Package forgetful is a file system that keeps what it was told to fsync, and nothing else, when the power is cut. Every
-// file is there twice below it: as programs see it, and as it would be found after a power cut.
+// Package forgetful is a FUSE file system that simulates power cuts, which only fsynced data
+// survives. It stores each file twice: "live" as programs see it, and "kept" as it would be after a
+// power cut.
 //
-//	write ---> live                 fsync: live ---> kept                 Cut: kept ---> live
+//	write ---> live       fsync: live ---> kept       Cut: kept ---> live
 //
-// Names are kept at once: files that are created, renamed or deleted stay so, as if the journal had just been written. Of
-// what is in a file all stays that was there at its last fsync, and nothing later; real disks may keep some of the rest. As
-// Linux does by default, it writes back by itself what has waited for 30 s.
+// Creating, renaming and deleting files is durable immediately, as if the journal had just been
+// written. A file keeps its contents as of its last fsync and nothing later, whereas real disks may
+// keep some of the rest. Like Linux by default, it also writes back data that has been dirty for 30
+// s.
 //
-// It can be worse than that: see Fault, and Tear, after which some sectors are there that were not fsynced, and others not.
+// It can simulate worse failures: see Fault, and Tear, after which only some unsynced sectors
+// survive.
 //
-// It needs root and /dev/fuse. It belongs into a process of its own, which starts no others: who uses a file system and serves
-// it waits for himself.
+// It requires root and /dev/fuse. It must run in its own process that starts no others, because a
+// process that uses the file system it serves can deadlock.
 package forgetful

@@ -17,20 +17,20 @@ import (
 	wire "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// files knows what the files of a disk have that was not fsynced.
+// files tracks the unsynced data of all files on a disk.
 type files struct {
-	live, kept string // folders
+	live, kept string // directories
 	fault      atomic.Int32
 
 	mu       sync.Mutex
-	unsynced map[uint64]*unsynced // by the file's inode below live
+	unsynced map[uint64]*unsynced // keyed by the inode of the live file
 }
 
-// unsynced is a range of a file that holds all that was written since the last fsync, and maybe more. Its lock is held during
-// each write, so that no fsync sees half of one.
+// unsynced is a byte range that covers at least all writes to a file since its last fsync. Its lock
+// is held during each write, so that an fsync never sees a partial write.
 type unsynced struct {
 	mu       sync.Mutex
-	from, to int64 // nothing when they are the same
+	from, to int64 // empty if equal
 	since    time.Time
 }
 
@@ -58,12 +58,12 @@ func (f *files) of(file *os.File) (*unsynced, error) {
 	return u, nil
 }
 
-// inKept is where the file at a path below live is kept.
+// inKept returns the path of the durable copy of a live file.
 func (f *files) inKept(path string) string {
 	return filepath.Join(f.kept, strings.TrimPrefix(path, f.live))
 }
 
-// open opens a file a second time, in both of its forms.
+// open opens the live and the durable copy of a file.
 func (f *files) open(path string) (*pair, error) {
 	live, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *files) open(path string) (*pair, error) {
 	return &pair{live: live, kept: kept, unsynced: u}, err
 }
 
-// keepPath keeps a file that has waited for an age at least.
+// keepPath persists a file if it has had unsynced data for at least age.
 func (f *files) keepPath(path string, age time.Duration) error {
 	if Fault(f.fault.Load()) != Sound {
 		return nil
@@ -91,11 +91,11 @@ func (f *files) keepPath(path string, age time.Duration) error {
 	return p.keep(age)
 }
 
-// sectorBytes are written whole or not at all.
+// sectorBytes is the unit of atomic writes.
 const sectorBytes = 512
 
-// tear keeps half of the sectors of a file that were not fsynced, any of them. What lies before the last of them and was never
-// written is zeros.
+// tear persists a random half of a file's unsynced sectors. Gaps that were never written read as
+// zeros.
 func (f *files) tear(path string) error {
 	p, err := f.open(path)
 	if err != nil {
@@ -118,7 +118,7 @@ func (f *files) tear(path string) error {
 	return nil
 }
 
-// pair is a file as it is seen, and as it is kept.
+// pair is the live and the durable copy of a file.
 type pair struct {
 	live, kept *os.File
 	unsynced   *unsynced
@@ -129,7 +129,7 @@ func (p *pair) close() {
 	p.kept.Close()
 }
 
-// keep is what an fsync does.
+// keep copies the unsynced range to the durable copy, if it is at least age old.
 func (p *pair) keep(age time.Duration) error {
 	u := p.unsynced
 	u.mu.Lock()
@@ -151,17 +151,18 @@ func (p *pair) keep(age time.Duration) error {
 	return nil
 }
 
-// file is an open one.
+// file is an open file handle.
 type file struct {
 	*fuse.LoopbackFile
 	files *files
 	pair  *pair
 }
 
-// PassthroughFd is part of fuse.FilePassthroughFder: without it the kernel would write past us.
+// PassthroughFd implements fuse.FilePassthroughFder. It disables passthrough, with which the kernel
+// would bypass Write.
 func (f *file) PassthroughFd() (int, bool) { return 0, false }
 
-// Write is part of fuse.FileWriter.
+// Write implements fuse.FileWriter.
 func (f *file) Write(ctx context.Context, data []byte, off int64) (uint32, syscall.Errno) {
 	f.pair.unsynced.mu.Lock()
 	defer f.pair.unsynced.mu.Unlock()
@@ -169,7 +170,7 @@ func (f *file) Write(ctx context.Context, data []byte, off int64) (uint32, sysca
 	return f.LoopbackFile.Write(ctx, data, off)
 }
 
-// Allocate is part of fuse.FileAllocater.
+// Allocate implements fuse.FileAllocater.
 func (f *file) Allocate(ctx context.Context, off, size uint64, mode uint32) syscall.Errno {
 	f.pair.unsynced.mu.Lock()
 	defer f.pair.unsynced.mu.Unlock()
@@ -177,7 +178,7 @@ func (f *file) Allocate(ctx context.Context, off, size uint64, mode uint32) sysc
 	return f.LoopbackFile.Allocate(ctx, off, size, mode)
 }
 
-// Setattr is part of fuse.FileSetattrer.
+// Setattr implements fuse.FileSetattrer.
 func (f *file) Setattr(ctx context.Context, in *wire.SetAttrIn, out *wire.AttrOut) syscall.Errno {
 	f.pair.unsynced.mu.Lock()
 	defer f.pair.unsynced.mu.Unlock()
@@ -187,7 +188,7 @@ func (f *file) Setattr(ctx context.Context, in *wire.SetAttrIn, out *wire.AttrOu
 	return f.LoopbackFile.Setattr(ctx, in, out)
 }
 
-// Fsync is part of fuse.FileFsyncer. The real disk is asked too, so that it takes as long as it does elsewhere.
+// Fsync implements fuse.FileFsyncer. It also fsyncs the real file, for realistic latency.
 func (f *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	if errno := f.LoopbackFile.Fsync(ctx, flags); errno != 0 {
 		return errno
@@ -201,7 +202,7 @@ func (f *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	return fuse.ToErrno(f.pair.keep(0))
 }
 
-// Release is part of fuse.FileReleaser.
+// Release implements fuse.FileReleaser.
 func (f *file) Release(ctx context.Context) syscall.Errno {
 	f.pair.close()
 	return f.LoopbackFile.Release(ctx)

@@ -10,7 +10,7 @@ import (
 	wire "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or folder by its name. What changes names changes them in both folders of the disk.
+// node is a file or directory. Operations on names apply to both the live and the kept tree.
 type node struct {
 	fuse.LoopbackNode
 	files *files
@@ -20,7 +20,7 @@ func newNode(root *fuse.LoopbackRoot, f *files) *node {
 	return &node{LoopbackNode: fuse.LoopbackNode{RootData: root}, files: f}
 }
 
-// WrapChild is part of fuse.NodeWrapChilder: what is in one of our folders is ours too.
+// WrapChild implements fuse.NodeWrapChilder, so that children are nodes too.
 func (n *node) WrapChild(context.Context, fuse.InodeEmbedder) fuse.InodeEmbedder {
 	return newNode(n.RootData, n.files)
 }
@@ -29,7 +29,7 @@ func (n *node) path(name string) string {
 	return filepath.Join(n.files.live, n.Path(n.Root()), name)
 }
 
-// both repeats below kept what has just been done below live.
+// both repeats an operation in the kept tree if it succeeded in the live tree.
 func both(errno syscall.Errno, again func() error) syscall.Errno {
 	if errno != 0 {
 		return errno
@@ -37,7 +37,7 @@ func both(errno syscall.Errno, again func() error) syscall.Errno {
 	return fuse.ToErrno(again())
 }
 
-// Create is part of fuse.NodeCreater.
+// Create implements fuse.NodeCreater.
 func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *wire.EntryOut) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
 	inode, handle, _, errno := n.LoopbackNode.Create(ctx, name, flags, mode, out)
 	if errno != 0 {
@@ -47,7 +47,7 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 	return inode, opened, 0, errno
 }
 
-// Open is part of fuse.NodeOpener.
+// Open implements fuse.NodeOpener.
 func (n *node) Open(ctx context.Context, flags uint32) (fuse.FileHandle, uint32, syscall.Errno) {
 	handle, _, errno := n.LoopbackNode.Open(ctx, flags)
 	if errno != 0 {
@@ -70,7 +70,7 @@ func (n *node) opened(handle fuse.FileHandle, path string, flags uint32) (fuse.F
 	return &file{handle.(*fuse.LoopbackFile), n.files, p}, 0
 }
 
-// Setattr is part of fuse.NodeSetattrer.
+// Setattr implements fuse.NodeSetattrer.
 func (n *node) Setattr(ctx context.Context, handle fuse.FileHandle, in *wire.SetAttrIn, out *wire.AttrOut) syscall.Errno {
 	if _, sized := in.GetSize(); !sized || handle != nil {
 		return n.LoopbackNode.Setattr(ctx, handle, in, out)
@@ -83,23 +83,23 @@ func (n *node) Setattr(ctx context.Context, handle fuse.FileHandle, in *wire.Set
 	return n.LoopbackNode.Setattr(ctx, handle, in, out)
 }
 
-// Mkdir is part of fuse.NodeMkdirer.
+// Mkdir implements fuse.NodeMkdirer.
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	inode, errno := n.LoopbackNode.Mkdir(ctx, name, mode, out)
 	return inode, both(errno, func() error { return os.Mkdir(n.files.inKept(n.path(name)), os.FileMode(mode)) })
 }
 
-// Rmdir is part of fuse.NodeRmdirer.
+// Rmdir implements fuse.NodeRmdirer.
 func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
 	return both(n.LoopbackNode.Rmdir(ctx, name), func() error { return os.Remove(n.files.inKept(n.path(name))) })
 }
 
-// Unlink is part of fuse.NodeUnlinker.
+// Unlink implements fuse.NodeUnlinker.
 func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
 	return both(n.LoopbackNode.Unlink(ctx, name), func() error { return os.Remove(n.files.inKept(n.path(name))) })
 }
 
-// Rename is part of fuse.NodeRenamer.
+// Rename implements fuse.NodeRenamer.
 func (n *node) Rename(ctx context.Context, name string, parent fuse.InodeEmbedder, newName string, flags uint32) syscall.Errno {
 	if flags != 0 {
 		return syscall.EINVAL
@@ -108,29 +108,32 @@ func (n *node) Rename(ctx context.Context, name string, parent fuse.InodeEmbedde
 	return both(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error { return os.Rename(n.files.inKept(from), n.files.inKept(to)) })
 }
 
-// Link is part of fuse.NodeLinker.
+// Link implements fuse.NodeLinker.
 func (n *node) Link(ctx context.Context, target fuse.InodeEmbedder, name string, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	from := target.(*node).path("")
 	inode, errno := n.LoopbackNode.Link(ctx, target, name, out)
 	return inode, both(errno, func() error { return os.Link(n.files.inKept(from), n.files.inKept(n.path(name))) })
 }
 
-// Symlink is part of fuse.NodeSymlinker: servers of logs need none.
+// Symlink implements fuse.NodeSymlinker. It is unsupported, because the servers under test need no
+// symlinks.
 func (n *node) Symlink(context.Context, string, string, *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	return nil, syscall.ENOTSUP
 }
 
-// Mknod is part of fuse.NodeMknoder: the kernel creates files otherwise.
+// Mknod implements fuse.NodeMknoder. It is unsupported; the kernel uses Create for regular files.
 func (n *node) Mknod(context.Context, string, uint32, uint32, *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	return nil, syscall.ENOTSUP
 }
 
-// Tmpfile is part of fuse.NodeTmpfiler: what has no name can't be kept.
+// Tmpfile implements fuse.NodeTmpfiler. It is unsupported, because an unnamed file has no durable
+// copy.
 func (n *node) Tmpfile(context.Context, uint32, uint32, *wire.EntryOut) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
 	return nil, nil, 0, syscall.ENOTSUP
 }
 
-// CopyFileRange is part of fuse.NodeCopyFileRanger. The kernel reads and writes instead, which we see.
+// CopyFileRange implements fuse.NodeCopyFileRanger. It returns ENOSYS, so that the kernel falls
+// back to reads and writes, which are tracked.
 func (n *node) CopyFileRange(context.Context, fuse.FileHandle, uint64, *fuse.Inode, fuse.FileHandle, uint64, uint64, uint64) (uint32, syscall.Errno) {
 	return 0, syscall.ENOSYS
 }

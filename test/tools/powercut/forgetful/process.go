@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// What a process that serves a disk is told, a line each. It answers each with a line: done, or what went wrong. Its first
-// line is where the disk is. It unmounts and ends with its input.
+// The commands of a disk server process, one per line. The process first prints the mount point,
+// then prints "done" after each command, or exits with an error. It unmounts the disk and exits at
+// the end of its input.
 const (
 	doSync = "sync"
 	doCut  = "cut"
@@ -22,7 +23,7 @@ const (
 	done   = "done"
 )
 
-// do does what a line says.
+// do executes one command.
 func (d *Disk) do(what string) error {
 	switch what {
 	case doSync:
@@ -43,7 +44,7 @@ func (d *Disk) do(what string) error {
 	return nil
 }
 
-// Serve is the life of a process that serves a disk in an empty folder.
+// Serve mounts a disk in the empty directory dir, and executes commands from in until it ends.
 func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 	d, at, err := Mount(dir)
 	if err != nil {
@@ -60,9 +61,9 @@ func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 	return nil
 }
 
-// Process serves a disk.
+// Process is a child process that serves a disk.
 type Process struct {
-	// Dir is where the disk is.
+	// Dir is the disk's mount point.
 	Dir string
 
 	command *exec.Cmd
@@ -91,7 +92,7 @@ func Launch(command *exec.Cmd) (*Process, error) {
 	return p, err
 }
 
-// line reads an answer. A process that has none has ended, or is about to.
+// line reads one response. If there is none, the process has exited or is about to.
 func (p *Process) line() (string, error) {
 	line, err := p.out.ReadString('\n')
 	if err != nil {
@@ -100,10 +101,10 @@ func (p *Process) line() (string, error) {
 	return strings.TrimSpace(line), nil
 }
 
-// Sync keeps everything that there is.
+// Sync persists all data.
 func (p *Process) Sync() error { return p.tell(doSync) }
 
-// Cut forgets what was not fsynced. Nobody may use the disk any more.
+// Cut discards all unsynced data. The processes that use the disk must have exited first.
 func (p *Process) Cut() error { return p.tell(doCut) }
 
 func (p *Process) tell(what string) error {

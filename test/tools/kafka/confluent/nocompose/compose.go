@@ -1,25 +1,26 @@
-// Package compose stands in for the one of testcontainers, with which Confluent's tests start a Kafka in Docker if they are told
-// to. They are not: and so neither Docker's client nor what that needs is built.
+// Package compose is a stub of the testcontainers package that Confluent's tests can use to start
+// Kafka in Docker. We never enable that, and the stub avoids building the Docker client and its
+// dependencies.
 package compose
 
 import "errors"
 
-// ExecError is how a command has ended.
+// ExecError is the result of a command.
 type ExecError struct{ Error error }
 
-// LocalDockerCompose starts nothing.
+// LocalDockerCompose is a stub that starts nothing.
 type LocalDockerCompose struct{}
 
-// NewLocalDockerCompose is called where the tests are to start a Kafka themselves.
+// NewLocalDockerCompose is called only if the tests are configured to start Kafka themselves.
 func NewLocalDockerCompose([]string, string) *LocalDockerCompose { return &LocalDockerCompose{} }
 
-// WithCommand returns what Invoke refuses.
+// WithCommand ignores the command and returns c.
 func (c *LocalDockerCompose) WithCommand([]string) *LocalDockerCompose { return c }
 
-// Invoke refuses.
+// Invoke always fails.
 func (c *LocalDockerCompose) Invoke() ExecError {
 	return ExecError{errors.New("there is no Docker here: testconf.json says where the server is")}
 }
 
-// Down has nothing to stop.
+// Down does nothing.
 func (c *LocalDockerCompose) Down() ExecError { return ExecError{} }
