@@ -30,10 +30,17 @@ type step struct {
 // impossible is the end of a step that fits no state.
 const impossible = math.MaxInt64
 
-func (w *witness) steps() []step {
+// stepBuilder turns the operations of a history into the steps of Porcupine's model.
+type stepBuilder struct {
+	w       *witness
+	showing []int64 // see firstShown
+}
+
+func (b *stepBuilder) steps() []step {
+	w := b.w
 	var steps []step
 	for i := range w.submissions {
-		steps = w.appendSteps(steps, int32(i))
+		steps = b.appendSteps(steps, int32(i))
 	}
 	for i := range w.h.ops {
 		op := &w.h.ops[i]
@@ -59,7 +66,8 @@ func (w *witness) steps() []step {
 }
 
 // appendSteps adds what stores a submission, and what its answers have seen.
-func (w *witness) appendSteps(steps []step, n int32) []step {
+func (b *stepBuilder) appendSteps(steps []step, n int32) []step {
+	w := b.w
 	s := &w.submissions[n]
 	values := w.contents[s.content].values
 	offset, acked := w.ackedAt(n)
@@ -70,7 +78,7 @@ func (w *witness) appendSteps(steps []step, n int32) []step {
 		end := offset + int64(len(values))
 		steps = append(steps, step{
 			kind: store, op: w.storer(n), offset: offset, end: end, values: values,
-			call: doubled(w.calledAt(n)), ret: w.storedBy(n), place: end,
+			call: doubled(w.calledAt(n)), ret: b.storedBy(n), place: end,
 		})
 	}
 	for _, r := range s.attempts {
@@ -95,7 +103,8 @@ func (w *witness) appendSteps(steps []step, n int32) []step {
 
 // storedBy is when a submission was stored at the latest: its first good answer, or, without any, the first answer
 // to somebody else that shows it. If that came before the call, no order will be found for that other operation.
-func (w *witness) storedBy(n int32) int64 {
+func (b *stepBuilder) storedBy(n int32) int64 {
+	w := b.w
 	s := &w.submissions[n]
 	at := int64(never)
 	for _, r := range s.attempts {
@@ -106,7 +115,7 @@ func (w *witness) storedBy(n int32) int64 {
 	if at != never || s.occurrence == none {
 		return at
 	}
-	shown := w.firstShown(w.occurrences[s.occurrence].base)
+	shown := b.firstShown(w.occurrences[s.occurrence].base)
 	if shown > doubled(w.calledAt(n)) {
 		return shown
 	}
@@ -114,23 +123,24 @@ func (w *witness) storedBy(n int32) int64 {
 }
 
 // firstShown is when the first answer showed a record at an offset.
-func (w *witness) firstShown(offset int64) int64 {
-	if w.showing == nil {
-		w.showing = make([]int64, len(w.at))
+func (b *stepBuilder) firstShown(offset int64) int64 {
+	w := b.w
+	if b.showing == nil {
+		b.showing = make([]int64, len(w.at))
 		known := int64(0)
 		for seq, e := range w.h.events() {
 			if seq == 0 || e >= 0 {
 				continue
 			}
 			for end := min(w.shown(^e), int64(len(w.at))); known < end; known++ {
-				w.showing[known] = 2 * int64(seq)
+				b.showing[known] = 2 * int64(seq)
 			}
 		}
 		for ; known < int64(len(w.at)); known++ {
-			w.showing[known] = never
+			b.showing[known] = never
 		}
 	}
-	return w.showing[offset]
+	return b.showing[offset]
 }
 
 func doubled(m Moment) int64 {

@@ -65,10 +65,11 @@ func Porcupine(h *History, limits Limits) (Coverage, error) {
 		return Coverage{}, err
 	}
 	limits = limits.orDefaults()
-	windows := w.windows(limits.WindowAnswers)
+	ws := &windowSearch{w}
+	windows := ws.windows(limits.WindowAnswers)
 	cover := Coverage{WildRecords: len(w.holes)}
 	for i := range windows {
-		v := w.search(&windows[i], limits.SearchStepsMax, &cover)
+		v := ws.search(&windows[i], limits.SearchStepsMax, &cover)
 		if v != nil {
 			cover.NeverStarted = len(windows) - i - 1
 			return cover, v
@@ -85,7 +86,11 @@ type cut struct {
 
 const never = math.MaxInt64
 
-func (w *witness) cuts(answers int) []cut {
+// windowSearch cuts a history into windows and runs Porcupine on each.
+type windowSearch struct{ w *witness }
+
+func (ws *windowSearch) cuts(answers int) []cut {
+	w := ws.w
 	var cuts []cut
 	floor, seen, underWay := int64(0), 0, 0
 	for seq, e := range w.h.events() {
@@ -123,15 +128,17 @@ type window struct {
 	steps    []step
 }
 
-func (w *witness) windows(answers int) []window {
-	cuts := w.cuts(answers)
+func (ws *windowSearch) windows(answers int) []window {
+	w := ws.w
+	cuts := ws.cuts(answers)
 	windows := make([]window, len(cuts))
 	from := int64(0)
 	for i, c := range cuts {
 		windows[i] = window{from: from, to: c.floor, end: c.time}
 		from = c.floor
 	}
-	for _, s := range w.steps() {
+	builder := &stepBuilder{w: w}
+	for _, s := range builder.steps() {
 		i := windowOf(cuts, s)
 		windows[i].steps = append(windows[i].steps, s)
 	}
@@ -159,7 +166,7 @@ func windowOf(cuts []cut, s step) int {
 }
 
 // search runs porcupine over one window.
-func (w *witness) search(win *window, stepsMax int, cover *Coverage) *Violation {
+func (ws *windowSearch) search(win *window, stepsMax int, cover *Coverage) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]
@@ -180,7 +187,7 @@ func (w *witness) search(win *window, stepsMax int, cover *Coverage) *Violation 
 	}
 	_, again := model(win, stepsMax)
 	_, info := porcupine.CheckOperationsVerbose(again, ops, 0)
-	return w.explain(win, info.PartialLinearizations())
+	return ws.explain(win, info.PartialLinearizations())
 }
 
 // atOnce leaves out the window's own last step, and records that nobody saw.
@@ -202,7 +209,7 @@ func atOnce(steps []step) int {
 }
 
 // explain shows how far the longest order came, and what could not be next.
-func (w *witness) explain(win *window, partial [][][]int) *Violation {
+func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 	var longest []int
 	for _, order := range partial[0] {
 		if len(order) > len(longest) {
@@ -229,7 +236,7 @@ func (w *witness) explain(win *window, partial [][][]int) *Violation {
 			continue
 		}
 		if n++; n <= culpritsShownMax {
-			text += "\n\t" + w.stepText(&s)
+			text += "\n\t" + ws.stepText(&s)
 		}
 	}
 	if n > culpritsShownMax {
@@ -239,10 +246,10 @@ func (w *witness) explain(win *window, partial [][][]int) *Violation {
 		len(win.steps)-1, win.from, len(longest), end, text)
 }
 
-func (w *witness) stepText(s *step) string {
+func (ws *windowSearch) stepText(s *step) string {
 	switch {
 	case s.op != none:
-		return w.h.Describe(s.op)
+		return ws.w.h.Describe(s.op)
 	case s.kind == store:
 		return fmt.Sprintf("{a record at %d that nobody saw}", s.offset)
 	default:

@@ -28,7 +28,6 @@ type witness struct {
 	ownerOf     []int32 // by offset: the occurrence there, or none
 
 	unreadable *Violation // the first part of the log that is no batch
-	showing    []int64    // see firstShown
 }
 
 type place struct{ content, index int32 }
