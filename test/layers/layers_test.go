@@ -79,6 +79,7 @@ var rooms = []room{
 	{at: "cmd/mrbench", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
 	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
+	{at: "test/sim/sweep", ours: "test/sim/planted"},
 	{at: "test/ports", ours: ""},
 	{at: "test/testkit", ours: "test/ports"}, // no product code, so that every package's tests can import it
 	{at: "test/testkit/nodes", ours: "client node raftcore raftcore/store test/testkit"},
@@ -169,7 +170,7 @@ var purities = []pure{
 		imports: "os net/... math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "the envelope logic and the in-process network run in the simulator"},
-	{at: "test/sim", except: "test/sim/main.go test/sim/sweep.go test/sim/selftest.go", // around the worlds: processes, files, wall time
+	{at: "test/sim", except: "test/sim/main.go", // around the worlds: processes, files, wall time
 		imports: "os net/...",
 		calls:   clocks,
 		because: "a world knows no time, randomness or order but what its seed gives"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
 // A crowd is a world of its own: three nodes with thousands of partitions, on which what a replica does takes time. One node
@@ -35,7 +36,7 @@ const (
 )
 
 // runCrowd is one crowd from beginning to end.
-func runCrowd(seed uint64, partitions int, say func(string)) result {
+func runCrowd(seed uint64, partitions int, say func(string)) sweep.Result {
 	w := emptyWorld(seed, say)
 	w.crowd = &crowd{}
 	*w.crowd = crowdFree
@@ -46,7 +47,7 @@ func runCrowd(seed uint64, partitions int, say func(string)) result {
 	w.populate()
 	w.foundCrowd()
 	calm := w.overload()
-	r := result{Seed: seed, Trace: w.trace, Acked: w.acked, Simulated: w.now, Fired: w.fired, Calm: calm, Quiet: w.counters.QuietStarts.Load()}
+	r := sweep.Result{Seed: seed, Trace: w.trace, Acked: w.acked, Simulated: w.now, Fired: w.fired[:], Calm: calm, Quiet: w.counters.QuietStarts.Load()}
 	if w.broken != nil {
 		r.Violation = w.broken.String()
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
 // Exit codes.
@@ -24,14 +24,11 @@ const (
 )
 
 type options struct {
-	seeds, from, seed uint64
-	verbose           bool
-	jobs              int
-	worker, selftest  bool
-	bug               string        // one that is planted
-	binary            string        // what to run workers of; empty = this one
-	seedTimeout       time.Duration // in a sweep; 0 = seedTimeoutDefault
-	crowd             int           // partitions of a crowd to run instead; 0 = none
+	sweep            sweep.Options
+	seed             uint64
+	verbose          bool
+	worker, selftest bool
+	crowd            int // partitions of a crowd to run instead; 0 = none
 }
 
 func main() {
@@ -39,8 +36,8 @@ func main() {
 	if err != nil {
 		os.Exit(exitUsage)
 	}
-	if o.bug != "" && !o.selftest {
-		if err := planted.Activate(o.bug); err != nil {
+	if o.sweep.Bug != "" && !o.selftest {
+		if err := planted.Activate(o.sweep.Bug); err != nil {
 			fmt.Fprintln(os.Stderr, "mrsim:", err)
 			os.Exit(exitUsage)
 		}
@@ -48,14 +45,14 @@ func main() {
 	switch {
 	case o.worker:
 		signal.Ignore(os.Interrupt) // of a terminal, for all processes: a worker ends with its input
-		err = serveSeeds(os.Stdin, os.Stdout)
+		err = sweep.ServeSeeds(os.Stdin, os.Stdout, func(seed uint64) sweep.Result { return run(seed, nil) })
 	case o.selftest:
-		err = selftest(o, os.Stdout)
+		err = sweep.Selftest(o.sweep, os.Stdout)
 	case o.seed != 0:
 		err = replay(o, os.Stdout)
 	default:
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-		err = sweep(ctx, o, os.Stdout, os.Stderr)
+		err = sweep.Run(ctx, o.sweep, os.Stdout, os.Stderr)
 		stop()
 	}
 	if err != nil {
@@ -65,17 +62,17 @@ func main() {
 }
 
 func parse(args []string, errOut io.Writer) (options, error) {
-	var o options
+	o := options{sweep: sweep.Options{FaultNames: faultNames[:]}}
 	fs := flag.NewFlagSet("mrsim", flag.ContinueOnError)
 	fs.SetOutput(errOut)
-	fs.Uint64Var(&o.seeds, "seeds", 100, "how many seeds to run")
-	fs.Uint64Var(&o.from, "from", 1, "the first of them")
+	fs.Uint64Var(&o.sweep.Seeds, "seeds", 100, "how many seeds to run")
+	fs.Uint64Var(&o.sweep.From, "from", 1, "the first of them")
 	fs.Uint64Var(&o.seed, "seed", 0, "run this seed alone")
 	fs.BoolVar(&o.verbose, "v", false, "with -seed: say what happens")
-	fs.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "processes that run at once")
-	fs.DurationVar(&o.seedTimeout, "seed-timeout", seedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
+	fs.IntVar(&o.sweep.Jobs, "jobs", runtime.NumCPU(), "processes that run at once")
+	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.selftest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
-	fs.StringVar(&o.bug, "bug", "", "this planted bug alone")
+	fs.StringVar(&o.sweep.Bug, "bug", "", "this planted bug alone")
 	fs.IntVar(&o.crowd, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
 	fs.BoolVar(&o.worker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
@@ -85,9 +82,9 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	switch {
 	case fs.NArg() > 0:
 		fault = fmt.Errorf("mrsim: unexpected argument %q", fs.Arg(0))
-	case o.jobs < 1:
-		fault = fmt.Errorf("mrsim: -jobs %d: at least 1", o.jobs)
-	case o.seeds == 0:
+	case o.sweep.Jobs < 1:
+		fault = fmt.Errorf("mrsim: -jobs %d: at least 1", o.sweep.Jobs)
+	case o.sweep.Seeds == 0:
 		fault = errors.New("mrsim: -seeds 0: at least 1")
 	case o.crowd < 0 || o.crowd > 0 && o.seed == 0:
 		fault = errors.New("mrsim: -crowd needs -seed, and at least one partition")
@@ -108,33 +105,18 @@ func replay(o options, out io.Writer) error {
 		say = func(line string) { fmt.Fprintln(buffered, line) }
 	}
 	began := time.Now()
-	var r result
+	var r sweep.Result
 	if o.crowd > 0 {
 		r = runCrowd(o.seed, o.crowd, say)
 	} else {
 		r = run(o.seed, say)
 	}
-	t := total{from: o.seed}
-	t.add(r)
+	t := sweep.NewTotal(sweep.Options{From: o.seed, FaultNames: faultNames[:]})
+	t.Add(r)
 	fmt.Fprintf(buffered, "seed %d: trace %016x\n", r.Seed, r.Trace)
-	t.print(buffered, time.Since(began))
+	t.Print(buffered, time.Since(began))
 	if err := buffered.Flush(); err != nil {
 		return err
 	}
-	return t.err()
-}
-
-// serveSeeds is a worker: a seed per line in, a result per line out.
-func serveSeeds(in io.Reader, out io.Writer) error {
-	lines, enc := bufio.NewScanner(in), json.NewEncoder(out)
-	for lines.Scan() {
-		var seed uint64
-		if _, err := fmt.Sscan(lines.Text(), &seed); err != nil {
-			return fmt.Errorf("mrsim: a seed that is no number: %q", lines.Text())
-		}
-		if err := enc.Encode(run(seed, nil)); err != nil {
-			return err
-		}
-	}
-	return lines.Err()
+	return t.Err()
 }

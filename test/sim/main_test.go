@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // TestMain lets the test binary be a worker of its own sweeps.
 func TestMain(m *testing.M) {
-	if os.Getenv(workerEnv) != "" {
+	if os.Getenv(sweep.WorkerEnv) != "" {
 		main()
 		return
 	}
@@ -49,14 +50,14 @@ var withBugs = sync.OnceValues(func() (binary string, err error) {
 	if dir, err = os.MkdirTemp("", "mrsim-test-"); err != nil {
 		return "", err
 	}
-	return buildPlanted(dir, bugs)
+	return sweep.BuildPlanted(dir, bugs)
 })
 
 func TestSweepFindsNoViolation(t *testing.T) {
-	o := options{from: testkit.Seed(), seeds: sweepSeeds, jobs: runtime.NumCPU()}
-	t.Logf("seeds %d to %d", o.from, o.from+o.seeds-1)
+	o := sweep.Options{From: testkit.Seed(), Seeds: sweepSeeds, Jobs: runtime.NumCPU(), FaultNames: faultNames[:]}
+	t.Logf("seeds %d to %d", o.From, o.From+o.Seeds-1)
 	var out bytes.Buffer
-	if err := sweep(t.Context(), o, &out, io.Discard); err != nil {
+	if err := sweep.Run(t.Context(), o, &out, io.Discard); err != nil {
 		t.Errorf("%s%v", &out, err)
 	}
 	t.Logf("%s", &out)
@@ -73,7 +74,7 @@ func TestASweepThatIsInterruptedSaysWhatItHasDone(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
-	err := sweep(ctx, options{from: 1, seeds: 100, jobs: 1}, &out, io.Discard)
+	err := sweep.Run(ctx, sweep.Options{From: 1, Seeds: 100, Jobs: 1, FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "interrupted after") || !strings.Contains(out.String(), "simulated hours") {
 		t.Errorf("%v\n%s", err, &out)
 	}
@@ -81,7 +82,7 @@ func TestASweepThatIsInterruptedSaysWhatItHasDone(t *testing.T) {
 
 func TestASweepEndsWhenItsWorkersDie(t *testing.T) {
 	var out bytes.Buffer
-	err := sweep(t.Context(), options{from: 1, seeds: 100, jobs: 2, binary: "false"}, &out, io.Discard)
+	err := sweep.Run(t.Context(), sweep.Options{From: 1, Seeds: 100, Jobs: 2, Binary: "false", FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
 		t.Errorf("%v\n%s", err, &out)
 	}
@@ -90,7 +91,7 @@ func TestASweepEndsWhenItsWorkersDie(t *testing.T) {
 func TestSweepFailsHangingSeed(t *testing.T) {
 	worker := filepath.Join(t.TempDir(), "worker")
 	testkit.Must(t, os.WriteFile(worker, []byte("#!/bin/sh\nread seed\nread never\n"), 0o700))
-	err := sweep(t.Context(), options{from: 17, seeds: 100, jobs: 1, binary: worker, seedTimeout: 10 * time.Millisecond}, io.Discard, io.Discard)
+	err := sweep.Run(t.Context(), sweep.Options{From: 17, Seeds: 100, Jobs: 1, Binary: worker, SeedTimeout: 10 * time.Millisecond, FaultNames: faultNames[:]}, io.Discard, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "seed 17 ") || !strings.Contains(err.Error(), "did not end") {
 		t.Errorf("got %v", err)
 	}
@@ -151,12 +152,12 @@ func TestSeedsThatOnceFailedPass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seeds, results := make(chan uint64, len(past)), make(chan result, len(past))
+	seeds, results := make(chan uint64, len(past)), make(chan sweep.Result, len(past))
 	for seed := range past {
 		seeds <- seed
 	}
 	close(seeds)
-	if err := work(options{binary: binary}, seeds, results); err != nil {
+	if err := sweep.RunWorker(sweep.Options{Binary: binary}, seeds, results); err != nil {
 		t.Error(err)
 	}
 	if len(results) != len(past) {
@@ -207,7 +208,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		t.Errorf("%d planted bugs, %v", len(bugs), err)
 	}
 	for _, name := range []string{"ack-before-fsync", "vote-not-synced", "waiters-kept", "session-not-stored"} {
-		found, seeds, err := find(options{from: 1, seeds: 100, jobs: 1, binary: binary, bug: name})
+		found, seeds, err := sweep.Find(sweep.Options{From: 1, Seeds: 100, Jobs: 1, Binary: binary, Bug: name})
 		if err != nil || found == nil {
 			t.Errorf("%s is not found in %d seeds (%v)", name, seeds, err)
 			continue
@@ -218,7 +219,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 
 // Mutations replace exact source text, so any edit can make one stale.
 func TestMutationsMatchSource(t *testing.T) {
-	root, err := projectRoot()
+	root, err := sweep.ProjectRoot()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,7 +233,7 @@ func TestMutationsMatchSource(t *testing.T) {
 }
 
 func TestABugThatDoesNotFitTheSourceIsAnError(t *testing.T) {
-	root, err := projectRoot()
+	root, err := sweep.ProjectRoot()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,15 +263,15 @@ func TestArgumentsThatMakeNoSenseAreRefused(t *testing.T) {
 }
 
 func TestAFailedRunNamesItsSeedInTheLastLine(t *testing.T) {
-	var tot total
-	tot.add(result{Seed: 17, Violation: "at 1s: rule: text"})
-	tot.add(result{Seed: 18, Acked: 5})
-	if err := tot.err(); err == nil || !strings.Contains(err.Error(), "SEED=17 V=1") {
+	tot := sweep.NewTotal(sweep.Options{})
+	tot.Add(sweep.Result{Seed: 17, Violation: "at 1s: rule: text"})
+	tot.Add(sweep.Result{Seed: 18, Acked: 5})
+	if err := tot.Err(); err == nil || !strings.Contains(err.Error(), "SEED=17 V=1") {
 		t.Fatalf("%v", err)
 	}
-	empty := total{}
-	empty.add(result{Seed: 1})
-	if empty.err() == nil {
+	empty := sweep.NewTotal(sweep.Options{})
+	empty.Add(sweep.Result{Seed: 1})
+	if empty.Err() == nil {
 		t.Fatal("a run in which nothing was acknowledged counts as success")
 	}
 	var names []string

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/history"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
 // Bounds of a run's phases, in simulated time.
@@ -20,31 +21,17 @@ const (
 	healingMax  = 60 * electionTimeout // all have: all are alike
 )
 
-// result is what a run tells.
-type result struct {
-	Seed      uint64
-	Trace     uint64
-	Simulated time.Duration
-	Acked     uint64
-	Fired     [faultKinds]uint64
-	Calm      time.Duration // until everything pending had ended
-	Windows   int           // searched by porcupine
-	Truncated uint64        // log starts that moved
-	Quiet     uint64        // times that a replica went quiet
-	Violation string        `json:",omitempty"`
-}
-
 // run is one seed from beginning to end, and in some of them a worst day besides.
-func run(seed uint64, say func(string)) result {
+func run(seed uint64, say func(string)) sweep.Result {
 	r := runLife(seed, say)
 	if r.Violation == "" && hasWorstDay(seed) {
-		r.add(runWorst(seed, say))
+		addResult(&r, runWorst(seed, say))
 	}
 	return r
 }
 
-// add takes over what another world of the same seed has shown.
-func (r *result) add(o result) {
+// addResult takes over what another world of the same seed has shown.
+func addResult(r *sweep.Result, o sweep.Result) {
 	r.Trace = (r.Trace ^ o.Trace) * fnvPrime
 	r.Simulated, r.Acked, r.Violation = r.Simulated+o.Simulated, r.Acked+o.Acked, o.Violation
 	for k, n := range o.Fired {
@@ -52,7 +39,7 @@ func (r *result) add(o result) {
 	}
 }
 
-func runLife(seed uint64, say func(string)) result {
+func runLife(seed uint64, say func(string)) sweep.Result {
 	w := newWorld(seed, say)
 	w.found()
 	w.foundFew()
@@ -78,7 +65,7 @@ func runLife(seed uint64, say func(string)) result {
 	}
 	windows := w.judge()
 	w.networkFaults()
-	r := result{Seed: seed, Trace: w.trace, Simulated: w.now, Acked: w.acked, Fired: w.fired, Calm: calm, Windows: windows, Truncated: w.truncated, Quiet: w.counters.QuietStarts.Load()}
+	r := sweep.Result{Seed: seed, Trace: w.trace, Simulated: w.now, Acked: w.acked, Fired: w.fired[:], Calm: calm, Windows: windows, Truncated: w.truncated, Quiet: w.counters.QuietStarts.Load()}
 	if w.broken != nil {
 		r.Violation = w.broken.String()
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	cmap "github.com/orcaman/concurrent-map"
@@ -293,11 +292,3 @@ func (w *world) chance(perMille int) bool { return w.rnd.IntN(1000) < perMille }
 
 // uint64s of a record's value: what clients append and look for.
 func valueOf(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
-
-func join[T any](list []T) string {
-	var parts []string
-	for _, x := range list {
-		parts = append(parts, fmt.Sprint(x))
-	}
-	return strings.Join(parts, ",")
-}

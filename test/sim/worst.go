@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
 // A worst day is a world in which most nodes lose their disks among the faults, for good. The others go on by themselves for a while, as
@@ -32,9 +33,9 @@ const (
 func hasWorstDay(seed uint64) bool { return rand.New(rand.NewPCG(seed, 36)).IntN(4) == 0 }
 
 // runWorst is one worst day from beginning to end.
-func runWorst(seed uint64, say func(string)) result {
+func runWorst(seed uint64, say func(string)) sweep.Result {
 	w := newWorld(seed, say)
-	r := result{Seed: seed}
+	r := sweep.Result{Seed: seed}
 	if w.builds.rnd == nil { // else some nodes run a build that can't be recovered
 		w.shape.duration /= 2
 		w.found()
@@ -43,7 +44,7 @@ func runWorst(seed uint64, say func(string)) result {
 		w.work()
 		w.worst()
 	}
-	r.Trace, r.Simulated, r.Fired, r.Acked = w.trace, w.now, w.fired, w.acked
+	r.Trace, r.Simulated, r.Fired, r.Acked = w.trace, w.now, w.fired[:], w.acked
 	if w.broken != nil {
 		r.Violation = "on the worst day: " + w.broken.String()
 	}

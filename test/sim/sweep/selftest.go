@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"errors"
@@ -8,14 +8,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
 )
 
-// selftest proves that the simulator finds what it is for: each planted bug within a number of seeds, and
+// Selftest proves that the simulator finds what it is for: each planted bug within a number of seeds, and
 // nothing in the tree without them, on the same seeds.
-func selftest(o options, out io.Writer) error {
+func Selftest(o Options, out io.Writer) error {
 	bugs, err := planted.Bugs()
 	if err != nil {
 		return err
@@ -25,20 +26,20 @@ func selftest(o options, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	binary, err := buildPlanted(dir, bugs)
+	binary, err := BuildPlanted(dir, bugs)
 	if err != nil {
 		return err
 	}
 	var needed []uint64
-	last := o.from
+	last := o.From
 	for _, b := range bugs {
-		if o.bug != "" && o.bug != b.Name {
+		if o.Bug != "" && o.Bug != b.Name {
 			continue
 		}
 		began := time.Now()
 		hunt := o
-		hunt.binary, hunt.bug = binary, b.Name
-		found, seeds, err := find(hunt)
+		hunt.Binary, hunt.Bug = binary, b.Name
+		found, seeds, err := Find(hunt)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
@@ -53,34 +54,34 @@ func selftest(o options, out io.Writer) error {
 }
 
 // conclude runs the seeds that the bugs took without any of them, and adds up.
-func conclude(o options, out io.Writer, binary string, bugs int, needed []uint64, last uint64) error {
-	if o.bug != "" {
+func conclude(o Options, out io.Writer, binary string, bugs int, needed []uint64, last uint64) error {
+	if o.Bug != "" {
 		bugs = 1
 	}
 	clean := o
-	clean.binary, clean.bug, clean.seeds = binary, "", last-o.from+1
-	var t total
-	if err := farm(clean, func(r result) bool { t.add(r); return true }); err != nil {
+	clean.Binary, clean.Bug, clean.Seeds = binary, "", last-o.From+1
+	t := NewTotal(o)
+	if err := farm(clean, func(r Result) bool { t.Add(r); return true }); err != nil {
 		return err
 	}
-	if err := t.err(); err != nil {
+	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
-	if quiet := t.neverFired(); len(quiet) > 0 && clean.seeds >= 100 {
-		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.seeds, join(quiet))
+	if quiet := t.neverFired(); len(quiet) > 0 && clean.Seeds >= 100 {
+		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.Seeds, strings.Join(quiet, ","))
 	}
 	if len(needed) < bugs {
 		return fmt.Errorf("%d of %d planted bugs found", len(needed), bugs)
 	}
 	slices.Sort(needed)
 	fmt.Fprintf(out, "%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
-		len(needed), bugs, needed[len(needed)/2], needed[len(needed)-1], clean.seeds)
+		len(needed), bugs, needed[len(needed)/2], needed[len(needed)-1], clean.Seeds)
 	return nil
 }
 
-// find runs seeds until one fails, and says how many it took.
-func find(o options) (found *result, seeds uint64, err error) {
-	err = farm(o, func(r result) bool {
+// Find runs seeds until one fails, and says how many it took.
+func Find(o Options) (found *Result, seeds uint64, err error) {
+	err = farm(o, func(r Result) bool {
 		if r.Violation == "" {
 			return true
 		}
@@ -90,14 +91,14 @@ func find(o options) (found *result, seeds uint64, err error) {
 		return false
 	})
 	if found == nil {
-		return nil, o.seeds, err
+		return nil, o.Seeds, err
 	}
-	return found, found.Seed - o.from + 1, err
+	return found, found.Seed - o.From + 1, err
 }
 
-// buildPlanted builds mrsim with the bugs in it, from the project that contains the current directory.
-func buildPlanted(dir string, bugs []planted.Bug) (string, error) {
-	root, err := projectRoot()
+// BuildPlanted builds mrsim with the bugs in it, from the project that contains the current directory.
+func BuildPlanted(dir string, bugs []planted.Bug) (string, error) {
+	root, err := ProjectRoot()
 	if err != nil {
 		return "", err
 	}
@@ -114,7 +115,8 @@ func buildPlanted(dir string, bugs []planted.Bug) (string, error) {
 	return binary, nil
 }
 
-func projectRoot() (string, error) {
+// ProjectRoot returns the nearest directory with a go.mod, at or above the current one.
+func ProjectRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err

@@ -1,0 +1,77 @@
+package sweep
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"time"
+)
+
+// SeedTimeoutDefault is several hundred times what a seed usually takes.
+const SeedTimeoutDefault = 2 * time.Minute
+
+// RunWorker keeps one worker process busy. If the worker dies or hangs, the seed that it was running fails.
+func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
+	cmd := exec.Command(cmp.Or(o.Binary, os.Args[0]), "-worker", "-bug", o.Bug)
+	cmd.Env = append(os.Environ(), WorkerEnv+"=1", "GOMAXPROCS=2", "GOGC=400") // one for the world, one for the collector, which runs seldom: a world is small and short
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	outPipe, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	out := json.NewDecoder(bufio.NewReader(outPipe))
+	for s := range seeds {
+		limit := cmp.Or(o.SeedTimeout, SeedTimeoutDefault)
+		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() }) // fails only if the worker has exited
+		r, err := ask(in, out, s)
+		if !watchdog.Stop() {
+			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
+			_ = cmd.Wait() // killed, and reported as the violation
+			return nil
+		}
+		if err != nil {
+			r = Result{Seed: s, Violation: fmt.Sprintf("the worker died: %v", err)}
+			results <- r
+			break
+		}
+		results <- r
+	}
+	return errors.Join(in.Close(), cmd.Wait())
+}
+
+func ask(in io.Writer, out *json.Decoder, seed uint64) (r Result, err error) {
+	if _, err = fmt.Fprintln(in, seed); err == nil {
+		err = out.Decode(&r)
+	}
+	return r, err
+}
+
+// WorkerEnv tells a test binary that it was started as a worker.
+const WorkerEnv = "MRSIM_WORKER"
+
+// ServeSeeds is a worker: a seed per line in, a result per line out.
+func ServeSeeds(in io.Reader, out io.Writer, run func(seed uint64) Result) error {
+	lines, enc := bufio.NewScanner(in), json.NewEncoder(out)
+	for lines.Scan() {
+		var seed uint64
+		if _, err := fmt.Sscan(lines.Text(), &seed); err != nil {
+			return fmt.Errorf("mrsim: a seed that is no number: %q", lines.Text())
+		}
+		if err := enc.Encode(run(seed)); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
