@@ -18,6 +18,7 @@ import (
 // machines of the build before, and each start of a node may bring it the other ones, forward or back. All that is compared in
 // other worlds is compared then between old and new. At last nobody goes back any more, and the version rises.
 type builds struct {
+	w      *world
 	rnd    *rand.Rand // nil = all nodes run this build
 	first  raftcore.Version
 	forth  bool // no node goes back any more
@@ -26,12 +27,12 @@ type builds struct {
 
 // drawBuilds draws from a sequence of its own, as drawParting does. Three of four worlds are clusters that were founded by
 // this build, and begin with all that it knows.
-func drawBuilds(seed uint64) builds {
+func drawBuilds(w *world, seed uint64) builds {
 	rnd := rand.New(rand.NewPCG(seed, 9))
 	if rnd.IntN(4) > 0 {
-		return builds{first: raftcore.VersionKnown}
+		return builds{w: w, first: raftcore.VersionKnown}
 	}
-	return builds{rnd: rnd, first: raftcore.Version2, during: rnd.IntN(2) == 0}
+	return builds{w: w, rnd: rnd, first: raftcore.Version2, during: rnd.IntN(2) == 0}
 }
 
 // format is that of a founder's store.
@@ -54,56 +55,58 @@ func (n *node) versionKnown() uint32 {
 }
 
 // upgradeLater ends the upgrade some time in the faults, if it is to end there.
-func (w *world) upgradeLater() {
-	if b := &w.builds; b.rnd != nil && b.during {
-		w.after(time.Duration(b.rnd.Int64N(int64(w.shape.duration))), w.upgrade)
+func (b *builds) upgradeLater() {
+	if b.rnd != nil && b.during {
+		b.w.loop.after(time.Duration(b.rnd.Int64N(int64(b.w.shape.duration))), b.upgrade)
 	}
 }
 
 // upgrade starts all nodes that run the build before with this one, one after the other, and then lets the version rise.
-func (w *world) upgrade() {
-	w.builds.forth = true
+func (b *builds) upgrade() {
+	w := b.w
+	b.forth = true
 	i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.up && n.old })
 	if i < 0 {
-		w.raise()
+		b.raise()
 		return
 	}
 	n := w.nodes[i]
 	w.tell("node %d is stopped, to be started with this build", n.id)
 	n.crash()
 	n.restartLater(electionTimeout / 2)
-	w.after(time.Duration(w.builds.rnd.Int64N(int64(electionTimeout))), w.upgrade)
+	w.loop.after(time.Duration(b.rnd.Int64N(int64(electionTimeout))), b.upgrade)
 }
 
 // raise asks the node that leads the metadata group to use what all nodes know, as an operator does, until it is so.
-func (w *world) raise() {
-	if w.risen() {
-		w.fire(upgraded, "the cluster has version %d", raftcore.VersionKnown)
+func (b *builds) raise() {
+	if b.risen() {
+		b.w.fire(upgraded, "the cluster has version %d", raftcore.VersionKnown)
 		return
 	}
-	if l := w.leaderOf(raftcore.MetadataGroup); l != nil {
+	if l := b.w.leaderOf(raftcore.MetadataGroup); l != nil {
 		if known, _ := l.core.Table().Meta.KnownByAll(); known == raftcore.VersionKnown {
 			l.core.Raise(known)
 		}
 	}
-	w.after(electionTimeout/4, w.raise)
+	b.w.loop.after(electionTimeout/4, b.raise)
 }
 
-func (w *world) risen() bool {
-	l := w.leaderOf(raftcore.MetadataGroup)
+func (b *builds) risen() bool {
+	l := b.w.leaderOf(raftcore.MetadataGroup)
 	return l != nil && l.core.Table().Meta.Version() == raftcore.VersionKnown
 }
 
 // finalize ends the upgrade, where there is one that has not ended, and wants every cluster to use all that its nodes know.
-func (w *world) finalize() {
+func (b *builds) finalize() {
+	w := b.w
 	if w.broken != nil {
 		return
 	}
-	if w.builds.rnd != nil && !w.builds.forth {
-		w.upgrade()
+	if b.rnd != nil && !b.forth {
+		b.upgrade()
 	}
-	if !w.await(healingMax, func() bool { return w.risen() && w.idle() && w.unlike() == "" }) && w.broken == nil {
-		w.violate("liveness", "the version has not risen %v after everybody has healed: %s%s", healingMax, w.pending(), w.unlike())
+	if !w.loop.await(healingMax, func() bool { return b.risen() && w.liveness.idle() && w.liveness.unlike() == "" }) && w.broken == nil {
+		w.violate("liveness", "the version has not risen %v after everybody has healed: %s%s", healingMax, w.liveness.pending(), w.liveness.unlike())
 	}
 }
 

@@ -68,7 +68,7 @@ func (c *consuming) begin() {
 			c.look()
 		}
 	})
-	w.after(electionTimeout/2, c.begin)
+	w.loop.after(electionTimeout/2, c.begin)
 }
 
 // add begins the life of a member, which ends some time while there are faults.
@@ -80,12 +80,12 @@ func (c *consuming) add() {
 	m := &member{c: c, id: c.born}
 	c.members = append(c.members, m)
 	m.begin()
-	c.w.after(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
-		if c.w.faulty {
+	c.w.loop.after(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
+		if c.w.faults.faulty {
 			c.w.fire(consumerDied, "consumer %d dies", m.id)
 			m.dead = true
 			c.members = slices.DeleteFunc(c.members, func(o *member) bool { return o == m })
-			c.w.after(time.Duration(c.rnd.Int64N(int64(electionTimeout))), c.add)
+			c.w.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout))), c.add)
 		}
 	})
 }
@@ -97,7 +97,7 @@ func (c *consuming) look() {
 	if c.stopped || w.still {
 		return
 	}
-	w.after(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.look)
+	w.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.look)
 	n := w.nodes[c.rnd.IntN(len(w.nodes))]
 	if s := n.status(c.group); s == nil || s.Role != raftcore.Leader {
 		return
@@ -109,7 +109,7 @@ func (c *consuming) look() {
 // strike takes power from the node that leads the coordinator, now and then, when it has just told somebody something: whoever leads
 // next has to know it as well.
 func (c *consuming) strike() {
-	if l := c.w.leaderOf(c.group); c.w.faulty && l != nil && c.rnd.IntN(6) == 0 {
+	if l := c.w.leaderOf(c.group); c.w.faults.faulty && l != nil && c.rnd.IntN(6) == 0 {
 		c.w.fire(crash, "node %d loses power, which has just told what a consumer reads", l.id)
 		l.crash()
 		l.restartLater(2 * electionTimeout)
@@ -130,27 +130,27 @@ func (c *consuming) synced(m *member, assignment string) {
 		c.w.violate("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, its leader has said %q", m.generation, m.id, assignment, want)
 	}
 	if m.generation > c.latest {
-		c.latest, c.since = m.generation, c.w.now
+		c.latest, c.since = m.generation, c.w.loop.now
 		c.w.fire(agreed, "consumers agree on generation %d", m.generation)
 		c.strike()
 	}
 }
 
 // agree wants the members that live to share all partitions, when all is well. Then they leave.
-func (w *world) agree() {
-	c := w.consuming
-	if c == nil || w.broken != nil {
+func (c *consuming) agree() {
+	if c == nil || c.w.broken != nil {
 		return
 	}
-	if !w.await(healingMax, func() bool { return c.disagree() == "" }) && w.broken == nil {
+	w := c.w
+	if !w.loop.await(healingMax, func() bool { return c.disagree() == "" }) && w.broken == nil {
 		w.violate("liveness", "consumers do not agree %v after everybody has healed: %s", healingMax, c.disagree())
 	}
 	c.stopped = true
 	for _, m := range c.members {
 		m.leave()
 	}
-	if !w.await(healingMax, func() bool { return c.left() && w.idle() && w.unlike() == "" }) && w.broken == nil {
-		w.violate("liveness", "not over %v after the consumers have left: %s%s", healingMax, w.pending(), w.unlike())
+	if !w.loop.await(healingMax, func() bool { return c.left() && w.liveness.idle() && w.liveness.unlike() == "" }) && w.broken == nil {
+		w.violate("liveness", "not over %v after the consumers have left: %s%s", healingMax, w.liveness.pending(), w.liveness.unlike())
 	}
 }
 
@@ -218,3 +218,11 @@ func (r *register) read(note string, begun time.Duration) (wrong string) {
 
 // over says that c had ended when the later one began.
 func (c *committed) over(later *committed) bool { return c.acked && c.ended < later.begun }
+
+// coordinators are the groups that coordinate consumers in this world.
+func (c *consuming) coordinators() []raftcore.GroupID {
+	if c == nil || c.group == 0 {
+		return nil
+	}
+	return []raftcore.GroupID{c.group}
+}

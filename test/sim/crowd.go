@@ -41,39 +41,45 @@ func runCrowd(seed uint64, partitions int, say func(string)) sweep.Result {
 	w.crowd = &crowd{}
 	*w.crowd = crowdFree
 	w.shape = shape{nodes: 3, partitions: partitions, replicas: 3, drift: []float64{1, 1.01, 0.99}, skew: make([]time.Duration, 3), disk: make([]time.Duration, 3)}
-	w.builds = builds{first: raftcore.VersionKnown}
-	w.keeping, w.wrongClock.rnd = w.drawKeeping(), w.rnd
-	w.appease()
+	w.builds = builds{w: w, first: raftcore.VersionKnown}
+	w.keeping, w.wrongClock.rnd = drawKeeping(w), w.rnd
+	w.faults.appease()
 	w.populate()
-	w.foundCrowd()
-	calm := w.overload()
-	r := sweep.Result{Seed: seed, Trace: w.trace, Acked: w.acked, Simulated: w.now, Fired: w.fired[:], Calm: calm, Quiet: w.counters.QuietStarts.Load()}
+	cs := &crowdScenario{w}
+	cs.foundCrowd()
+	calm := cs.overload()
+	r := sweep.Result{Seed: seed, Trace: w.trace, Acked: w.clients.acked, Simulated: w.loop.now, Fired: w.fired[:], Calm: calm, Quiet: w.counters.QuietStarts.Load()}
 	if w.broken != nil {
 		r.Violation = w.broken.String()
 	}
 	return r
 }
 
-func (w *world) foundCrowd() {
-	if !w.awaitCrowd(foundingMax, func() bool { return w.leaderOf(raftcore.MetadataGroup) != nil && w.registered() }) {
+// crowdScenario runs the phases of a crowd.
+type crowdScenario struct{ w *world }
+
+func (cs *crowdScenario) foundCrowd() {
+	w := cs.w
+	if !cs.awaitCrowd(foundingMax, func() bool { return w.leaderOf(raftcore.MetadataGroup) != nil && w.liveness.registered() }) {
 		w.violate("liveness", "the cluster does not come up")
 	}
 	for left := w.shape.partitions; left > 0; left -= metadata.PartitionsMax {
-		w.requestNamed(fmt.Sprintf("crowd-%d", len(w.requests)), min(left, metadata.PartitionsMax), w.shape.replicas, nil)
+		w.topics.requestNamed(fmt.Sprintf("crowd-%d", len(w.topics.requests)), min(left, metadata.PartitionsMax), w.shape.replicas, nil)
 	}
-	if !w.awaitCrowd(crowdFoundingMax, func() bool { return len(w.logs) == w.shape.partitions && w.headless() == 0 }) {
-		w.violate("liveness", "%d of %d partitions are there, %d without a leader", len(w.logs), w.shape.partitions, w.headless())
+	if !cs.awaitCrowd(crowdFoundingMax, func() bool { return len(w.records.logs) == w.shape.partitions && cs.headless() == 0 }) {
+		w.violate("liveness", "%d of %d partitions are there, %d without a leader", len(w.records.logs), w.shape.partitions, cs.headless())
 		return
 	}
 	for i := range crowdProducers {
-		p := &producer{w: w, id: i + 1, log: w.requests[0].ledgers[i%len(w.requests[0].ledgers)]}
-		w.producers = append(w.producers, p)
+		p := &producer{w: w, id: i + 1, log: w.topics.requests[0].ledgers[i%len(w.topics.requests[0].ledgers)]}
+		w.clients.producers = append(w.clients.producers, p)
 		p.work()
 	}
 }
 
 // overload takes a leader's node away while the others are busy, and wants a leader everywhere soon after.
-func (w *world) overload() time.Duration {
+func (cs *crowdScenario) overload() time.Duration {
+	w := cs.w
 	n := w.nodes[w.rnd.IntN(len(w.nodes))]
 	*w.crowd = crowdBusy
 	n.crash()
@@ -83,36 +89,36 @@ func (w *world) overload() time.Duration {
 			m.core.Gone(n.id)
 		}
 	}
-	for end := w.now + crowdBusyFor; w.now < end && w.broken == nil; {
-		w.awaitCrowd(5*electionTimeout, func() bool { return false })
-		w.tellCrowd()
+	for end := w.loop.now + crowdBusyFor; w.loop.now < end && w.broken == nil; {
+		cs.awaitCrowd(5*electionTimeout, func() bool { return false })
+		cs.tellCrowd()
 	}
 	*w.crowd = crowdFree
 	w.tell("the others are busy no more")
-	began := w.now
-	led := w.awaitCrowd(crowdOverMax, func() bool { return w.headless() == 0 })
-	w.tellCrowd()
+	began := w.loop.now
+	led := cs.awaitCrowd(crowdOverMax, func() bool { return cs.headless() == 0 })
+	cs.tellCrowd()
 	if !led {
-		w.violate("an overload does not pass", "%d of %d partitions have no leader %v after it", w.headless(), len(w.logs), crowdOverMax)
+		w.violate("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.headless(), len(w.records.logs), crowdOverMax)
 	}
-	for _, p := range w.producers {
+	for _, p := range w.clients.producers {
 		p.stopped = true
 	}
-	if !w.awaitCrowd(calmMax, w.idle) {
-		w.violate("liveness", "not over %v after all partitions have a leader: %s", calmMax, w.pending())
+	if !cs.awaitCrowd(calmMax, w.liveness.idle) {
+		w.violate("liveness", "not over %v after all partitions have a leader: %s", calmMax, w.liveness.pending())
 	}
-	return w.now - began
+	return w.loop.now - began
 }
 
-func (w *world) tellCrowd() {
-	c := &w.counters
-	w.tell("%d partitions have no leader; %d elections, %d terms, %d writes wait", w.headless(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
+func (cs *crowdScenario) tellCrowd() {
+	c := &cs.w.counters
+	cs.w.tell("%d partitions have no leader; %d elections, %d terms, %d writes wait", cs.headless(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
 }
 
 // headless counts the partitions without a leader.
-func (w *world) headless() (n int) {
-	for g := range w.logs { // counts: the order does not matter
-		if w.leaderOf(g) == nil {
+func (cs *crowdScenario) headless() (n int) {
+	for g := range cs.w.records.logs { // counts: the order does not matter
+		if cs.w.leaderOf(g) == nil {
 			n++
 		}
 	}
@@ -120,11 +126,12 @@ func (w *world) headless() (n int) {
 }
 
 // awaitCrowd is await, and looks at the replicas only then: there are too many to look at all of them whenever one has run.
-func (w *world) awaitCrowd(limit time.Duration, cond func() bool) bool {
-	for end := w.now + limit; w.broken == nil && w.now < end; {
-		w.until(w.now + crowdStep)
+func (cs *crowdScenario) awaitCrowd(limit time.Duration, cond func() bool) bool {
+	w := cs.w
+	for end := w.loop.now + limit; w.broken == nil && w.loop.now < end; {
+		w.loop.until(w.loop.now + crowdStep)
 		for _, n := range w.nodes {
-			w.watch(n)
+			w.raft.watch(n)
 		}
 		if cond() {
 			return true
@@ -155,7 +162,7 @@ func (p *processors) Schedule(f func()) {
 	p.line = append(p.line, f)
 	if !p.busy {
 		p.busy = true
-		p.n.w.after(p.n.w.crowd.turn, p.work)
+		p.n.w.loop.after(p.n.w.crowd.turn, p.work)
 	}
 }
 
@@ -168,7 +175,7 @@ func (p *processors) work() {
 	p.line = p.line[1:]
 	f()
 	if p.busy = len(p.line) > 0; p.busy {
-		p.n.w.after(p.n.w.crowd.turn, p.work)
+		p.n.w.loop.after(p.n.w.crowd.turn, p.work)
 	}
 }
 

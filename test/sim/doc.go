@@ -25,22 +25,29 @@
 //
 //	start -> topic created, often with a short retention -> faults while clients work and retention changes -> calm: a quorum heals -> everybody heals -> all compared
 //
+// # Structure
+//
+// The world type (world.go) holds the nodes, the trace and one field for each part: the event loop,
+// the network, the clients, the fault injectors and the invariant checks. A part keeps its own state
+// and a pointer to the world. A scenario (scenario.go, crowd.go, worst.go) drives a world through
+// its phases. Package sweep runs many seeds in worker processes.
+//
 // # Who checks what
 //
 //	watch.go      after every mailbox run: terms, commit, watermark, leaders, hash chains of the node that ran
-//	watch.go      also each vote and acknowledgement that leaves a node, against what is synced on its disk
+//	durability.go each vote and acknowledgement that leaves a node, against what is synced on its disk
 //	overload.go   what a busy node does for elections: its log does not keep them waiting
 //	clocks.go     the time in each entry, against the clocks that its leader has heard
-//	promises.go   each record that goes, against what the topic promised its clients, by true time
-//	erasures.go   that records which clients delete are gone when they are told so, and no other ones
+//	retention.go  each record that goes, against what the topic promised its clients, by true time
+//	retention.go  also that records which clients delete are gone when they are told so, and no other ones
 //	rotting.go    that corrupt entries are repaired or their replicas replaced, and that no last intact copy is deleted
 //	responses.go  that a valid offset is never out of range, and that an acknowledged duplicate is really stored
-//	beginnings.go that partitions begin at the offsets that their client wanted
-//	producer.go   each answer to a client, against what is synced on a majority
-//	run.go        that everything pending ends, and that all replicas are alike to the last byte
-//	consumers.go  who reads what in a consumer group, and from where on: a member assigns, or the coordinator (sharer.go, rollover.go)
+//	topics.go     that partitions begin at the offsets that their client wanted
+//	ledger.go     each answer to a client, against what is synced on a majority
+//	liveness.go   that everything pending ends, and that all replicas are alike to the last byte
+//	consumers.go  who reads what in a consumer group, and from where on: a member assigns, or the coordinator (sharer.go)
 //	access.go     what nodes show of users and rules, and what changes of them are answered
-//	guests.go     what nodes decide when somebody calls, against the rules that they have applied, and those that others have
+//	access.go     also what nodes decide when somebody calls, against the rules that they have applied, and those that others have
 //	rules.go      who may do what, as the log says it: an account beside the product's
 //	worst.go      that a cluster which has lost most disks goes on from the others, and never believes them when they come back
 //	history/      what clients were told, against the log that came out of it

@@ -9,7 +9,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -69,19 +68,19 @@ func (m *member) ask(patience time.Duration, request func(reply func(error)) coo
 		if patience -= electionTimeout; patience <= 0 || !to.alive(life) {
 			end(errGone)
 		} else if !done {
-			w.after(electionTimeout, hold)
+			w.loop.after(electionTimeout, hold)
 		}
 	}
-	w.after(electionTimeout, hold)
-	if w.faulty && w.chance(clientLossMille) {
+	w.loop.after(electionTimeout, hold)
+	if w.faults.faulty && w.chance(clientLossMille) {
 		w.fire(requestLost, "")
 		return
 	}
 	delay := w.between(time.Millisecond/10, clientDelayMax)
-	if m.slow || w.faulty && w.chance(clientSlowMille) { // others may agree on a generation meanwhile
+	if m.slow || w.faults.faulty && w.chance(clientSlowMille) { // others may agree on a generation meanwhile
 		delay, m.slow = w.between(clientDelayMax, consumerLate), false
 	}
-	w.after(delay, func() {
+	w.loop.after(delay, func() {
 		if !to.alive(life) {
 			return
 		}
@@ -89,11 +88,11 @@ func (m *member) ask(patience time.Duration, request func(reply func(error)) coo
 			if !to.alive(life) {
 				return
 			}
-			if w.faulty && w.chance(clientLossMille) {
+			if w.faults.faulty && w.chance(clientLossMille) {
 				w.fire(answerLost, "")
 				return
 			}
-			w.after(w.between(time.Millisecond/10, clientDelayMax), func() { end(err) })
+			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { end(err) })
 		})
 		to.core.Dispatch(dispatch.Routed{Group: m.c.group, Msg: &actors.Coordinate{Request: r}})
 	})
@@ -115,7 +114,7 @@ func (m *member) coordinator() *node {
 
 // soon does something after a short while.
 func (m *member) soon(f func()) {
-	m.c.w.after(m.c.w.between(10*time.Millisecond, 200*time.Millisecond), func() {
+	m.c.w.loop.after(m.c.w.between(10*time.Millisecond, 200*time.Millisecond), func() {
 		if !m.dead {
 			f()
 		}
@@ -130,7 +129,7 @@ func (m *member) join() {
 	m.stable = false
 	var got coordinator.Joined
 	m.ask(consumerPatience, func(reply func(error)) coordinator.Request {
-		return &coordinator.Join{Group: "readers", Member: m.name, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.w.now), AsksTwice: m.id%2 == 0,
+		return &coordinator.Join{Group: "readers", Member: m.name, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.w.loop.now), AsksTwice: m.id%2 == 0,
 			SessionMillis: consumerSession.Milliseconds(), RebalanceMillis: consumerRebalance.Milliseconds(), ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.id))}},
 			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
@@ -151,7 +150,7 @@ func (m *member) join() {
 
 // again joins anew, after what it was told. A last commit may be on its way.
 func (m *member) again(err error) {
-	if m.stable && m.c.w.faulty && m.c.rnd.IntN(2) == 0 {
+	if m.stable && m.c.w.faults.faulty && m.c.rnd.IntN(2) == 0 {
 		m.slow = true
 		m.send(m.generation, func(error) {})
 	}
@@ -180,7 +179,7 @@ func (m *member) sync(j coordinator.Joined) {
 			return
 		}
 		m.c.synced(m, string(got.Assignment))
-		m.owns, m.heard = nil, m.c.w.now
+		m.owns, m.heard = nil, m.c.w.loop.now
 		for p := range sharedPartitions {
 			if strings.Contains(string(got.Assignment), fmt.Sprint(p)) {
 				m.owns = append(m.owns, p)
@@ -219,7 +218,7 @@ func (m *member) fetch() {
 
 // read asks how far the group has come, and holds the answer against what it has committed.
 func (m *member) read(partitions []int, then func(error)) {
-	begun := m.c.w.now
+	begun := m.c.w.loop.now
 	var got []*coordinatorv1.Committed
 	r := &coordinator.Fetch{Group: "readers"}
 	if m.c.balanced {
@@ -247,7 +246,7 @@ func (m *member) read(partitions []int, then func(error)) {
 
 // beat says that it is alive, for as long as it belongs to a generation.
 func (m *member) beat(generation int32) {
-	m.c.w.after(consumerBeat, func() {
+	m.c.w.loop.after(consumerBeat, func() {
 		if m.dead || !m.stable || m.generation != generation {
 			return
 		}
@@ -267,9 +266,9 @@ func (m *member) told(generation int32, err error) {
 	w := m.c.w
 	switch {
 	case err == nil:
-		m.heard = w.now
-	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && w.now-m.heard < consumerSession/2:
-		w.violate("a consumer is dropped that was heard of", "consumer %d of generation %d, %v after it was told that all is well: %v", m.id, generation, w.now-m.heard, err)
+		m.heard = w.loop.now
+	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && w.loop.now-m.heard < consumerSession/2:
+		w.violate("a consumer is dropped that was heard of", "consumer %d of generation %d, %v after it was told that all is well: %v", m.id, generation, w.loop.now-m.heard, err)
 	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration), errors.Is(err, coordinator.ErrUnknownMember):
 		m.again(err)
 	default:
@@ -283,7 +282,7 @@ func (m *member) told(generation int32, err error) {
 // commit says how far it has come, again and again, as long as there are faults.
 func (m *member) commit(generation int32) {
 	w := m.c.w
-	w.busy(w.between(10*time.Millisecond, 300*time.Millisecond), func() {
+	w.clients.busy(w.between(10*time.Millisecond, 300*time.Millisecond), func() {
 		if m.dead || !m.stable || m.generation != generation || w.still {
 			return
 		}
@@ -301,7 +300,7 @@ func (m *member) send(generation int32, then func(error)) {
 	var all []*committed
 	r := &coordinator.Commit{Group: "readers", Generation: generation, Member: m.name}
 	for _, p := range m.owns {
-		one := &committed{generation: generation, note: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commits), begun: w.now}
+		one := &committed{generation: generation, note: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commits), begun: w.loop.now}
 		m.c.offsets[p].commits, all = append(m.c.offsets[p].commits, one), append(all, one)
 		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: sharedTopic, Partition: uint32(p), Offset: int64(m.commits), Metadata: one.note})
 	}
@@ -318,7 +317,7 @@ func (m *member) send(generation int32, then func(error)) {
 func (m *member) committed(all []*committed, generation int32, late bool, err error) {
 	refused := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
 	for _, c := range all {
-		c.ended, c.acked, c.refused = m.c.w.now, err == nil, refused
+		c.ended, c.acked, c.refused = m.c.w.loop.now, err == nil, refused
 	}
 	if late && err == nil {
 		m.c.w.violate("an earlier generation commits", "consumer %d of generation %d, after others have heard what they read in generation %d", m.id, generation, m.c.latest)
@@ -343,12 +342,4 @@ func (m *member) leave() {
 		m.at = nil
 		m.soon(m.leave)
 	})
-}
-
-// coordinators are the groups that coordinate consumers in this world.
-func (w *world) coordinators() []raftcore.GroupID {
-	if w.consuming == nil || w.consuming.group == 0 {
-		return nil
-	}
-	return []raftcore.GroupID{w.consuming.group}
 }

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -106,25 +109,49 @@ func (m *model) drop(key string) {
 	delete(m.stored, key)
 }
 
+// compare returns the sum of what is stored, and a key that differs if the model is at the same index.
+func (m *model) compare(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, differs string, err error) {
+	found := 0
+	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
+		h := pairHash(key[len(prefix):], value)
+		sum += h
+		if m != nil && m.applied == applied && m.stored[string(key[len(prefix):])] != h {
+			differs = fmt.Sprintf(": key %x", key[len(prefix):])
+		}
+		found++
+		return true
+	})
+	if m != nil && m.applied == applied && differs == "" && found != len(m.stored) {
+		differs = fmt.Sprintf(": %d keys of %d", found, len(m.stored))
+	}
+	return sum, differs, err
+}
+
 func entryHash(at raftcore.Position, data []byte) uint64 {
 	return xxhash.Sum64(data) ^ at.Term*fnvPrime
 }
 
 func pairHash(key, value []byte) uint64 { return xxhash.Sum64(key)*fnvPrime ^ xxhash.Sum64(value) }
 
+// modelChecker compares the state that replicas have stored with a model of each group.
+type modelChecker struct {
+	w      *world
+	models map[raftcore.GroupID]*model
+}
+
 // beginning is what a group is to begin with, by what clients have asked for. A node that has just started may not know yet what its
 // replicas are, though others do.
-func (w *world) beginning(g raftcore.GroupID) (begin func(*store.Batch, []byte), known bool) {
+func (mc *modelChecker) beginning(g raftcore.GroupID) (begin func(*store.Batch, []byte), known bool) {
 	if g == raftcore.MetadataGroup {
 		return nil, true
 	}
-	for _, n := range w.nodes {
+	for _, n := range mc.w.nodes {
 		if n.core == nil {
 			continue
 		}
 		meta := n.core.Table().Meta
 		t, number, ok := meta.Partition(g)
-		switch first := w.firstOffset(t.GetRequestId(), number); {
+		switch first := mc.w.topics.firstOffset(t.GetRequestId(), number); {
 		case !ok:
 			continue
 		case t == meta.Coordinators():
@@ -139,10 +166,11 @@ func (w *world) beginning(g raftcore.GroupID) (begin func(*store.Batch, []byte),
 
 // follow lets the model of a group apply what a replica has, if that is more. Its entries are still in its store: what
 // takes them away is written after what was made of them.
-func (w *world) follow(n *node, s *actors.Status) {
-	m := w.models[s.Group]
+func (mc *modelChecker) follow(n *node, s *actors.Status) {
+	w := mc.w
+	m := mc.models[s.Group]
 	if m == nil {
-		begin, known := w.beginning(s.Group)
+		begin, known := mc.beginning(s.Group)
 		if !known {
 			return
 		}
@@ -151,7 +179,7 @@ func (w *world) follow(n *node, s *actors.Status) {
 			w.violate("an empty state machine does not open", "group %d: %v", s.Group, err)
 			return
 		}
-		w.models[s.Group] = m
+		mc.models[s.Group] = m
 	}
 	if s.Applied <= m.applied {
 		return
@@ -179,7 +207,7 @@ func (w *world) follow(n *node, s *actors.Status) {
 }
 
 // watchStored holds what a node has stored of a group against the model, at the index that the store says.
-func (w *world) watchStored(n *node, g raftcore.GroupID) {
+func (mc *modelChecker) watchStored(n *node, g raftcore.GroupID) {
 	v, err := n.mem.View()
 	if err != nil {
 		return // it has lost power
@@ -190,60 +218,84 @@ func (w *world) watchStored(n *node, g raftcore.GroupID) {
 		return // deleted, or not born: others ask whether it should be there
 	}
 	state, err2 := store.LoadState(v, g, generation)
-	sum, differs, err3 := w.models[g].compare(v, store.MachinePrefix(g, generation), state.Applied)
+	sum, differs, err3 := mc.models[g].compare(v, store.MachinePrefix(g, generation), state.Applied)
 	if err = errors.Join(err, err2, err3); err != nil {
-		w.violate("the store can't be read", "node %d, group %d: %v", n.id, g, err)
+		mc.w.violate("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		return
 	}
-	if m := w.models[g]; m != nil && state.Applied <= m.applied && sum != m.sums[state.Applied] {
-		w.violate("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.Applied, differs)
+	if m := mc.models[g]; m != nil && state.Applied <= m.applied && sum != m.sums[state.Applied] {
+		mc.w.violate("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.Applied, differs)
 	}
-	w.watchEntries(n, v, g, generation, state)
+	mc.watchEntries(n, v, g, generation, state)
 }
 
 // watchEntries wants all of the log that a replica says it has: each copy counts, also one that nobody reads from.
-func (w *world) watchEntries(n *node, v store.View, g raftcore.GroupID, generation uint64, state store.State) {
-	m := w.models[g]
+func (mc *modelChecker) watchEntries(n *node, v store.View, g raftcore.GroupID, generation uint64, state store.State) {
+	m := mc.models[g]
 	if m == nil {
 		return
 	}
 	for i := state.Truncated.Index + 1; i <= min(state.Applied, m.applied); i++ {
 		at, data, err := store.EntryData(v, g, generation, i)
 		if err != nil || entryHash(at, data) != m.entries[i] {
-			w.violate("a copy lacks an entry", "node %d, group %d: entry %d of %d-%d is not what was applied (%v)", n.id, g, i, state.Truncated.Index+1, state.Applied, err)
+			mc.w.violate("a copy lacks an entry", "node %d, group %d: entry %d of %d-%d is not what was applied (%v)", n.id, g, i, state.Truncated.Index+1, state.Applied, err)
 			return
 		}
 	}
 	if records, ok := m.machine.(actors.Records); ok && state.Applied == m.applied && state.Truncated.Index > max(records.Discarded(), birthIndex) {
-		w.violate("a copy lacks records", "node %d, group %d: its log is truncated to %d, which records stand in from %d on", n.id, g, state.Truncated.Index, records.Discarded()+1)
+		mc.w.violate("a copy lacks records", "node %d, group %d: its log is truncated to %d, which records stand in from %d on", n.id, g, state.Truncated.Index, records.Discarded()+1)
 	}
-}
-
-// compare returns the sum of what is stored, and a key that differs if the model is at the same index.
-func (m *model) compare(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, differs string, err error) {
-	found := 0
-	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
-		h := pairHash(key[len(prefix):], value)
-		sum += h
-		if m != nil && m.applied == applied && m.stored[string(key[len(prefix):])] != h {
-			differs = fmt.Sprintf(": key %x", key[len(prefix):])
-		}
-		found++
-		return true
-	})
-	if m != nil && m.applied == applied && differs == "" && found != len(m.stored) {
-		differs = fmt.Sprintf(": %d keys of %d", found, len(m.stored))
-	}
-	return sum, differs, err
 }
 
 // watchMembers is watchStored for all members of a group.
-func (w *world) watchMembers(g raftcore.GroupID) {
-	l := w.leaderOf(g)
-	if w.broken != nil || l == nil {
+func (mc *modelChecker) watchMembers(g raftcore.GroupID) {
+	l := mc.w.leaderOf(g)
+	if mc.w.broken != nil || l == nil {
 		return
 	}
 	for _, id := range l.status(g).Voters {
-		w.watchStored(w.node(id), g)
+		mc.watchStored(mc.w.node(id), g)
 	}
+}
+
+// watchMemory compares the metadata that a node shows with what the log makes of them, when they are of one moment.
+func (n *node) watchMemory() {
+	s, m := n.status(raftcore.MetadataGroup), n.w.machines.models[raftcore.MetadataGroup]
+	if !n.up || n.paused || s == nil || s.Applied != m.applied {
+		return
+	}
+	log, ok := m.machine.(*metadata.Machine)
+	if !ok || n.w.broken != nil {
+		return
+	}
+	if what := differInMetadata(n.core.Table().Meta, log.State()); what != "" {
+		n.w.violate("a node shows other metadata than it has applied", "node %d has %s", n.id, what)
+	}
+}
+
+// differInMetadata names what is not the same in two states.
+func differInMetadata(a, b *metadata.State) string {
+	switch {
+	case a.Allocators() != b.Allocators():
+		return fmt.Sprintf("next ids %+v, not %+v", a.Allocators(), b.Allocators())
+	case !slices.EqualFunc(a.Topics(), b.Topics(), func(a, b *metav1.Topic) bool { return proto.Equal(a, b) }):
+		return fmt.Sprintf("other topics: %d and %d", len(a.Topics()), len(b.Topics()))
+	case !slices.Equal(topicNames(a), topicNames(b)):
+		return "topics under other names"
+	case !slices.EqualFunc(a.Nodes(), b.Nodes(), func(a, b *metav1.Node) bool { return proto.Equal(a, b) }):
+		return fmt.Sprintf("other nodes: %v and %v", a.Nodes(), b.Nodes())
+	}
+	for _, n := range b.Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); !slices.Equal(a.Removals(id), b.Removals(id)) {
+			return fmt.Sprintf("other replicas to delete on node %d: %v, not %v", id, a.Removals(id), b.Removals(id))
+		}
+	}
+	return ""
+}
+
+func topicNames(s *metadata.State) (names []string) {
+	for _, t := range s.TopicsByName() {
+		names = append(names, t.GetName())
+	}
+	return names
 }

@@ -30,9 +30,8 @@ const (
 type node struct {
 	w         *world
 	id        uint64
-	mem       *store.MemKV    // its disk, or what that must hold
-	journaled *journaled      // its disk in some worlds; else nil
-	lost      map[string]loss // by key; see corruption.go
+	mem       *store.MemKV // its disk, or what that must hold
+	journaled *journaled   // its disk in some worlds; else nil
 	life      int
 	up        bool
 	down      bool // kept down until the end of the calm
@@ -44,16 +43,12 @@ type node struct {
 	self   store.Node
 	seen   map[raftcore.GroupID]*actors.Status // the boards as last watched
 	boards map[raftcore.GroupID]*actors.Board  // of which they are
-	began  map[raftcore.GroupID]store.Stored   // what was on the disk at the start
-	// hosted are the replicas that were ever here, of each group the latest.
-	hosted map[raftcore.GroupID]raftcore.ReplicaID
-	meta   any              // the metadata state as last watched
-	access *metadata.Access // the same of who may do what
-	drift  float64          // of its clock: 1.05 = runs 5 % fast
-	skew   time.Duration    // of what it shows, while it is right
-	wrong  time.Duration    // on top, while it is not
-	// rightClocks are the other nodes whose clocks it knows to be right, and since when.
-	rightClocks map[uint64]time.Duration
+	meta   any                                 // the metadata state as last watched
+	access *metadata.Access                    // the same of who may do what
+
+	clock      nodeClock
+	corrupt    corruptValues
+	durability durabilityChecker
 
 	space    actors.Space  // of the disk: it outlives a life
 	full     time.Duration // since when it has been low; while it is
@@ -68,8 +63,17 @@ type node struct {
 	doomed bool
 }
 
+// emptyNode returns a stopped node with an empty disk.
+func emptyNode(w *world, id uint64, drift float64, skew time.Duration) *node {
+	n := &node{w: w, id: id, mem: store.NewMem()}
+	n.clock = nodeClock{n: n, drift: drift, skew: skew}
+	n.corrupt = corruptValues{n: n, lost: map[string]loss{}}
+	n.durability = durabilityChecker{n: n, hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
+	return n
+}
+
 func newNode(w *world, id uint64) *node {
-	n := &node{w: w, id: id, mem: store.NewMem(), lost: map[string]loss{}, drift: w.shape.drift[id-1], skew: w.shape.skew[id-1], hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
+	n := emptyNode(w, id, w.shape.drift[id-1], w.shape.skew[id-1])
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for i := 1; i <= min(w.shape.nodes, metadataVoters); i++ {
 		members[raftcore.ReplicaID(i)] = raftcore.NodeID(i)
@@ -88,6 +92,51 @@ func newNode(w *world, id uint64) *node {
 
 func (n *node) String() string { return fmt.Sprintf("node %d", n.id) }
 
+func (n *node) status(g raftcore.GroupID) *actors.Status {
+	if !n.up || n.core == nil {
+		return nil
+	}
+	h, ok := n.core.Table().Hosted(g)
+	if !ok {
+		return nil
+	}
+	return h.Board.Load()
+}
+
+func (n *node) failed() bool {
+	for _, g := range n.core.Table().Groups() {
+		if s := n.status(g); s == nil || s.Failure != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// adjust gives a node the limits of its world, and the state machines of its build.
+func (n *node) adjust(c *dispatch.Config) {
+	w := n.w
+	l, s := &w.limits, &w.shape.snapshots
+	if n.old {
+		c.OpenMachine = n.openOld
+	}
+	r := &c.Replica
+	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = w.shape.cacheBytes, s.chunkBytes, retentionTicks
+	if r.CacheBytes > 0 {
+		r.Recent = store.NewRecent(4 * r.CacheBytes) // about what one topic's partitions would like to have
+	}
+	if w.shape.entryBytesMax > 0 {
+		r.EntryBytesMax = w.shape.entryBytesMax
+	}
+	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.turnMessagesMax, l.shortEntriesBytesMax, l.raft
+	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.turnMessagesMax, l.commitBytesMax
+	c.Controller.Plan, c.Limits = l.plan, l.node
+	r.Coordinator.SessionMillis, r.Topics = consumerSession.Milliseconds(), w.consuming.topics(n)
+	if w.access != nil {
+		c.InformedMax = w.access.informedMax
+	}
+	c.Partitions, r.MinuteTicks = w.passing.limits, int(time.Minute/tickInterval)
+}
+
 // metadataVoters found the cluster.
 const metadataVoters = 5
 
@@ -103,12 +152,12 @@ func (n *node) start() {
 	}
 	n.life++
 	n.up, n.doomed, n.paused, n.stopping, n.parked = true, false, false, false, nil
-	n.seen, n.open, n.rightClocks = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
+	n.seen, n.open, n.clock.rightClocks = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
 	n.boards = map[raftcore.GroupID]*actors.Board{}
-	n.began, n.quiet = map[raftcore.GroupID]store.Stored{}, n.w.now
-	n.watchDisk()
+	n.durability.began, n.quiet = map[raftcore.GroupID]store.Stored{}, n.w.loop.now
+	n.durability.watchDisk()
 	n.openJournal()
-	n.disk = &disk{n: n, life: n.life, quiet: n.w.now, turns: n.newProcessors()}
+	n.disk = &disk{n: n, life: n.life, quiet: n.w.loop.now, turns: n.newProcessors()}
 	self, err := n.nextStart()
 	if err != nil {
 		if n.alive(n.disk.life) { // else the crash in it has arranged what follows
@@ -116,15 +165,15 @@ func (n *node) start() {
 		}
 		return
 	}
-	n.watchNumber(self)
+	n.durability.watchNumber(self)
 	n.self = self
 	n.old = n.w.builds.old()
 	n.w.tell("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.old)
 	n.core = nodes.Assemble(self, nodes.Parts{
-		KV: n.disk, Sender: sender{n, n.life}, Snapshots: sender{n, n.life}, Clock: n, Space: &n.space, Logger: silent,
+		KV: n.disk, Sender: sender{n, n.life}, Snapshots: sender{n, n.life}, Clock: &n.clock, Space: &n.space, Logger: silent,
 		Dispatcher: dispatcher{n, n.life}, Partitions: n.disk.turns, Disk: diskDispatcher{n, n.life},
 		OnFailure:      n.onFailure(n.life),
-		Controller:     n.w.controller(),
+		Controller:     n.w.keeping.controller(),
 		MetadataKeep:   n.w.shape.snapshots.keep,
 		Adjust:         n.adjust,
 		ActorCounters:  &n.w.counters,
@@ -132,7 +181,7 @@ func (n *node) start() {
 		RouterCounters: &dispatch.Counters{},
 	})
 	n.gate, n.access = nodes.NewGate(n.core, gates.Config{Insists: n.w.access.asked()}), nil
-	n.link = n.w.net.Attach(transport.Identity{Cluster: "sim", StoreID: storeID(n.id), Node: n.id, Start: self.LatestStart()}, receiver{n, n.life})
+	n.link = n.w.network.net.Attach(transport.Identity{Cluster: "sim", StoreID: storeID(n.id), Node: n.id, Start: self.LatestStart()}, receiver{n, n.life})
 	n.link.ServeSnapshots(receiver{n, n.life})
 	n.beat(n.life)
 	n.register(n.life)
@@ -158,8 +207,8 @@ func (n *node) nextStart() (store.Node, error) {
 
 // beat ticks like the real node's ticker, on a clock that may run fast or slow.
 func (n *node) beat(life int) {
-	interval := time.Duration(float64(tickInterval) / n.drift)
-	n.w.after(interval+n.w.between(0, time.Millisecond), func() {
+	interval := time.Duration(float64(tickInterval) / n.clock.drift)
+	n.w.loop.after(interval+n.w.between(0, time.Millisecond), func() {
 		if n.alive(life) {
 			n.core.Tick()
 			n.beat(life)
@@ -179,7 +228,7 @@ func (n *node) register(life int) {
 			ClientAddr: fmt.Sprintf("node-%d:1", n.id), PeerAddr: fmt.Sprintf("node-%d:2", n.id), Rules: n.versionKnown(),
 		}}}}, nil)
 	}
-	n.w.after(registerInterval+n.w.between(0, registerInterval), func() { n.register(life) })
+	n.w.loop.after(registerInterval+n.w.between(0, registerInterval), func() { n.register(life) })
 }
 
 const (
@@ -209,7 +258,7 @@ func (n *node) crash() (kept, unsynced int) {
 
 // restartLater starts the node again after a while.
 func (n *node) restartLater(within time.Duration) {
-	n.w.after(n.w.between(5*time.Millisecond, within), func() {
+	n.w.loop.after(n.w.between(5*time.Millisecond, within), func() {
 		if !n.down {
 			n.start()
 		}
@@ -244,8 +293,8 @@ func (n *node) pause() int {
 
 // resume lets the parked mailboxes of a paused process run.
 func (n *node) resume() {
-	n.paused, n.quiet = false, n.w.now
-	n.w.ready = append(n.w.ready, n.parked...)
+	n.paused, n.quiet = false, n.w.loop.now
+	n.w.loop.ready = append(n.w.loop.ready, n.parked...)
 	n.parked = nil
 }
 
@@ -256,7 +305,9 @@ type dispatcher struct {
 }
 
 // Schedule is part of actor.Dispatcher.
-func (d dispatcher) Schedule(f func()) { d.n.w.ready = append(d.n.w.ready, runnable{d.n, d.life, f}) }
+func (d dispatcher) Schedule(f func()) {
+	d.n.w.loop.ready = append(d.n.w.loop.ready, runnable{d.n, d.life, f})
+}
 
 // Throughput is part of actor.Dispatcher.
 func (d dispatcher) Throughput() int { return 1 << 30 }
@@ -288,14 +339,14 @@ func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if s.n.alive(s.life) && actors.IsRepairMessage(env) {
 		s.n.link.Send(uint64(to), env)
 	} else if s.n.alive(s.life) {
-		s.n.promises(env)
-		s.n.watchVotes(env)
-		s.n.watchStall(env)
-		s.n.w.watchTimes(s.n, env)
-		if s.n.w.lingers(s.n, env) {
+		s.n.durability.promises(env)
+		s.n.disk.watchVotes(env)
+		s.n.disk.watchStall(env)
+		s.n.w.wrongClock.watchTimes(s.n, env)
+		if s.n.w.lingering.lingers(s.n, env) {
 			return
 		}
-		s.n.w.watchParting(s.n, uint64(to), env)
+		s.n.w.parting.watchParting(s.n, uint64(to), env)
 		s.n.link.Send(uint64(to), env)
 	}
 }
@@ -333,14 +384,14 @@ func (r receiver) Frame(from uint64, f *raftv1.Frame) {
 		return
 	}
 	w := r.n.w
-	w.mix(uint64(w.now), from, r.n.id)
+	w.mix(uint64(w.loop.now), from, r.n.id)
 	for _, h := range f.GetHeartbeats() {
 		w.mix(h.GetGroupId(), h.GetTerm(), h.GetCommit())
 	}
 	for _, e := range f.GetEnvelopes() {
 		w.mix(e.GetGroupId(), uint64(e.GetType()), e.GetTerm(), e.GetIndex(), uint64(len(e.GetEntries())))
 	}
-	r.n.hearClocks(from, f)
+	r.n.clock.hearClocks(from, f)
 	r.n.core.Frame(from, f)
 }
 
@@ -349,10 +400,10 @@ func (r receiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest,
 	if !r.n.alive(r.life) {
 		return
 	}
-	r.n.w.mix(uint64(r.n.w.now), from, r.n.id, req.GetOffset(), uint64(len(req.GetData())))
+	r.n.w.mix(uint64(r.n.w.loop.now), from, r.n.id, req.GetOffset(), uint64(len(req.GetData())))
 	api.Chunks{Core: r.n.core}.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		if r.n.alive(r.life) {
-			r.n.promisesSnapshot(req, resp)
+			r.n.durability.promisesSnapshot(req, resp)
 			reply(resp, err)
 		}
 	})

@@ -36,7 +36,7 @@ type touched struct {
 
 // write lets the log writer run, as late as the disk is slow.
 func (d *disk) write(f func()) {
-	d.writing.given, d.writing.waits = d.n.w.now, true
+	d.writing.given, d.writing.waits = d.n.w.loop.now, true
 	d.run(func() {
 		wr := &d.writing
 		wr.waits, wr.runs, wr.wrote, wr.pre, wr.count = false, true, wr.wrote[:0], wr.pre[:0], 0
@@ -61,7 +61,7 @@ func (d *disk) watchCommit(b *store.Batch, sync bool) {
 	if !wr.runs {
 		return
 	}
-	if wr.count++; wr.count > 1 && l.turnMessagesMax == 0 && wr.last+b.Bytes() <= d.n.commitBytesMax() && !onlyVotes(b) {
+	if wr.count++; wr.count > 1 && l.turnMessagesMax == 0 && wr.last+b.Bytes() <= d.commitBytesMax() && !onlyVotes(b) {
 		d.n.w.violate("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.n.id, b.Bytes(), wr.last)
 	}
 	wr.last = b.Bytes()
@@ -95,23 +95,24 @@ func onlyVotes(b *store.Batch) bool {
 }
 
 // commitBytesMax is that of actors.LogWriterConfig.
-func (n *node) commitBytesMax() int {
-	if l := n.w.limits.commitBytesMax; l > 0 {
+func (d *disk) commitBytesMax() int {
+	if l := d.n.w.limits.commitBytesMax; l > 0 {
 		return l
 	}
 	return 16 << 20
 }
 
 // watchVotes looks at what a node says in an election.
-func (n *node) watchVotes(env *raftv1.Envelope) {
-	w, wr, g := n.w, &n.disk.writing, raftcore.GroupID(env.GetGroupId())
+func (d *disk) watchVotes(env *raftv1.Envelope) {
+	n := d.n
+	w, wr, g := n.w, &d.writing, raftcore.GroupID(env.GetGroupId())
 	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		wr.answered(g)
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
-		if wr.waits && w.now-wr.given > behindMax && n.quiet <= wr.given { // a node that was paused does not know
-			w.violate("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, w.now-wr.given)
+		if wr.waits && w.loop.now-wr.given > behindMax && n.quiet <= wr.given { // a node that was paused does not know
+			w.violate("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, w.loop.now-wr.given)
 		}
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
 		switch {
@@ -140,4 +141,35 @@ func (wr *writing) answered(g raftcore.GroupID) {
 func (wr *writing) behindRecords(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(wr.wrote, func(t touched) bool { return t.commit < wr.count && !t.hard }) &&
 		!slices.ContainsFunc(wr.wrote, func(t touched) bool { return t.group == g && (t.commit < wr.count || !t.hard) })
+}
+
+// stalledMax is for how long a leader with a stalled disk may speak as one: an election timeout by the slowest clock,
+// and some ticks.
+const stalledMax = 3 * electionTimeout / 2
+
+// watchStall: a leader falls silent when its disk does not take its entries, so that others can be elected.
+func (d *disk) watchStall(env *raftv1.Envelope) {
+	n := d.n
+	if t := env.GetType(); t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalled <= n.w.loop.now {
+		return
+	}
+	if n.w.loop.now-n.quiet < stalledMax { // a pause is no time that passes: its ticks are not caught up on
+		clear(d.waiting)
+	}
+	g := raftcore.GroupID(env.GetGroupId())
+	s := n.status(g)
+	if synced, err := store.Inspect(n.mem.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
+		delete(d.waiting, g) // a commit that was under way when the disk stalled has been its last
+		return
+	}
+	since, known := d.waiting[g]
+	switch {
+	case !known && d.waiting == nil:
+		d.waiting = map[raftcore.GroupID]time.Duration{g: n.w.loop.now}
+	case !known:
+		d.waiting[g] = n.w.loop.now
+	case n.w.loop.now-since > stalledMax:
+		n.w.violate("a leader whose disk has stalled goes on", "node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
+			n.id, g, s.Term, n.w.loop.now-since, env.GetType())
+	}
 }

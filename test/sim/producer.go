@@ -71,10 +71,10 @@ type line struct{ last time.Duration }
 // arrival returns when something sent now arrives.
 func (l *line) arrival(w *world) time.Duration {
 	delay := w.between(time.Millisecond/10, clientDelayMax)
-	if w.faulty && w.chance(clientSlowMille) {
+	if w.faults.faulty && w.chance(clientSlowMille) {
 		delay = w.between(clientDelayMax, clientSlowMax)
 	}
-	l.last = max(l.last, w.now+delay)
+	l.last = max(l.last, w.loop.now+delay)
 	return l.last
 }
 
@@ -89,7 +89,7 @@ func (p *producer) work() {
 		p.restartSequence()
 		p.add()
 	}
-	p.w.busy(p.w.between(time.Millisecond, 30*time.Millisecond), p.work)
+	p.w.clients.busy(p.w.between(time.Millisecond, 30*time.Millisecond), p.work)
 }
 
 // hasRoom reports whether another batch fits the window, which starts at the oldest unacknowledged batch.
@@ -142,33 +142,33 @@ func (p *producer) send(b *batch, followed bool) {
 	if b.attempt++; b.attempt > 1 {
 		w.fire(retry, "")
 	} else {
-		b.firstSent = w.now
+		b.firstSent = w.loop.now
 	}
-	ago := b.firstSentAgo(w.now)
+	ago := b.firstSentAgo(w.loop.now)
 	b.out, b.followed = true, followed
-	b.ref = p.log.past.Append(int64(w.now), p.id, p.session(b), b.values)
+	b.ref = p.log.past.Append(int64(w.loop.now), p.id, p.session(b), b.values)
 	call := &appendCall{p: p, b: b, attempt: b.attempt, ref: b.ref}
-	w.after(requestTimeout, func() { call.end(nil) })
+	w.loop.after(requestTimeout, func() { call.end(nil) })
 	to := p.target()
 	life := to.life
 	if w.chance(p.lossMille()) {
 		w.fire(requestLost, "")
 		return
 	}
-	w.after(p.line.arrival(w)-w.now, func() {
+	w.loop.after(p.line.arrival(w)-w.loop.now, func() {
 		if !to.alive(life) { // connection refused, or reset
 			call.end(nil)
 			return
 		}
 		if p.guest != nil && !p.guest.may(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: w.access.topics[0]}) {
-			w.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errDenied}) })
+			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errDenied}) })
 			return
 		}
-		if w.refuses(to, p.log.group) {
-			w.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errFull}) })
+		if w.space.refuses(to, p.log.group) {
+			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errFull}) })
 			return
 		}
-		call.node, call.life, call.handed = to, life, w.now
+		call.node, call.life, call.handed = to, life, w.loop.now
 		to.open[call] = true
 		to.core.Dispatch(dispatch.Routed{Group: p.log.group, Msg: &actors.Propose{Payload: b.payload, FirstSentAgo: ago, Reply: call}})
 	})
@@ -182,7 +182,7 @@ func (p *producer) session(b *batch) history.Producer {
 }
 
 func (p *producer) lossMille() int {
-	if !p.w.faulty {
+	if !p.w.faults.faulty {
 		return 0
 	}
 	return clientLossMille
@@ -196,14 +196,6 @@ func (p *producer) target() *node {
 		p.leader = raftcore.NodeID(p.tried)
 	}
 	return p.w.node(p.leader)
-}
-
-func (w *world) anyNode() *node {
-	n := w.nodes[w.rnd.IntN(len(w.nodes))]
-	if !n.up {
-		return nil
-	}
-	return n
 }
 
 // appendCall is one attempt on its way.
@@ -228,33 +220,14 @@ func (c *appendCall) Proposed(res actors.ProposeResult) {
 	res.Outcome = partition.AppendOutcome(res.Outcome)
 	w.mix(uint64(c.p.id), uint64(c.b.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-		w.acknowledges(c.node, c.p.log, res, c.b.values)
+		w.records.acknowledges(c.node, c.p.log, res, c.b.values)
 		c.p.log.ages.begin(res.Outcome.Offset+raftcore.Offset(len(c.b.values))-1, c.handed)
 	}
 	if w.chance(c.p.lossMille()) {
 		w.fire(answerLost, "")
 		return
 	}
-	w.after(w.between(time.Millisecond/10, clientDelayMax), func() { c.end(&res) })
-}
-
-// acknowledges checks an acknowledgement where it is made: a majority has the entry on its disks.
-func (w *world) acknowledges(n *node, l *ledger, res actors.ProposeResult, values []uint64) {
-	h, ok := n.core.Table().Hosted(l.group)
-	if !ok {
-		w.violate("an acknowledgement from nowhere", "node %d has no replica of group %d", n.id, l.group)
-		return
-	}
-	if l.deleting { // others may have deleted what they had acknowledged
-		w.told(l, "an acknowledgement", res.Outcome.Offset, values)
-		return
-	}
-	have, need := w.durable(l.group, res.At, h.Board.Load().Voters)
-	if have < need || res.Fsynced < need {
-		w.violate("acknowledged before it is durable on a majority", "node %d, group %d, index %d: on the disks of %d nodes, said %d, need %d",
-			n.id, l.group, res.At.Index, have, res.Fsynced, need)
-	}
-	w.told(l, "an acknowledgement", res.Outcome.Offset, values)
+	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { c.end(&res) })
 }
 
 // end is the answer at the client; nil when it has waited for too long. The first one counts.
@@ -264,7 +237,7 @@ func (c *appendCall) end(res *actors.ProposeResult) {
 		return
 	}
 	c.ended = true
-	now := int64(p.w.now)
+	now := int64(p.w.loop.now)
 	switch {
 	case res == nil || errors.Is(res.Err, actors.ErrOutcomeUnknown):
 	case res.Err != nil:
@@ -305,7 +278,7 @@ func (p *producer) answered(b *batch, res *actors.ProposeResult) {
 	case stored:
 		p.settle(b)
 		p.stored = b.firstSent
-		p.w.acked += uint64(len(b.values))
+		p.w.clients.acked += uint64(len(b.values))
 	case !p.idempotent():
 		p.settle(b) // a retry might store it twice
 	default:
@@ -369,7 +342,7 @@ func (p *producer) resume() {
 			return
 		}
 	}
-	p.w.after(p.doze(), p.again)
+	p.w.loop.after(p.doze(), p.again)
 }
 
 func (p *producer) again() {

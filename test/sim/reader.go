@@ -33,7 +33,7 @@ func (r *reader) work() {
 	default:
 		r.read(l)
 	}
-	r.w.busy(r.w.between(5*time.Millisecond, 60*time.Millisecond), r.work)
+	r.w.clients.busy(r.w.between(5*time.Millisecond, 60*time.Millisecond), r.work)
 }
 
 // read looks at a replica as router's Read call does.
@@ -56,16 +56,16 @@ func (r *reader) readAt(n *node, l *ledger, from raftcore.Offset, due bool) {
 		return // an injected fault, or down
 	}
 	defer v.Close()
-	ref := l.past.Read(int64(r.w.now), r.id, l.recorded(from))
+	ref := l.past.Read(int64(r.w.loop.now), r.id, l.recorded(from))
 	p, err := readPiece(v, l.group, from, r.w.room(1+r.w.rnd.IntN(2000)))
 	var outside *partition.OutOfRangeError
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !due:
-		r.w.checkRange(n, l.group, outside)
+		r.w.records.checkRange(n, l.group, outside)
 		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
 		return // truncated
-	case err != nil && n.doomed, r.w.heedDamage(n, l.group, err):
+	case err != nil && n.doomed, r.w.rotting.heedDamage(n, l.group, err):
 		return
 	case errors.Is(err, errIO), r.w.unborn(n, l.group):
 		return
@@ -76,31 +76,8 @@ func (r *reader) readAt(n *node, l *ledger, from raftcore.Offset, due bool) {
 		r.w.violate("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.high)
 		return
 	}
-	l.past.Records(ref, int64(r.w.now), p.values)
-	r.w.served(n, l, from, p)
-}
-
-// unborn says that a node has no replica of a group yet.
-func (w *world) unborn(n *node, g raftcore.GroupID) bool {
-	_, ok := n.core.Table().Hosted(g)
-	return !ok
-}
-
-// served checks what a replica gave out: known to everybody alike, and durable on a majority.
-func (w *world) served(n *node, l *ledger, from raftcore.Offset, p piece) {
-	if len(p.values) == 0 {
-		return
-	}
-	w.mix(n.id, uint64(from), uint64(len(p.values)))
-	w.told(l, "a read", from, p.values)
-	h, ok := n.core.Table().Hosted(l.group)
-	if !ok || h.Board.Load() == nil {
-		return
-	}
-	if have, need := w.durable(l.group, p.last, h.Board.Load().Voters); have < need {
-		w.violate("served before it is committed", "node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
-			n.id, l.group, p.next-1, p.last.Index, have, need)
-	}
+	l.past.Records(ref, int64(r.w.loop.now), p.values)
+	r.w.records.served(n, l, from, p)
 }
 
 // end asks for the linearizable bounds.
@@ -111,26 +88,13 @@ func (r *reader) end(l *ledger) {
 }
 
 func (r *reader) endAt(n *node, l *ledger) {
-	call := &endCall{r: r, l: l, ref: l.past.End(int64(r.w.now), r.id), node: n, life: n.life}
-	r.w.after(r.w.between(time.Millisecond/10, clientDelayMax), func() {
+	call := &endCall{r: r, l: l, ref: l.past.End(int64(r.w.loop.now), r.id), node: n, life: n.life}
+	r.w.loop.after(r.w.between(time.Millisecond/10, clientDelayMax), func() {
 		if n.alive(call.life) {
 			n.open[call] = true
 			n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEnd{Reply: call}})
 		}
 	})
-}
-
-// anyLeader returns one of those that say they lead a group: somebody may not know yet that it leads no more.
-func (w *world) anyLeader(g raftcore.GroupID) (found *node) {
-	n := 0
-	for _, m := range w.nodes {
-		if s := m.status(g); s != nil && s.Role == raftcore.Leader {
-			if n++; w.rnd.IntN(n) == 0 {
-				found = m
-			}
-		}
-	}
-	return found
 }
 
 type endCall struct {
@@ -151,8 +115,8 @@ func (c *endCall) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
 		return
 	}
 	w.mix(uint64(start), uint64(high), term)
-	w.after(w.between(time.Millisecond/10, clientDelayMax), func() {
-		c.l.past.Bounds(c.ref, int64(w.now), c.l.recorded(start), c.l.recorded(high))
+	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() {
+		c.l.past.Bounds(c.ref, int64(w.loop.now), c.l.recorded(start), c.l.recorded(high))
 	})
 }
 
@@ -178,6 +142,6 @@ func (r *reader) poll(n *node, life int, l *ledger, next raftcore.Offset, reply 
 			r.readAt(n, l, next, true)
 		}
 	default:
-		r.w.after(10*time.Millisecond, func() { r.poll(n, life, l, next, reply) })
+		r.w.loop.after(10*time.Millisecond, func() { r.poll(n, life, l, next, reply) })
 	}
 }

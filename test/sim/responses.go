@@ -20,7 +20,7 @@ type rangeCheck struct {
 }
 
 // checkRange decides on such a read. If that takes a confirmed high watermark, it asks a replica that may be the leader.
-func (w *world) checkRange(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
+func (rc *recordChecker) checkRange(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &rangeCheck{n, n.life, g, *stored}
 	if s := n.status(g); c.decide(partition.Unconfirmed) || s == nil || s.Role != raftcore.Leader {
 		return
@@ -56,7 +56,7 @@ const restartMille = 30
 // does after PurgeTopicsFromClient. It waits until the partition has forgotten the epoch's first
 // batch: before that, a new batch of the same size is indistinguishable from a retry.
 func (p *producer) restartSequence() {
-	if p.idempotent() && p.w.faulty && len(p.queue) == 0 && p.seq > recordsMax*(inFlightMax+1) && p.w.chance(restartMille) {
+	if p.idempotent() && p.w.faults.faulty && len(p.queue) == 0 && p.seq > recordsMax*(inFlightMax+1) && p.w.chance(restartMille) {
 		p.w.fire(sequenceRestarted, "producer %d restarts its sequence at %d", p.id, p.seq)
 		p.seq, p.restarted = 0, true
 	}

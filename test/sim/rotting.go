@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -10,12 +11,14 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // rotting corrupts committed log entries on the disks of several replicas of a group at once,
 // whether their nodes are up, down or behind. Every entry keeps an intact copy, so the group must
 // end up complete. A disk reports corruption when it is read, and by a scrub after a while.
 type rotting struct {
+	w      *world
 	rnd    *rand.Rand          // nil = not in this world
 	hit    map[replicaKey]bool // replicas that have had corrupt entries
 	missed map[replicaKey]bool // replicas that must be replaced and that their groups may still need; see watchReplaced
@@ -23,21 +26,22 @@ type rotting struct {
 }
 
 // drawRotting draws from a sequence of its own, as drawParting does.
-func drawRotting(seed uint64) rotting {
+func drawRotting(w *world, seed uint64) rotting {
 	if rnd := rand.New(rand.NewPCG(seed, 23)); rnd.IntN(4) == 0 {
-		return rotting{rnd, map[replicaKey]bool{}, map[replicaKey]bool{}, map[replicaKey]bool{}}
+		return rotting{w: w, rnd: rnd, hit: map[replicaKey]bool{}, missed: map[replicaKey]bool{}, marked: map[replicaKey]bool{}}
 	}
-	return rotting{}
+	return rotting{w: w}
 }
 
 // rot corrupts entries of one group, now and then while faults are on.
-func (w *world) rot() {
-	rnd := w.rotting.rnd
-	if rnd == nil || !w.faulty {
+func (ro *rotting) rot() {
+	w := ro.w
+	rnd := ro.rnd
+	if rnd == nil || !w.faults.faulty {
 		return
 	}
-	w.after(time.Duration(rnd.Int64N(int64(electionTimeout))), w.rot)
-	r := w.requests[rnd.IntN(len(w.requests))]
+	w.loop.after(time.Duration(rnd.Int64N(int64(electionTimeout))), ro.rot)
+	r := w.topics.requests[rnd.IntN(len(w.topics.requests))]
 	if r.topic == 0 || r.deleting || r.away {
 		return
 	}
@@ -51,25 +55,25 @@ func (w *world) rot() {
 	}
 	s := l.status(g)
 	stopping := raftcore.NodeID(0) // the one voter whose corruption may take it out of the group
-	if !w.rotten(g) && rnd.IntN(2) == 0 && !w.needsEveryOutgoingVoter(g) {
+	if !ro.rotten(g) && rnd.IntN(2) == 0 && !ro.needsEveryOutgoingVoter(g) {
 		stopping = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	shared := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
 	if stopping != 0 && rnd.IntN(2) == 0 {
-		w.corruptAllButOne(s, shared, stopping)
+		ro.corruptAllButOne(s, shared, stopping)
 		return
 	}
 	for _, id := range s.Voters {
 		if n := w.node(id); n != nil && (id == stopping || rnd.IntN(3) > 0) {
-			w.corrupt(n, s, shared, id == stopping)
+			ro.corrupt(n, s, shared, id == stopping)
 		}
 	}
 }
 
 // needsEveryOutgoingVoter reports whether a replica is still in a joint configuration whose old half
 // has fewer than three voters. Losing one of them permanently would lose the quorum.
-func (w *world) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
-	return slices.ContainsFunc(w.nodes, func(n *node) bool {
+func (ro *rotting) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
+	return slices.ContainsFunc(ro.w.nodes, func(n *node) bool {
 		s, err := store.Inspect(n.mem.Synced(), g)
 		if err != nil {
 			return false
@@ -91,22 +95,22 @@ type corruption struct {
 // corruptAllButOne leaves the only intact copy of entry shared on a replica that must be replaced
 // because of another entry. The other replicas find their corruption late, so the replacement
 // usually starts first and depends on the data of the replaced replica.
-func (w *world) corruptAllButOne(leader *actors.Status, shared raftcore.Index, replaced raftcore.NodeID) {
+func (ro *rotting) corruptAllButOne(leader *actors.Status, shared raftcore.Index, replaced raftcore.NodeID) {
 	for _, id := range leader.Voters {
 		c := corruption{first: shared, last: shared, scrubAfter: 10 * electionTimeout}
 		if id == replaced {
 			c = corruption{first: shared + 1, last: shared + 1, mayStop: true, unrepairable: true}
 		}
-		if n := w.node(id); n != nil {
-			w.applyCorruption(n, leader, c)
+		if n := ro.w.node(id); n != nil {
+			ro.applyCorruption(n, leader, c)
 		}
 	}
 }
 
 // corrupt corrupts a run of entries on one node. It starts at shared for about half of the
 // replicas, so that the same entries are hit more than once. leader is the leader's status.
-func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
-	rnd := w.rotting.rnd
+func (ro *rotting) corrupt(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
+	rnd := ro.rnd
 	s, err := store.Inspect(n.mem.Synced(), leader.Group)
 	if err != nil || s.Last == s.Truncated {
 		return
@@ -117,26 +121,26 @@ func (w *world) corrupt(n *node, leader *actors.Status, shared raftcore.Index, m
 	} else if mayStop || rnd.IntN(2) == 0 {
 		first = s.Truncated + 1 + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.Truncated)))
 	}
-	w.applyCorruption(n, leader, corruption{
+	ro.applyCorruption(n, leader, corruption{
 		first: first, last: first + raftcore.Index(rnd.IntN(8)), mayStop: mayStop, unrepairable: mayStop && rnd.IntN(2) == 0,
 		scrubAfter: time.Duration(rnd.Int64N(int64(6 * electionTimeout))),
 	})
 }
 
 // applyCorruption corrupts those entries of c that keep an intact copy on another voter.
-func (w *world) applyCorruption(n *node, leader *actors.Status, c corruption) {
+func (ro *rotting) applyCorruption(n *node, leader *actors.Status, c corruption) {
 	g := leader.Group
 	s, err := store.Inspect(n.mem.Synced(), g)
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
-	live := n.liveView() // an unsynced commit may have deleted the entries
+	live := n.corrupt.liveView() // an unsynced commit may have deleted the entries
 	defer live.Close()
 	hit := 0
 	for i := c.first; i <= c.last; i++ {
 		key := entryKey(g, s.Generation, i)
-		if (c.mayStop || i <= s.Applied) && n.hasIntact(n.mem.Synced(), key) && n.hasIntact(live, key) && w.keepsCopy(n, leader, i) {
-			n.lost[key] = loss{c.unrepairable}
+		if (c.mayStop || i <= s.Applied) && n.corrupt.hasIntact(n.mem.Synced(), key) && n.corrupt.hasIntact(live, key) && ro.keepsCopy(n, leader, i) {
+			n.corrupt.lost[key] = loss{c.unrepairable}
 			hit++
 		}
 	}
@@ -144,131 +148,92 @@ func (w *world) applyCorruption(n *node, leader *actors.Status, c corruption) {
 		return
 	}
 	key := replicaKey{g, s.Replica}
-	if w.rotting.hit[key] = true; c.unrepairable {
-		w.rotting.missed[key] = true
+	if ro.hit[key] = true; c.unrepairable {
+		ro.missed[key] = true
 	}
-	w.fire(rotted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.first, g, s.Replica, c.unrepairable)
-	w.after(c.scrubAfter, func() { n.scrub(g) })
-}
-
-// liveView returns a view of the node's disk with its unsynced commits, if it still has them.
-func (n *node) liveView() store.View {
-	if v, err := n.mem.View(); err == nil {
-		return v
-	}
-	return n.mem.Synced()
-}
-
-// hasIntact reports whether a key on the node's disk holds the committed entry, and is readable.
-func (n *node) hasIntact(v store.View, key string) bool {
-	m := n.w.models[groupOf(key)]
-	at, data, err := store.EntryData(v, groupOf(key), generationOf(key), indexOf(key))
-	_, lost := n.lost[key]
-	return err == nil && !lost && m != nil && at.Index <= m.applied && entryHash(at, data) == m.entries[at.Index]
+	ro.w.fire(rotted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.first, g, s.Replica, c.unrepairable)
+	ro.w.loop.after(c.scrubAfter, func() { n.corrupt.scrub(g) })
 }
 
 // keepsCopy reports whether entry i has an intact copy on a voter other than n that the group will
 // keep. A change of members may drop any replica before the corruption is found, so an entry is
 // corrupted twice only while no such change is possible without a new copy.
-func (w *world) keepsCopy(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
-	stable := w.copies.rnd == nil && !leader.Joint && len(leader.Learners) == 0
-	for _, other := range w.nodes {
+func (ro *rotting) keepsCopy(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
+	stable := ro.w.copies.rnd == nil && !leader.Joint && len(leader.Learners) == 0
+	for _, other := range ro.w.nodes {
 		if other == n {
 			continue
 		}
-		if !stable && slices.ContainsFunc(other.lostOf(leader.Group), func(key string) bool { return indexOf(key) == i }) {
+		if !stable && slices.ContainsFunc(other.corrupt.lostOf(leader.Group), func(key string) bool { return indexOf(key) == i }) {
 			return false
 		}
 		s, err := store.Inspect(other.mem.Synced(), leader.Group)
-		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.hasIntact(other.mem.Synced(), entryKey(leader.Group, s.Generation, i))
+		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.corrupt.hasIntact(other.mem.Synced(), entryKey(leader.Group, s.Generation, i))
 	}
 	return kept
 }
 
-// watchLastCopy checks that a commit does not delete the last intact copy of a committed entry
-// whose records are retained.
-func (n *node) watchLastCopy(b *store.Batch) {
-	if len(n.w.rotting.hit) == 0 {
-		return
-	}
-	v := n.mem.Synced()
-	for _, op := range b.Ops() {
-		if op.Kind != store.DeleteRange {
-			continue
-		}
-		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
-			if key := string(k); isEntryKey(key) && n.w.isCorruptSomewhere(key) && n.w.retains(key) && n.hasIntact(v, key) && !n.w.hasOtherCopy(n, key) {
-				n.w.violate("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOf(key), indexOf(key))
-			}
-			return true
-		})
-		if err != nil {
-			n.w.violate("the store can't be read", "node %d: %v", n.id, err)
-		}
-	}
-}
-
-func (w *world) isCorruptSomewhere(key string) bool {
-	return slices.ContainsFunc(w.nodes, func(n *node) bool {
-		return len(n.lost) > 0 && slices.ContainsFunc(n.lostOf(groupOf(key)), func(lost string) bool { return indexOf(lost) == indexOf(key) })
+func (ro *rotting) isCorruptSomewhere(key string) bool {
+	return slices.ContainsFunc(ro.w.nodes, func(n *node) bool {
+		return len(n.corrupt.lost) > 0 && slices.ContainsFunc(n.corrupt.lostOf(groupOf(key)), func(lost string) bool { return indexOf(lost) == indexOf(key) })
 	})
 }
 
 // retains reports whether an entry's topic exists and retention has not reached the entry.
-func (w *world) retains(key string) bool {
-	l := w.logs[groupOf(key)]
-	records, ok := w.models[groupOf(key)].machine.(actors.Records)
+func (ro *rotting) retains(key string) bool {
+	l := ro.w.records.logs[groupOf(key)]
+	records, ok := ro.w.machines.models[groupOf(key)].machine.(actors.Records)
 	return ok && l != nil && !l.deleting && indexOf(key) > records.Discarded()
 }
 
 // hasOtherCopy reports whether any disk has an intact copy of an entry, apart from key on n.
-func (w *world) hasOtherCopy(n *node, key string) (found bool) {
+func (ro *rotting) hasOtherCopy(n *node, key string) (found bool) {
 	g := groupOf(key)
-	for _, other := range w.nodes {
-		v := other.liveView()
+	for _, other := range ro.w.nodes {
+		v := other.corrupt.liveView()
 		err := v.Scan([]byte(entryKey(g, 0, 0)), []byte(entryKey(g+1, 0, 0)), false, func(k, _ []byte) bool {
 			at := string(k)
-			found = found || isEntryKey(at) && indexOf(at) == indexOf(key) && (other != n || at != key) && other.hasIntact(v, at)
+			found = found || isEntryKey(at) && indexOf(at) == indexOf(key) && (other != n || at != key) && other.corrupt.hasIntact(v, at)
 			return !found
 		})
 		if err := errors.Join(err, v.Close()); err != nil {
-			w.violate("the store can't be read", "node %d: %v", other.id, err)
+			ro.w.violate("the store can't be read", "node %d: %v", other.id, err)
 		}
 	}
 	return found
 }
 
 // rotten reports whether a group has a replica that is corrupt, or is gone and may still be needed.
-func (w *world) rotten(g raftcore.GroupID) bool {
-	if w.rotting.rnd == nil {
+func (ro *rotting) rotten(g raftcore.GroupID) bool {
+	if ro.rnd == nil {
 		return false
 	}
-	for key := range w.rotting.missed { // whether, not which: the order does not matter
+	for key := range ro.missed { // whether, not which: the order does not matter
 		if key.group == g {
 			return true
 		}
 	}
-	return slices.ContainsFunc(w.nodes, func(n *node) bool {
+	return slices.ContainsFunc(ro.w.nodes, func(n *node) bool {
 		s := n.status(g)
-		return len(n.lostOf(g)) > 0 || s != nil && s.Damage != ""
+		return len(n.corrupt.lostOf(g)) > 0 || s != nil && s.Damage != ""
 	})
 }
 
 // watchReplaced: a group needs a damaged replica until a majority knows, on its disks, that it is no member any more. Nobody syncs
 // a commit index by itself: when all lose power before that, they go by the membership that has it.
-func (w *world) watchReplaced(s *actors.Status) {
-	if !s.Told || w.members[s.Group] != s {
+func (ro *rotting) watchReplaced(s *actors.Status) {
+	if !s.Told || ro.w.membership.members[s.Group] != s {
 		return
 	}
-	maps.DeleteFunc(w.rotting.missed, func(key replicaKey, _ bool) bool { // each by itself: the order does not matter
+	maps.DeleteFunc(ro.missed, func(key replicaKey, _ bool) bool { // each by itself: the order does not matter
 		return key.group == s.Group && !slices.Contains(slices.Concat(s.VoterIDs, s.OutgoingIDs, s.LearnerIDs), key.replica)
 	})
 }
 
 // rottenAt says that a replica of a group on a node has ever lost something.
-func (w *world) rottenAt(n *node, g raftcore.GroupID) bool {
-	for key := range w.rotting.hit { // whether, not which: the order does not matter
-		if key.group == g && w.lives[key] == n.id {
+func (ro *rotting) rottenAt(n *node, g raftcore.GroupID) bool {
+	for key := range ro.hit { // whether, not which: the order does not matter
+		if key.group == g && ro.w.membership.lives[key] == n.id {
 			return true
 		}
 	}
@@ -276,47 +241,68 @@ func (w *world) rottenAt(n *node, g raftcore.GroupID) bool {
 }
 
 // watchMarked: who has shown that it is damaged and has ended, after its mark was durable, never runs again.
-func (w *world) watchMarked(n *node, s *actors.Status) {
+func (ro *rotting) watchMarked(n *node, s *actors.Status) {
 	key := replicaKey{s.Group, s.Replica}
 	if s.Repair == actors.RepairStalled { // the Controller may replace it at any time now
-		w.rotting.missed[key] = true
+		ro.missed[key] = true
 	}
 	switch {
-	case s.Retired() && !w.rotting.marked[key]:
-		w.rotting.marked[key] = true
-		w.wantTombstones(n)
-		w.strikeMarked(n)
-	case s.Failure == "" && w.rotting.marked[key]:
-		w.violate("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d", n.id, s.Group, s.Replica, s.Role, s.Term)
+	case s.Retired() && !ro.marked[key]:
+		ro.marked[key] = true
+		ro.wantTombstones(n)
+		ro.strikeMarked(n)
+	case s.Failure == "" && ro.marked[key]:
+		ro.w.violate("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d", n.id, s.Group, s.Replica, s.Role, s.Term)
 	}
 }
 
 // wantTombstones: builds that know no marks go by the tombstone beside each.
-func (w *world) wantTombstones(n *node) {
+func (ro *rotting) wantTombstones(n *node) {
 	v := n.mem.Synced()
 	defer v.Close()
 	marks, err := store.Marks(v)
 	if err != nil {
-		w.violate("marks can't be read", "node %d: %v", n.id, err)
+		ro.w.violate("marks can't be read", "node %d: %v", n.id, err)
 	}
 	for _, m := range marks {
 		if _, err := store.CurrentGeneration(v, m.Group); !errors.Is(err, store.ErrTombstone) {
-			w.violate("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v", n.id, m.Group, m.Replica, err)
+			ro.w.violate("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v", n.id, m.Group, m.Replica, err)
 		}
 	}
 }
 
 // strikeMarked has some nodes lose power before another replica takes the place of a damaged one.
-func (w *world) strikeMarked(n *node) {
-	if !w.faulty || w.rotting.rnd.IntN(2) == 0 {
+func (ro *rotting) strikeMarked(n *node) {
+	if !ro.w.faults.faulty || ro.rnd.IntN(2) == 0 {
 		return
 	}
 	life := n.life
-	w.after(time.Duration(w.rotting.rnd.Int64N(int64(100*time.Millisecond))), func() {
+	ro.w.loop.after(time.Duration(ro.rnd.Int64N(int64(100*time.Millisecond))), func() {
 		if n.alive(life) {
 			kept, unsynced := n.crash()
-			w.fire(crash, "node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			ro.w.fire(crash, "node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
 			n.restartLater(electionTimeout)
 		}
 	})
+}
+
+// heedDamage does what the services do when a read has found corruption.
+func (ro *rotting) heedDamage(n *node, g raftcore.GroupID, err error) bool {
+	if errors.Is(err, store.ErrDamaged) && ro.rottenAt(n, g) {
+		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Damaged{Err: err}})
+		return true
+	}
+	return errors.Is(err, store.ErrTombstone) && ro.rottenAt(n, g)
+}
+
+// corruptionLeft describes a replica that has not been repaired or replaced; "" if there is none.
+func (ro *rotting) corruptionLeft() string {
+	for _, g := range ro.w.groups() {
+		for _, n := range ro.w.nodes {
+			if s := n.status(g); len(n.corrupt.lostOf(g)) > 0 || s != nil && s.Damage != "" {
+				return fmt.Sprintf("node %d has %d corrupt entries of group %d: %+v", n.id, len(n.corrupt.lostOf(g)), g, s)
+			}
+		}
+	}
+	return ""
 }

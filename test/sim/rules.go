@@ -127,7 +127,7 @@ func (l *laws) latest() *law { return l.byRevision[len(l.byRevision)-1] }
 // learn takes the next entry of a group's log.
 func (a *access) learn(g raftcore.GroupID, data []byte) {
 	if a != nil && g == raftcore.MetadataGroup {
-		a.follow(data, a.w.now)
+		a.follow(data, a.w.loop.now)
 	}
 }
 

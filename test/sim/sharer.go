@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -16,7 +17,7 @@ import (
 // shares is what a member knows that speaks the consumer protocol (KIP-848): it says what it reads, and is told what to read. Before it
 // begins with a partition it asks how far the group has come there, and it stops when it has heard nothing for half of its session.
 type shares struct {
-	classic  bool          // speaks the classic protocol all the same (rollover.go)
+	classic  bool          // speaks the classic protocol all the same
 	given    []int         // what it is to read
 	reading  map[int]int   // what it reads: which reader of the partition it is, counted from the first one
 	since    time.Duration // when it sent what was answered last
@@ -50,7 +51,7 @@ func (t sharedTopics) All() iter.Seq[coordinator.Topic] {
 // topics is what a node tells its coordinators. The topic grows once, and each node hears of it at a time of its own.
 func (c *consuming) topics(n *node) func() coordinator.Topics {
 	return func() coordinator.Topics {
-		if c == nil || c.w.now < c.grown+time.Duration(n.id)*electionTimeout {
+		if c == nil || c.w.loop.now < c.grown+time.Duration(n.id)*electionTimeout {
 			return sharedTopics{sharedPartitions - topicGrowsBy}
 		}
 		return sharedTopics{sharedPartitions}
@@ -60,7 +61,7 @@ func (c *consuming) topics(n *node) func() coordinator.Topics {
 // reads says whether m reads a partition now.
 func (m *member) reads(p int) bool {
 	_, ok := m.reading[p]
-	return ok && !m.dead && m.c.w.now-m.since < consumerSession/2
+	return ok && !m.dead && m.c.w.loop.now-m.since < consumerSession/2
 }
 
 // share speaks to the coordinator until the end of m.
@@ -74,14 +75,14 @@ func (m *member) share() {
 		m.shareClassic()
 		return
 	}
-	if m.name == "" || w.now-m.since >= consumerSession/2 {
+	if m.name == "" || w.loop.now-m.since >= consumerSession/2 {
 		m.giveUp()
 	}
 	r := m.heartbeat()
-	if w.faulty && m.c.rnd.IntN(6) == 0 {
+	if w.faults.faulty && m.c.rnd.IntN(6) == 0 {
 		m.repeat(*r)
 	}
-	sent := w.now
+	sent := w.loop.now
 	var got coordinator.Assigned
 	m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(a coordinator.Assigned, err error) { got = a; reply(err) }
@@ -91,7 +92,7 @@ func (m *member) share() {
 		if m.heed(got, sent, err); err != nil {
 			pause = w.between(10*time.Millisecond, 200*time.Millisecond)
 		}
-		w.after(pause, m.goOn)
+		w.loop.after(pause, m.goOn)
 	})
 }
 
@@ -100,7 +101,7 @@ func (m *member) repeat(r coordinator.ConsumerHeartbeat) {
 	r.Reply = func(coordinator.Assigned, error) {}
 	to := m.coordinator()
 	life := to.life
-	m.c.w.after(m.c.w.between(clientDelayMax, consumerLate), func() {
+	m.c.w.loop.after(m.c.w.between(clientDelayMax, consumerLate), func() {
 		if to.alive(life) {
 			to.core.Dispatch(dispatch.Routed{Group: m.c.group, Msg: &actors.Coordinate{Request: &r}})
 		}
@@ -110,9 +111,9 @@ func (m *member) repeat(r coordinator.ConsumerHeartbeat) {
 // giveUp reads nothing any more, and joins anew.
 func (m *member) giveUp() {
 	if m.name == "" {
-		m.name = fmt.Sprintf("c%d-%d", m.id, m.c.w.now)
+		m.name = fmt.Sprintf("c%d-%d", m.id, m.c.w.loop.now)
 	}
-	m.given, m.reading, m.generation, m.since, m.settled = nil, map[int]int{}, coordinator.EpochJoins, m.c.w.now, false
+	m.given, m.reading, m.generation, m.since, m.settled = nil, map[int]int{}, coordinator.EpochJoins, m.c.w.loop.now, false
 }
 
 func (m *member) heartbeat() *coordinator.ConsumerHeartbeat {
@@ -139,7 +140,7 @@ func (m *member) heed(a coordinator.Assigned, sent time.Duration, err error) {
 	var elsewhere *actors.NotLeaderError
 	m.whole = err != nil
 	gone := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
-	if silent := m.c.w.now - m.since; gone && m.settled && silent < consumerSession/2 && !m.c.stopped { // stopped: it has left since
+	if silent := m.c.w.loop.now - m.since; gone && m.settled && silent < consumerSession/2 && !m.c.stopped { // stopped: it has left since
 		m.c.w.violate("a consumer is dropped that was heard of", "consumer %d of epoch %d, %v after it was told that all is well: %v", m.id, m.generation, silent, err)
 	}
 	switch {
@@ -170,7 +171,7 @@ func (m *member) follow(reads []coordinator.Partition) {
 	for p := range sharedPartitions {
 		if _, ok := m.reading[p]; ok && !slices.Contains(m.given, p) {
 			m.store(func(error) {
-				m.c.w.after(m.c.w.between(0, electionTimeout/2), func() {
+				m.c.w.loop.after(m.c.w.between(0, electionTimeout/2), func() {
 					if m.name == name && !slices.Contains(m.given, p) {
 						delete(m.reading, p)
 						m.whole = true
@@ -238,7 +239,7 @@ func (r *readership) next(m *member) int {
 // storeAgain commits now and then, as long as there are faults.
 func (m *member) storeAgain(name string) {
 	w := m.c.w
-	w.busy(w.between(100*time.Millisecond, time.Second), func() {
+	w.clients.busy(w.between(100*time.Millisecond, time.Second), func() {
 		if !m.dead && m.name == name && !w.still && len(m.reading) > 0 {
 			m.store(func(error) { m.storeAgain(name) })
 		}
@@ -252,7 +253,7 @@ func (m *member) store(then func(error)) {
 	r := &coordinator.Commit{Group: "readers", Generation: m.generation, Member: m.name}
 	for p := range sharedPartitions {
 		if reader, ok := m.reading[p]; ok && m.reads(p) {
-			one := &committed{generation: int32(reader), note: fmt.Sprintf("%d/%d/%d", reader, m.id, m.commits), begun: m.c.w.now}
+			one := &committed{generation: int32(reader), note: fmt.Sprintf("%d/%d/%d", reader, m.id, m.commits), begun: m.c.w.loop.now}
 			m.c.offsets[p].commits, all = append(m.c.offsets[p].commits, one), append(all, one)
 			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: sharedTopic, Partition: uint32(p), Offset: int64(m.commits), Metadata: one.note})
 		}
@@ -264,8 +265,108 @@ func (m *member) store(then func(error)) {
 		refused := errors.Is(err, coordinator.ErrStaleEpoch) || errors.Is(err, coordinator.ErrUnknownMember) ||
 			errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrRebalancing)
 		for _, c := range all {
-			c.ended, c.acked, c.refused = m.c.w.now, err == nil, refused
+			c.ended, c.acked, c.refused = m.c.w.loop.now, err == nil, refused
 		}
 		then(err)
+	})
+}
+
+// Some members of a group to which the coordinator assigns speak the classic protocol, as while programs are replaced. They read nothing
+// from when they hear of a rebalance until they know what they are to read. When only such ones are left one of them assigns.
+
+// shareClassic is share for these.
+func (m *member) shareClassic() {
+	if m.generation < 0 || m.c.w.loop.now-m.since >= consumerSession/2 {
+		m.rejoin()
+		return
+	}
+	generation := m.generation
+	sent := m.c.w.loop.now
+	m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.name, Reply: reply}
+	}, func(err error) {
+		if err == nil {
+			m.since = sent
+			m.start()
+		} else {
+			m.stop(err)
+		}
+		m.c.w.loop.after(consumerBeat/2, m.goOn)
+	})
+}
+
+func (m *member) goOn() {
+	if !m.dead {
+		m.share()
+	}
+}
+
+// stop reads nothing any more, if the coordinator has said so.
+func (m *member) stop(err error) {
+	switch {
+	case errors.Is(err, coordinator.ErrUnknownMember):
+		m.name = ""
+	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration):
+	default:
+		m.at = nil
+		return
+	}
+	m.given, m.reading, m.generation = nil, map[int]int{}, -1
+}
+
+func (m *member) rejoin() {
+	m.given, m.reading, m.generation = nil, map[int]int{}, -1
+	wants := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"shared"}})
+	var got coordinator.Joined
+	m.ask(consumerPatience, func(reply func(error)) coordinator.Request {
+		return &coordinator.Join{Group: "readers", Member: m.name, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.w.loop.now), AsksTwice: true,
+			SessionMillis: consumerSession.Milliseconds(), RebalanceMillis: consumerRebalance.Milliseconds(), ProtocolType: consumerprotocol.Type,
+			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: wants}},
+			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
+	}, func(err error) {
+		if got.Member != "" {
+			m.name = got.Member
+		}
+		if err != nil {
+			if !errors.Is(err, coordinator.ErrMemberIDRequired) {
+				m.stop(err)
+			}
+			m.soon(m.share)
+			return
+		}
+		m.learn(got)
+	})
+}
+
+// learn asks what m is to read. The leader brings what it has assigned to all.
+func (m *member) learn(j coordinator.Joined) {
+	shares := map[string][]uint32{}
+	for p := range sharedPartitions * min(1, len(j.Members)) {
+		id := j.Members[p%len(j.Members)].GetId()
+		shares[id] = append(shares[id], uint32(p))
+	}
+	r := &coordinator.Sync{Group: "readers", Generation: j.Generation, Member: m.name, Assignments: map[string][]byte{}}
+	for id, share := range shares { // into a map again: the order does not matter
+		r.Assignments[id] = consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: "shared", Partitions: share}})
+	}
+	var got coordinator.Synced
+	m.ask(consumerPatience, func(reply func(error)) coordinator.Request {
+		r.Reply = func(s coordinator.Synced, err error) { got = s; reply(err) }
+		return r
+	}, func(err error) {
+		all, unread := consumerprotocol.ParseAssignment(got.Assignment)
+		if err = errors.Join(err, unread); err != nil {
+			m.stop(err)
+			m.soon(m.share)
+			return
+		}
+		m.generation, m.since, m.ledByMember = j.Generation, m.c.w.loop.now, j.Leader != ""
+		for _, of := range all {
+			for _, p := range of.Partitions {
+				m.given = append(m.given, int(p))
+			}
+		}
+		m.start()
+		m.c.w.loop.after(consumerBeat/2, m.goOn)
 	})
 }

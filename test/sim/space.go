@@ -8,6 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
+// diskSpace fills disks, and checks that leaders refuse appends while a majority of disks is full.
+type diskSpace struct{ w *world }
+
 // errFull is the service's refusal: nothing was proposed.
 var errFull = errors.New("the disk is nearly full")
 
@@ -15,32 +18,34 @@ var errFull = errors.New("the disk is nearly full")
 const fillManyMille = 500
 
 // fill leaves a disk with little room for a while, or those of all others: too little for clients, or also for peers.
-func (w *world) fill(n *node) {
+func (ds *diskSpace) fill(n *node) {
+	w := ds.w
 	level, heal := actors.SpaceLow, w.between(100*time.Millisecond, 5*time.Second)
 	if w.chance(400) {
 		level = actors.SpaceShort
 	}
 	if !w.chance(fillManyMille) {
-		w.fillOne(n, level, heal)
+		ds.fillOne(n, level, heal)
 		return
 	}
 	heal += tellingMax          // long enough for the one that is left to hear of all the others
 	for _, m := range w.nodes { // all but this one, which may lead
 		if m != n {
-			w.fillOne(m, level, heal)
+			ds.fillOne(m, level, heal)
 		}
 	}
 }
 
-func (w *world) fillOne(n *node, level actors.SpaceLevel, heal time.Duration) {
+func (ds *diskSpace) fillOne(n *node, level actors.SpaceLevel, heal time.Duration) {
+	w := ds.w
 	if n.space.Level() == actors.SpaceEnough {
-		n.full = w.now
+		n.full = w.loop.now
 	}
 	n.space.Set(level)
 	w.fire(fullDisk, "node %d's disk has little room, %v, for %v", n.id, level, heal)
-	era := w.era
-	w.after(heal, func() {
-		if era == w.era {
+	era := w.network.era
+	w.loop.after(heal, func() {
+		if era == w.network.era {
 			n.empty()
 		}
 	})
@@ -51,16 +56,16 @@ func (n *node) empty() { n.space.Set(actors.SpaceEnough) }
 
 // refuses does what a node's services do before they propose: whoever leads refuses appends that its own disk, or
 // those of a majority, have no room for. Forwarding is the client's matter here, so that others answer for themselves.
-func (w *world) refuses(n *node, g raftcore.GroupID) bool {
+func (ds *diskSpace) refuses(n *node, g raftcore.GroupID) bool {
 	s := n.status(g)
 	if s == nil || s.Role != raftcore.Leader {
 		return false
 	}
 	if h, _ := n.core.Table().Hosted(g); n.core.RoomFor(h) != nil {
-		w.fire(refusedFull, "")
+		ds.w.fire(refusedFull, "")
 		return true
 	}
-	w.watchRoom(n, s)
+	ds.watchRoom(n, s)
 	return false
 }
 
@@ -69,7 +74,7 @@ func (w *world) refuses(n *node, g raftcore.GroupID) bool {
 const tellingMax = 2 * electionTimeout
 
 // attentive says that a node has been running for long enough to hear and tell.
-func (n *node) attentive() bool { return n.up && !n.paused && n.w.now-n.quiet >= tellingMax }
+func (n *node) attentive() bool { return n.up && !n.paused && n.w.loop.now-n.quiet >= tellingMax }
 
 // knows says that a node has heard of another one: who has only joined can tell nobody anything.
 func (n *node) knows(m *node) bool {
@@ -79,27 +84,18 @@ func (n *node) knows(m *node) bool {
 
 // watchRoom: an append is let in only as long as its leader has not had the time to hear that the disks of a
 // majority are nearly full.
-func (w *world) watchRoom(n *node, s *actors.Status) {
-	if w.cutNow() || w.now-w.connected < tellingMax || !n.attentive() {
+func (ds *diskSpace) watchRoom(n *node, s *actors.Status) {
+	w := ds.w
+	if w.network.cutNow() || w.loop.now-w.network.connected < tellingMax || !n.attentive() {
 		return
 	}
 	full := 0
 	for _, id := range s.Voters {
-		if m := w.node(id); m != nil && m.attentive() && m.knows(n) && m.space.Level() != actors.SpaceEnough && w.now-m.full >= tellingMax {
+		if m := w.node(id); m != nil && m.attentive() && m.knows(n) && m.space.Level() != actors.SpaceEnough && w.loop.now-m.full >= tellingMax {
 			full++
 		}
 	}
 	if full > len(s.Voters)/2 {
 		w.violate("an append is let in though a majority of disks is full", "node %d, group %d: %d of %d voters", n.id, s.Group, full, len(s.Voters))
 	}
-}
-
-// cutNow says whether any direction is cut.
-func (w *world) cutNow() bool {
-	for _, count := range w.cuts { // any of them, in any order
-		if count > 0 {
-			return true
-		}
-	}
-	return false
 }

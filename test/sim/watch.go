@@ -5,9 +5,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
-	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // reign is a term of a group; for votes, of one replica of it.
@@ -29,8 +27,26 @@ type applied struct {
 	index raftcore.Index
 }
 
+// raftChecker checks Raft's safety properties on every status that a replica publishes, and passes
+// the status on to the other checkers.
+type raftChecker struct {
+	w         *world
+	leaders   map[reign]leader
+	votes     map[reign]raftcore.ReplicaID
+	shown     map[applied]*actors.Status // by whoever was there first
+	truncated uint64                     // log starts seen to move
+}
+
+func newRaftChecker(w *world) raftChecker {
+	return raftChecker{
+		w: w, leaders: map[reign]leader{}, votes: map[reign]raftcore.ReplicaID{},
+		shown: map[applied]*actors.Status{},
+	}
+}
+
 // watch looks at what the replicas of a node show after one of its mailboxes has run.
-func (w *world) watch(n *node) {
+func (rc *raftChecker) watch(n *node) {
+	w := rc.w
 	if !n.up || n.core == nil {
 		return
 	}
@@ -43,17 +59,18 @@ func (w *world) watch(n *node) {
 				last = nil
 			}
 			n.seen[g], n.boards[g] = s, h.Board
-			w.watchStatus(n, last, s)
+			rc.watchStatus(n, last, s)
 		}
 	}
-	w.watchDeleted(n, t.Deleted)
-	w.watchTopics(n)
-	w.watchKeeping(n)
+	w.membership.watchDeleted(n, t.Deleted)
+	w.topics.watchTopics(n)
+	w.keeping.watchKeeping(n)
 	w.access.watch(n)
 }
 
-func (w *world) watchStatus(n *node, last, s *actors.Status) {
-	w.watchMarked(n, s)
+func (rc *raftChecker) watchStatus(n *node, last, s *actors.Status) {
+	w := rc.w
+	w.rotting.watchMarked(n, s)
 	if s.Failure != "" {
 		if !n.doomed && !w.rotting.hit[replicaKey{s.Group, s.Replica}] {
 			w.violate("a replica fails", "node %d, group %d: %s", n.id, s.Group, s.Failure)
@@ -63,9 +80,9 @@ func (w *world) watchStatus(n *node, last, s *actors.Status) {
 	if last != nil && last.Replica != s.Replica {
 		last = nil // deleted meanwhile, and another is born
 	}
-	w.note(s)
-	w.watchReplaced(s)
-	w.watchReplica(n, s)
+	w.membership.note(s)
+	w.rotting.watchReplaced(s)
+	w.membership.watchReplica(n, s)
 	if last != nil {
 		switch {
 		case s.Term < last.Term:
@@ -82,39 +99,39 @@ func (w *world) watchStatus(n *node, last, s *actors.Status) {
 		w.violate("applied before committed", "node %d, group %d: applied %d, commit %d", n.id, s.Group, s.Applied, s.Commit)
 	}
 	if last == nil {
-		w.watchBegin(n, s)
+		rc.watchBegin(n, s)
 	}
-	w.watchLog(n, s)
-	w.follow(n, s)
-	w.watchAges(s)
+	rc.watchLog(n, s)
+	w.machines.follow(n, s)
+	w.records.watchAges(s)
 	if last != nil && s.FirstIndex != last.FirstIndex {
-		w.truncated++
-		w.watchTruncated(n, s.Group)
+		rc.truncated++
+		w.records.watchTruncated(n, s.Group)
 	}
-	w.watchDeposed(n, last, s)
-	w.watchParted(n, last, s)
+	rc.watchDeposed(n, last, s)
+	w.parting.watchParted(n, last, s)
 	if s.Role == raftcore.Candidate && (last == nil || last.Role != s.Role) {
-		w.strikeCandidate(n)
+		w.faults.strikeCandidate(n)
 	}
 	if s.Role == raftcore.Leader && (last == nil || last.Role != raftcore.Leader || last.Term != s.Term) {
-		w.watchLeader(n, s)
+		rc.watchLeader(n, s)
 	}
 }
 
 // watchLog holds all that a replica shows which follows from its log against what anybody showed who had applied as much:
 // other nodes, and this one in an earlier life.
-func (w *world) watchLog(n *node, s *actors.Status) {
+func (rc *raftChecker) watchLog(n *node, s *actors.Status) {
 	if s.LogStart > s.HighWatermark {
-		w.violate("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
+		rc.w.violate("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
 	}
 	at := applied{s.Group, s.Applied}
-	known, ok := w.shown[at]
+	known, ok := rc.shown[at]
 	if !ok {
-		w.shown[at] = s
+		rc.shown[at] = s
 		return
 	}
 	if what, a, b := differ(known, s); what != "" {
-		w.violate("logs differ", "group %d: having applied %d, nodes %d and %d differ in %s: %v and %v", s.Group, s.Applied, known.Node, n.id, what, a, b)
+		rc.w.violate("logs differ", "group %d: having applied %d, nodes %d and %d differ in %s: %v and %v", s.Group, s.Applied, known.Node, n.id, what, a, b)
 	}
 }
 
@@ -145,20 +162,21 @@ func differ(a, b *actors.Status) (what string, inA, inB any) {
 	return "", nil, nil
 }
 
-func (w *world) watchLeader(n *node, s *actors.Status) {
+func (rc *raftChecker) watchLeader(n *node, s *actors.Status) {
+	w := rc.w
 	at := reign{group: s.Group, term: s.Term}
-	if known, ok := w.leaders[at]; ok && (known.node != n.id || known.life != n.life) {
+	if known, ok := rc.leaders[at]; ok && (known.node != n.id || known.life != n.life) {
 		w.violate("two leaders in one term", "group %d, term %d: nodes %d and %d", s.Group, s.Term, known.node, n.id)
 		return
 	}
-	w.leaders[at] = leader{n.id, n.life, w.now}
+	rc.leaders[at] = leader{n.id, n.life, w.loop.now}
 	w.mix(n.id, uint64(s.Group), s.Term)
 	w.tell("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
-	w.strikeStale(n, s.Group)
+	w.leaderFaults.strikeStale(n, s.Group)
 	if len(s.Voters) == 1 { // its first entry is on the way to the disk
-		w.askForEnds(n, s.Group, clientDelayMax, 3)
+		w.clients.askForEnds(n, s.Group, clientDelayMax, 3)
 	}
-	w.strikeElected(n, s)
+	w.faults.strikeElected(n, s)
 }
 
 // steady is how long nothing may have gone wrong before a leader is called healthy.
@@ -167,20 +185,21 @@ const steady = 3 * electionTimeout
 // watchDeposed looks at a leader that gives up in its own term, as CheckQuorum makes it do when a majority
 // has been silent: not while its majority was there all the time. A pause of its own is no reason. In a crowd nodes are too
 // busy to hear everybody.
-func (w *world) watchDeposed(n *node, last, s *actors.Status) {
-	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || w.lossy || w.now-w.connected < steady || !n.disk.sound() || w.crowd != nil {
+func (rc *raftChecker) watchDeposed(n *node, last, s *actors.Status) {
+	w := rc.w
+	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || w.network.lossy || w.loop.now-w.network.connected < steady || !n.disk.sound() || w.crowd != nil {
 		return
 	}
-	if w.cutNow() {
+	if w.network.cutNow() {
 		return
 	}
-	if since := w.leaders[reign{group: s.Group, term: s.Term}].since; since >= n.quiet && w.now-n.quiet < electionTimeout {
+	if since := rc.leaders[reign{group: s.Group, term: s.Term}].since; since >= n.quiet && w.loop.now-n.quiet < electionTimeout {
 		return // it won when it went on after a pause, with votes from before: the ticks of the pause come after them
 	}
 	if !slices.Contains(s.VoterIDs, s.Replica) {
 		return // it has left the group
 	}
-	follow := w.followers(n, s)
+	follow := rc.followers(n, s)
 	if most(follow, s.VoterIDs) && (!s.Joint || most(follow, s.OutgoingIDs)) {
 		w.violate("a healthy leader gives up", "node %d, group %d, term %d: replicas %v follow it, of voters %v and, until the change ends, %v",
 			n.id, s.Group, s.Term, follow, s.VoterIDs, s.OutgoingIDs)
@@ -189,9 +208,9 @@ func (w *world) watchDeposed(n *node, last, s *actors.Status) {
 
 // followers returns the replicas on healthy nodes that follow the one which n has, itself included. A node can have another
 // replica than the one that votes: a learner in place of one that is damaged.
-func (w *world) followers(n *node, s *actors.Status) []raftcore.ReplicaID {
+func (rc *raftChecker) followers(n *node, s *actors.Status) []raftcore.ReplicaID {
 	all := []raftcore.ReplicaID{s.Replica}
-	for _, m := range w.nodes {
+	for _, m := range rc.w.nodes {
 		if m == n || !m.healthy() {
 			continue
 		}
@@ -215,141 +234,18 @@ func most(some, voters []raftcore.ReplicaID) bool {
 
 // healthy says that nothing has been wrong with a node for a while.
 func (n *node) healthy() bool {
-	return n.up && !n.paused && !n.doomed && n.disk.sound() && n.w.now-n.quiet >= steady
+	return n.up && !n.paused && !n.doomed && n.disk.sound() && n.w.loop.now-n.quiet >= steady
 }
 
-// sound says that nothing has been wrong with a disk for a while.
-func (d *disk) sound() bool {
-	return d.slowness == 0 && d.stalled <= d.n.w.now && d.n.w.now-d.quiet >= steady
-}
-
-// watchDisk looks at the logs that a node starts from: terms never fall along a log, nor are they above the
-// replica's own.
-func (n *node) watchDisk() {
-	v, err := n.mem.View()
-	if err != nil {
-		return
+// watchBegin holds what a replica shows first against what was on the disk when its node started.
+func (rc *raftChecker) watchBegin(n *node, s *actors.Status) {
+	n.durability.hosted[s.Group] = max(n.durability.hosted[s.Group], s.Replica)
+	disk, ok := n.durability.began[s.Group]
+	if !ok || disk.Replica != s.Replica {
+		return // born since
 	}
-	defer v.Close()
-	groups, err := store.Groups(v)
-	if err != nil {
-		n.w.violate("disk", "node %d: %v", n.id, err)
-		return
+	if s.Term < disk.Term || s.Commit < max(disk.Commit, disk.Applied) || s.Applied < disk.Applied || s.Last < disk.Applied || s.FirstIndex <= disk.Truncated {
+		rc.w.violate("a replica begins before its end", "node %d, group %d: it shows term %d, log %d-%d, commit %d, applied %d; its disk had %+v",
+			n.id, s.Group, s.Term, s.FirstIndex, s.Last, s.Commit, s.Applied, disk)
 	}
-	n.watchKept(groups)
-	for _, g := range groups {
-		if g.Tombstone {
-			continue
-		}
-		s, err := store.Inspect(v, g.Group)
-		if err != nil {
-			n.w.violate("disk", "node %d: %v", n.id, err)
-			return
-		}
-		n.began[g.Group] = s
-		n.watchOwnVote(s)
-		n.w.watchStored(n, g.Group)
-		term := uint64(0)
-		for i := s.Truncated + 1; i <= s.Last; i++ {
-			at, _, err := store.EntryData(v, g.Group, g.Generation, i)
-			if err != nil || at.Term < term || at.Term > s.Term {
-				n.w.violate("disk", "node %d, group %d: entry %d is of term %d, after term %d, hard state %d (%v)", n.id, g.Group, i, at.Term, term, s.Term, err)
-				return
-			}
-			term = at.Term
-		}
-	}
-}
-
-// promises holds what leaves a node against what is synced on its disk at that moment. One commit may hold
-// more: then the disk is in a later term already, in which nothing of the earlier one can be promised again.
-func (n *node) promises(env *raftv1.Envelope) {
-	if env.GetReject() {
-		return
-	}
-	g, w := raftcore.GroupID(env.GetGroupId()), n.w
-	switch env.GetType() {
-	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
-		s, err := store.Inspect(n.mem.Synced(), g)
-		if n.deletes(env) {
-			return
-		}
-		if err != nil || s.Term < env.GetTerm() || s.Term == env.GetTerm() && s.Vote != env.GetToReplica() {
-			w.violate("a vote before it is durable", "node %d, group %d votes for replica %d in term %d; its disk has term %d, vote %d (%v)",
-				n.id, g, env.GetToReplica(), env.GetTerm(), s.Term, s.Vote, err)
-			return
-		}
-		n.watchVote(env)
-	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		s, err := store.Inspect(n.mem.Synced(), g)
-		if n.deletes(env) {
-			return
-		}
-		if err != nil || s.Term < env.GetTerm() || s.Term == env.GetTerm() && uint64(s.Last) < env.GetIndex() {
-			w.violate("an append acknowledged before it is durable", "node %d, group %d acknowledges index %d in term %d; its disk has entries to %d, term %d (%v)",
-				n.id, g, env.GetIndex(), env.GetTerm(), s.Last, s.Term, err)
-		}
-	}
-}
-
-// deletes says that the commit which released a message has also deleted its replica, as it was ordered to.
-func (n *node) deletes(env *raftv1.Envelope) bool {
-	return n.deletesReplica(raftcore.GroupID(env.GetGroupId()), raftcore.ReplicaID(env.GetFromReplica()))
-}
-
-func (n *node) deletesReplica(group raftcore.GroupID, replica raftcore.ReplicaID) bool {
-	groups, err := store.Groups(n.mem.Synced())
-	return err == nil && slices.ContainsFunc(groups, func(g store.StoredGroup) bool {
-		return g.Group == group && (g.Tombstone || g.Replica > replica)
-	})
-}
-
-func (n *node) watchVote(env *raftv1.Envelope) {
-	at := reign{raftcore.GroupID(env.GetGroupId()), env.GetTerm(), raftcore.ReplicaID(env.GetFromReplica())}
-	to := raftcore.ReplicaID(env.GetToReplica())
-	if before, ok := n.w.votes[at]; ok && before != to {
-		n.w.violate("a vote changes within a term", "node %d, group %d, term %d: replica %d, before it replica %d", n.id, at.group, at.term, to, before)
-	}
-	n.w.votes[at] = to
-}
-
-// durable counts the nodes that have an entry synced, and how many are needed: of these voters, or of those that
-// the group has now, when some of these have been deleted since.
-func (w *world) durable(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
-	have, need = w.durableOn(g, at, voters)
-	now := w.members[g]
-	if have < need && now != nil {
-		have, need = w.durableOn(g, at, now.Voters)
-	}
-	// What a joint membership found committed was so by the one before; nothing of it need be on the new half yet.
-	if before := w.settled[g]; have < need && now != nil && now.Joint && before != nil {
-		have, need = w.durableOn(g, at, before.Voters)
-	}
-	return have, need
-}
-
-func (w *world) durableOn(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
-	for _, id := range voters {
-		if n := w.node(id); n != nil && n.holds(g, at) {
-			have++
-		}
-	}
-	return have, len(voters)/2 + 1
-}
-
-func (n *node) holds(g raftcore.GroupID, at raftcore.Position) bool {
-	if n.w.rottenAt(n, g) { // it may have had it
-		return true
-	}
-	v := n.mem.Synced()
-	generation, err := store.CurrentGeneration(v, g)
-	if err != nil {
-		return false
-	}
-	found, _, err := store.EntryData(v, g, generation, at.Index)
-	if err == nil {
-		return found == at
-	}
-	s, err := store.Inspect(v, g)
-	return err == nil && s.Truncated >= at.Index
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"container/heap"
 	crand "crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -9,76 +8,68 @@ import (
 	"time"
 
 	cmap "github.com/orcaman/concurrent-map"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/transport"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // world is one simulated cluster with its clients, from a seed. It runs in one goroutine.
+//
+// It holds the nodes and the trace. Each of its parts has one job, keeps its own state and reaches
+// the other parts through the world.
 type world struct {
 	seed    uint64
 	rnd     *rand.Rand
-	now     time.Duration
-	events  eventHeap
-	count   uint64 // of events scheduled: those of one moment keep their order
-	ready   []runnable
-	net     *transport.Inproc
+	loop    eventLoop
+	network network
 	nodes   []*node
-	cuts    map[[2]uint64]int // how many faults cut a direction now
-	cutEras map[[2]uint64]int // how often all of them were healed at once
-	era     int               // counts the times that all cuts were healed at once
-	// connected is since when nothing has been cut.
-	connected time.Duration
 
-	shape  shape
-	fired  [faultKinds]uint64
-	trace  uint64
-	say    func(string) // nil = quiet
-	broken *violation
+	shape    shape
+	limits   limits
+	journals bool   // are the nodes' disks
+	crowd    *crowd // nil = nothing that a node does takes time, but for its disk
 
-	logs      map[raftcore.GroupID]*ledger
-	leaders   map[reign]leader
-	votes     map[reign]raftcore.ReplicaID
-	shown     map[applied]*actors.Status // by whoever was there first
-	models    map[raftcore.GroupID]*model
-	truncated uint64                // log starts seen to move
-	lives     map[replicaKey]uint64 // the node of each replica
-	buried    map[replicaKey]bool   // reported deleted
-	filled    map[replicaKey]bool
-	members   map[raftcore.GroupID]*actors.Status // of the one furthest on
-	settled   map[raftcore.GroupID]*actors.Status // before the joint membership in force
-	producers []*producer
-	readers   []*reader
-	requests  []*topicRequest
-	granted   map[int64]bool // producer ids
-	faulty    bool           // faults are drawn
-	lossy     bool           // the network loses messages, or delivers them very late
-	away      *node          // what the calm does without
-	planned   time.Duration  // when the faults end, if a parting does not end them before
-	still     bool           // the calm has begun
-	lulls     bool           // clients do nothing now and then
-	lullUntil time.Duration  // and now until then
-	acked     uint64
-	counters  actors.Counters // of all nodes
-	keeping   keeping
-	parting   parting
-	lingering lingering
-	usurping  *rand.Rand // nil = not in this world
-	limits    limits
-	builds    builds
-	journals  bool // are the nodes' disks
+	fired    [faultKinds]uint64
+	trace    uint64
+	say      func(string) // nil = quiet
+	broken   *violation
+	counters actors.Counters // of all nodes
 
-	wrongClock wrongClock
+	away  *node // what the calm does without
+	still bool  // the calm has begun
+
+	// Clients and operators.
+	clients    workload
+	topics     topicAdmin
+	beginnings beginnings
 	passing    passing
 	erasures   erasures
-	beginnings beginnings
-	rotting    rotting
 	returning  returning
 	copies     copies
+	keeping    keeping
+	builds     builds
 	consuming  *consuming // nil = there are no consumer groups
 	access     *access    // nil = there are no users
-	crowd      *crowd     // nil = nothing that a node does takes time, but for its disk
+
+	// Fault injectors.
+	faults       faultInjector
+	leaderFaults leaderFaults
+	space        diskSpace
+	parting      parting
+	lingering    lingering
+	wrongClock   wrongClock
+	rotting      rotting
+
+	// Invariant checks.
+	raft       raftChecker
+	membership membershipChecker
+	machines   modelChecker
+	records    recordChecker
+	liveness   livenessChecker
 }
 
 // violation is what a world may never show.
@@ -89,35 +80,6 @@ type violation struct {
 }
 
 func (v *violation) String() string { return fmt.Sprintf("at %v: %s: %s", v.At, v.Rule, v.Text) }
-
-type event struct {
-	at  time.Duration
-	seq uint64
-	f   func()
-}
-
-type eventHeap []event
-
-func (h eventHeap) Len() int { return len(h) }
-func (h eventHeap) Less(i, j int) bool {
-	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
-}
-func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *eventHeap) Push(x any)   { *h = append(*h, x.(event)) }
-func (h *eventHeap) Pop() any {
-	old := *h
-	e := old[len(old)-1]
-	old[len(old)-1] = event{}
-	*h = old[:len(old)-1]
-	return e
-}
-
-// runnable is a mailbox with something in it. Those of an earlier life of their node never run.
-type runnable struct {
-	n    *node
-	life int
-	f    func()
-}
 
 // entropy feeds etcd/raft's election timeouts, and boot ids, from the seed.
 type entropy struct{ *rand.Rand }
@@ -139,18 +101,18 @@ func newWorld(seed uint64, say func(string)) *world {
 	w := emptyWorld(seed, say)
 	w.shape = drawShape(w.rnd)
 	w.shape.snapshots = drawSnapshots(seed)
-	w.keeping, w.lulls = w.drawKeeping(), hasLulls(seed)
-	w.parting, w.usurping = drawParting(seed), drawUsurping(seed)
-	w.limits, w.builds = drawLimits(seed), drawBuilds(seed)
-	w.passing, w.copies = drawPassing(seed), drawCopies(seed)
-	w.wrongClock = drawWrongClock(seed, w.shape.nodes)
+	w.keeping, w.clients.lulls = drawKeeping(w), hasLulls(seed)
+	w.parting, w.leaderFaults.usurping = drawParting(w, seed), drawUsurping(seed)
+	w.limits, w.builds = drawLimits(seed), drawBuilds(w, seed)
+	w.passing, w.copies = drawPassing(w, seed), drawCopies(w, seed)
+	w.wrongClock = drawWrongClock(w, seed, w.shape.nodes)
 	w.consuming = drawConsuming(w, seed)
 	w.access = drawAccess(w, seed)
-	w.erasures, w.lingering = drawErasures(seed), drawLingering(seed)
+	w.erasures, w.lingering = drawErasures(w, seed), drawLingering(w, seed)
 	w.beginnings = drawBeginnings(seed, &w.builds)
 	w.journals = drawJournals(seed, &w.builds)
-	w.rotting = drawRotting(seed)
-	w.returning = drawReturning(seed, &w.builds)
+	w.rotting = drawRotting(w, seed)
+	w.returning = drawReturning(w, seed)
 	w.populate()
 	return w
 }
@@ -158,32 +120,37 @@ func newWorld(seed uint64, say func(string)) *world {
 // emptyWorld makes a world in which nothing is. It takes over crypto/rand.Reader: one world per process at a time.
 func emptyWorld(seed uint64, say func(string)) *world {
 	crand.Reader = entropy{rand.New(rand.NewPCG(seed, 2))}
-	w := &world{
-		seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), say: say, trace: fnvOffset, cuts: map[[2]uint64]int{}, cutEras: map[[2]uint64]int{},
-		logs: map[raftcore.GroupID]*ledger{}, leaders: map[reign]leader{}, votes: map[reign]raftcore.ReplicaID{}, shown: map[applied]*actors.Status{}, models: map[raftcore.GroupID]*model{}, granted: map[int64]bool{},
-		lives: map[replicaKey]uint64{}, buried: map[replicaKey]bool{}, filled: map[replicaKey]bool{}, members: map[raftcore.GroupID]*actors.Status{}, settled: map[raftcore.GroupID]*actors.Status{},
-	}
-	w.net = transport.NewInproc(w.after, func(n uint64) uint64 { return w.rnd.Uint64N(n) })
+	w := &world{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), say: say, trace: fnvOffset}
+	w.loop = eventLoop{w: w}
+	w.network = newNetwork(w)
+
+	w.clients = workload{w: w, granted: map[int64]bool{}}
+	w.topics, w.passing, w.erasures = topicAdmin{w: w}, passing{w: w}, erasures{w: w}
+	w.returning, w.copies = returning{w: w}, copies{w: w}
+	w.keeping, w.builds = keeping{w: w}, builds{w: w}
+
+	w.faults, w.leaderFaults, w.space = faultInjector{w: w}, leaderFaults{w: w}, diskSpace{w: w}
+	w.parting, w.lingering = parting{w: w}, lingering{w: w}
+	w.wrongClock, w.rotting = wrongClock{w: w}, rotting{w: w}
+
+	w.raft, w.membership = newRaftChecker(w), newMembershipChecker(w)
+	w.machines = modelChecker{w: w, models: map[raftcore.GroupID]*model{}}
+	w.records = recordChecker{w: w, logs: map[raftcore.GroupID]*ledger{}}
+	w.liveness = livenessChecker{w: w}
 	return w
 }
 
 // populate starts the nodes.
 func (w *world) populate() {
-	w.net.SetLimits(w.limits.peer, w.limits.snapshots)
+	w.network.net.SetLimits(w.limits.peer, w.limits.snapshots)
 	w.tell("%v; limits %+v", w.shape, w.limits)
 	for id := 1; id <= w.shape.nodes; id++ {
 		w.nodes = append(w.nodes, newNode(w, uint64(id)))
 	}
-	w.turnClock()
+	w.wrongClock.turnClock()
 	for _, n := range w.nodes {
 		n.start()
 	}
-}
-
-// after schedules f. Nothing runs before the caller returns.
-func (w *world) after(d time.Duration, f func()) {
-	w.count++
-	heap.Push(&w.events, event{w.now + d, w.count, f})
 }
 
 const (
@@ -202,7 +169,7 @@ func (w *world) mix(values ...uint64) {
 // tell says what happens, in a run with -v.
 func (w *world) tell(format string, args ...any) {
 	if w.say != nil {
-		w.say(fmt.Sprintf("%9.4f  ", w.now.Seconds()) + fmt.Sprintf(format, args...))
+		w.say(fmt.Sprintf("%9.4f  ", w.loop.now.Seconds()) + fmt.Sprintf(format, args...))
 	}
 }
 
@@ -211,70 +178,18 @@ func (w *world) violate(rule, format string, args ...any) {
 	if w.broken != nil {
 		return
 	}
-	w.broken = &violation{w.now, rule, fmt.Sprintf(format, args...)}
+	w.broken = &violation{w.loop.now, rule, fmt.Sprintf(format, args...)}
 	w.tell("VIOLATION %s: %s", rule, w.broken.Text)
 }
 
 // fire counts a fault at the moment it takes effect.
 func (w *world) fire(k faultKind, format string, args ...any) {
 	w.fired[k]++
-	w.mix(uint64(k), uint64(w.now))
+	w.mix(uint64(k), uint64(w.loop.now))
 	if format != "" {
 		w.tell("fault: "+format, args...)
 	}
 }
-
-// until runs the world until a time, or a violation. Mailboxes that are ready run before the next event.
-func (w *world) until(end time.Duration) {
-	for w.broken == nil {
-		if len(w.ready) > 0 {
-			w.runOne()
-			continue
-		}
-		if len(w.events) == 0 || w.events[0].at > end {
-			break
-		}
-		e := heap.Pop(&w.events).(event)
-		w.now = e.at
-		e.f()
-	}
-	w.now = max(w.now, end)
-}
-
-func (w *world) runOne() {
-	last := len(w.ready) - 1
-	i := w.rnd.IntN(last + 1)
-	r := w.ready[i]
-	w.ready[i], w.ready[last] = w.ready[last], runnable{}
-	w.ready = w.ready[:last]
-	if !r.n.alive(r.life) {
-		return
-	}
-	if r.n.paused {
-		r.n.parked = append(r.n.parked, r)
-		return
-	}
-	r.f()
-	if w.crowd == nil {
-		w.watch(r.n)
-	}
-}
-
-// await runs the world until cond holds, and reports whether it did within limit.
-func (w *world) await(limit time.Duration, cond func() bool) bool {
-	for end := w.now + limit; w.broken == nil; {
-		if cond() {
-			return true
-		}
-		if w.now >= end {
-			return false
-		}
-		w.until(w.now + awaitStep)
-	}
-	return false
-}
-
-const awaitStep = 20 * time.Millisecond
 
 func (w *world) node(id raftcore.NodeID) *node {
 	if id == 0 || int(id) > len(w.nodes) {
@@ -289,6 +204,112 @@ func (w *world) between(lo, hi time.Duration) time.Duration {
 
 // chance is true in so many of 1000 cases.
 func (w *world) chance(perMille int) bool { return w.rnd.IntN(1000) < perMille }
+
+func (w *world) someLeader() *node {
+	for _, g := range w.groups() {
+		if l := w.leaderOf(g); l != nil && w.chance(500) {
+			return l
+		}
+	}
+	return nil
+}
+
+func (w *world) other(n *node) *node {
+	i := w.rnd.IntN(len(w.nodes) - 1)
+	if i >= int(n.id)-1 {
+		i++
+	}
+	return w.nodes[i]
+}
+
+// room is what a read in this world may take.
+func (w *world) room(bytes int) partition.Room {
+	return partition.Room{Bytes: bytes, Rows: w.limits.rows}
+}
+
+func (w *world) anyNode() *node {
+	n := w.nodes[w.rnd.IntN(len(w.nodes))]
+	if !n.up {
+		return nil
+	}
+	return n
+}
+
+// unborn says that a node has no replica of a group yet.
+func (w *world) unborn(n *node, g raftcore.GroupID) bool {
+	_, ok := n.core.Table().Hosted(g)
+	return !ok
+}
+
+// anyLeader returns one of those that say they lead a group: somebody may not know yet that it leads no more.
+func (w *world) anyLeader(g raftcore.GroupID) (found *node) {
+	n := 0
+	for _, m := range w.nodes {
+		if s := m.status(g); s != nil && s.Role == raftcore.Leader {
+			if n++; w.rnd.IntN(n) == 0 {
+				found = m
+			}
+		}
+	}
+	return found
+}
+
+// command sends a command to the leader of the metadata group, on behalf of from (nil = a client), as the
+// services of a node forward it. then hears of the end, if there is one.
+func (w *world) command(from *node, c *metav1.Command, then func(actors.ProposeResult)) {
+	to := w.leaderOf(raftcore.MetadataGroup)
+	if to == nil || from != nil && !w.network.reaches(from, to) {
+		return
+	}
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
+	if err != nil {
+		panic("mrsim: a command that can't be marshalled: " + err.Error())
+	}
+	life := to.life
+	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() {
+		if to.alive(life) {
+			to.core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: data, Reply: commandReply{to, life, then}}})
+		}
+	})
+}
+
+// leaderOf returns a node whose replica says that it leads a group; there may be another that has not heard.
+func (w *world) leaderOf(g raftcore.GroupID) *node {
+	var found *node
+	term := uint64(0)
+	for _, n := range w.nodes {
+		if s := n.status(g); s != nil && s.Role == raftcore.Leader && s.Term > term {
+			found, term = n, s.Term
+		}
+	}
+	return found
+}
+
+// groups are the metadata group, all partitions but those that are being deleted, and then the coordinators.
+func (w *world) groups() []raftcore.GroupID {
+	all := []raftcore.GroupID{raftcore.MetadataGroup}
+	for _, r := range w.topics.requests {
+		for _, l := range r.ledgers {
+			if !l.deleting {
+				all = append(all, l.group)
+			}
+		}
+	}
+	return append(all, w.consuming.coordinators()...)
+}
+
+type commandReply struct {
+	n    *node
+	life int
+	then func(actors.ProposeResult)
+}
+
+// Proposed is part of actors.ProposeReply.
+func (r commandReply) Proposed(res actors.ProposeResult) {
+	if r.then != nil && r.n.alive(r.life) {
+		r.then(res)
+	}
+}
 
 // uint64s of a record's value: what clients append and look for.
 func valueOf(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }

@@ -7,12 +7,16 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	nodes "github.com/multiraftd/multiraftd/node"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
+	"github.com/multiraftd/multiraftd/transport"
 )
 
 // A worst day is a world in which most nodes lose their disks among the faults, for good. The others go on by themselves for a while, as
@@ -38,25 +42,31 @@ func runWorst(seed uint64, say func(string)) sweep.Result {
 	r := sweep.Result{Seed: seed}
 	if w.builds.rnd == nil { // else some nodes run a build that can't be recovered
 		w.shape.duration /= 2
-		w.found()
-		w.foundFew()
-		w.access.found(w.requests)
-		w.work()
-		w.worst()
+		sc := &scenario{w: w}
+		sc.found()
+		sc.foundFew()
+		w.access.found(w.topics.requests)
+		sc.work()
+		ds := &disasterScenario{w}
+		ds.worst()
 	}
-	r.Trace, r.Simulated, r.Fired, r.Acked = w.trace, w.now, w.fired[:], w.acked
+	r.Trace, r.Simulated, r.Fired, r.Acked = w.trace, w.loop.now, w.fired[:], w.clients.acked
 	if w.broken != nil {
 		r.Violation = "on the worst day: " + w.broken.String()
 	}
 	return r
 }
 
+// disasterScenario destroys most disks of a cluster and plans the recovery from the rest.
+type disasterScenario struct{ w *world }
+
 // worst takes the disks away, and recovers from the others.
-func (w *world) worst() {
+func (ds *disasterScenario) worst() {
+	w := ds.w
 	if w.broken != nil {
 		return
 	}
-	left := w.part()
+	left := ds.part()
 	for _, n := range w.nodes {
 		if n.down = true; n.up {
 			n.crash()
@@ -89,7 +99,7 @@ func (w *world) worst() {
 	}
 	w.fire(disksLost, "the disks of nodes %v are gone; %d groups go on from others, %d need nothing", lost, len(plan.Groups), plan.Sound)
 	a := &afterlife{w: w, plan: plan, terms: map[raftcore.GroupID]uint64{}}
-	for r := range w.leaders { // the highest of each: the order does not matter
+	for r := range w.raft.leaders { // the highest of each: the order does not matter
 		a.terms[r.group] = max(a.terms[r.group], r.term)
 	}
 	a.begin(left)
@@ -98,7 +108,8 @@ func (w *world) worst() {
 
 // part cuts those that are left off from the others for a while, so that one side knows less. It returns a minority, or half of an even
 // number.
-func (w *world) part() (left []*node) {
+func (ds *disasterScenario) part() (left []*node) {
+	w := ds.w
 	order := w.rnd.Perm(len(w.nodes))
 	for _, i := range order[:1+w.rnd.IntN(len(w.nodes)/2)] {
 		left = append(left, w.nodes[i])
@@ -106,12 +117,12 @@ func (w *world) part() (left []*node) {
 	for _, a := range left {
 		for _, b := range w.nodes {
 			if !slices.Contains(left, b) {
-				w.cut(a.id, b.id, forever)
-				w.cut(b.id, a.id, forever)
+				w.network.cut(a.id, b.id, forever)
+				w.network.cut(b.id, a.id, forever)
 			}
 		}
 	}
-	w.until(w.now + w.between(0, worstLag))
+	w.loop.until(w.loop.now + w.between(0, worstLag))
 	return left
 }
 
@@ -147,7 +158,7 @@ type afterlife struct {
 // begin recovers the disks that are left, and wants all groups to go on.
 func (a *afterlife) begin(left []*node) {
 	w := a.w
-	w.appease()
+	w.faults.appease()
 	for _, n := range left {
 		if slices.Contains(a.plan.Strangers, raftcore.NodeID(n.id)) {
 			continue
@@ -165,7 +176,7 @@ func (a *afterlife) begin(left []*node) {
 	if w.broken != nil {
 		return
 	}
-	if !w.await(afterlifeMax, func() bool { return a.leaderless() == "" }) && w.broken == nil {
+	if !w.loop.await(afterlifeMax, func() bool { return a.leaderless() == "" }) && w.broken == nil {
 		w.violate("no afterlife", "%s, %v after a recovery", a.leaderless(), afterlifeMax)
 	}
 	a.claims()
@@ -182,7 +193,7 @@ func (a *afterlife) recover(n *node) error {
 		return err
 	}
 	b := new(store.Batch)
-	if err := a.plan.Put(n.mem, self, "", n.NowMillis(), b); err != nil {
+	if err := a.plan.Put(n.mem, self, "", n.clock.NowMillis(), b); err != nil {
 		return err
 	}
 	return n.mem.Commit(b, true)
@@ -199,7 +210,7 @@ func (a *afterlife) leaderless() string {
 			a.w.violate("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, a.terms[d.Group])
 		}
 	}
-	for g, l := range a.w.logs { // all have to be led: the order does not matter
+	for g, l := range a.w.records.logs { // all have to be led: the order does not matter
 		if !l.deleting && a.placed(g) && a.leader(g) == nil {
 			return fmt.Sprintf("nobody leads group %d, which was left alone", g)
 		}
@@ -234,7 +245,7 @@ func (a *afterlife) claims() {
 			sure[d.Group] = 1 << 60
 		}
 	}
-	for g, l := range a.w.logs { // each by itself: the order does not matter
+	for g, l := range a.w.records.logs { // each by itself: the order does not matter
 		n := a.leader(g)
 		if n == nil || l.deleting || a.w.broken != nil {
 			continue
@@ -280,7 +291,7 @@ func (a *afterlife) appends() {
 			}
 		})}})
 	}
-	if !a.w.await(calmMax, func() bool { return stored == asked }) && a.w.broken == nil {
+	if !a.w.loop.await(calmMax, func() bool { return stored == asked }) && a.w.broken == nil {
 		a.w.violate("no afterlife", "of %d appends after a recovery %d are stored", asked, stored)
 	}
 }
@@ -299,7 +310,7 @@ func (a *afterlife) haunt(lost []raftcore.NodeID) {
 	for _, id := range lost {
 		a.revive(w.node(id))
 	}
-	for end := w.now + hauntedFor; w.now < end && w.broken == nil; w.until(w.now + awaitStep) {
+	for end := w.loop.now + hauntedFor; w.loop.now < end && w.broken == nil; w.loop.until(w.loop.now + awaitStep) {
 		for _, n := range a.nodes {
 			for _, g := range n.core.Table().Groups() {
 				if s := n.status(g); s != nil && slices.Contains(lost, s.Leader) && s.Leader != 0 {
@@ -310,4 +321,107 @@ func (a *afterlife) haunt(lost []raftcore.NodeID) {
 	}
 	w.fire(oldDisks, "")
 	a.appends()
+}
+
+// revived is a node after the worst day. The accounts of the world before do not hold for it: what counts is what it shows.
+type revived struct {
+	w     *world
+	id    uint64
+	kv    *store.MemKV
+	core  *dispatch.Core
+	link  *transport.InprocLink
+	space actors.Space
+}
+
+// revive starts a node on what was left on its disk.
+func (a *afterlife) revive(was *node) *revived {
+	n := &revived{w: a.w, id: was.id, kv: was.mem}
+	self, err := n.nextStart()
+	if err != nil {
+		a.w.violate("a node does not start again", "node %d: %v", n.id, err)
+		return n
+	}
+	n.core = nodes.Assemble(self, nodes.Parts{
+		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.space, Logger: silent, Dispatcher: n,
+		OnFailure:     func(err error) { a.w.violate("a node fails after a recovery", "node %d: %v", n.id, err) },
+		Controller:    actors.ControllerConfig{MinuteTicks: a.w.keeping.minute, Coordinators: -1},
+		Adjust:        func(c *dispatch.Config) { c.Partitions = a.w.passing.limits },
+		ActorCounters: &a.w.counters, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
+	})
+	n.link = a.w.network.net.Attach(transport.Identity{Cluster: self.Cluster, StoreID: self.StoreID, Node: n.id, Start: self.LatestStart(), Recovery: self.Recovery}, n)
+	n.link.ServeSnapshots(n)
+	n.beat()
+	return n
+}
+
+func (n *revived) nextStart() (store.Node, error) {
+	v, err := n.kv.View()
+	if err != nil {
+		return store.Node{}, err
+	}
+	defer v.Close()
+	self, ok, err := store.LoadNode(v)
+	if err != nil || !ok {
+		return self, fmt.Errorf("it has an identity: %v, %w", ok, err)
+	}
+	return nodes.NextStart(n.kv, self)
+}
+
+func (n *revived) beat() {
+	n.w.loop.after(tickInterval, func() {
+		n.core.Tick()
+		n.beat()
+	})
+}
+
+func (n *revived) status(g raftcore.GroupID) *actors.Status {
+	h, ok := n.core.Table().Hosted(g)
+	if !ok {
+		return nil
+	}
+	return h.Board.Load()
+}
+
+// Schedule is part of actor.Dispatcher.
+func (n *revived) Schedule(f func()) { n.w.loop.after(0, f) }
+
+// Throughput is part of actor.Dispatcher.
+func (n *revived) Throughput() int { return 1 << 30 }
+
+// NowMillis is part of actors.Clock.
+func (n *revived) NowMillis() int64 { return epochMillis + n.w.loop.now.Milliseconds() }
+
+// SteadyMillis is part of actors.SteadyClock.
+func (n *revived) SteadyMillis() int64 { return n.w.loop.now.Milliseconds() }
+
+// Send is part of actors.Sender.
+func (n *revived) Send(to raftcore.NodeID, e *raftv1.Envelope) { n.link.Send(uint64(to), e) }
+
+// SendControl is part of dispatch.Sender.
+func (n *revived) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	n.link.SendControl(uint64(to), c)
+}
+
+// SendReport is part of dispatch.Sender.
+func (n *revived) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
+	n.link.SendReport(uint64(to), r)
+}
+
+// SendSnapshot is part of actors.SnapshotSender.
+func (n *revived) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
+	n.link.SendSnapshot(uint64(to), source)
+}
+
+// Frame is part of transport.Receiver.
+func (n *revived) Frame(from uint64, f *raftv1.Frame) { n.core.Frame(from, f) }
+
+// Lost is part of transport.Receiver.
+func (n *revived) Lost(to uint64, groups []uint64) { n.core.Lost(to, groups) }
+
+// Gone is part of transport.Receiver.
+func (n *revived) Gone(peer uint64) { n.core.Gone(peer) }
+
+// SnapshotChunk is part of transport.ChunkReceiver.
+func (n *revived) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+	api.Chunks{Core: n.core}.SnapshotChunk(from, req, reply)
 }
