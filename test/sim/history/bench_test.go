@@ -40,7 +40,7 @@ func BenchmarkPorcupine(b *testing.B) {
 	}
 }
 
-// BenchmarkRecord is one append of two records and its acknowledgement.
+// BenchmarkRecord measures recording one append of two records and its acknowledgement.
 func BenchmarkRecord(b *testing.B) {
 	b.ReportAllocs()
 	h, at, values := new(History), int64(0), []uint64{1, 2}

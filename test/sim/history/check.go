@@ -5,33 +5,33 @@ import (
 	"slices"
 )
 
-// Check holds a whole history against the final log. It takes time and memory in proportion to the number of
-// operations and records. It returns nil, a *Violation, or an error that is ErrMisuse.
+// Check validates a whole history against the final log, in time and memory linear in the number of
+// operations and records. It returns nil, a *Violation, or an error that wraps ErrMisuse.
 func Check(h *History) error {
-	w, err := newWitness(h)
+	lm, err := newLogMatch(h)
 	if err != nil {
 		return err
 	}
-	for _, rule := range []func(*witness) *Violation{
-		(*witness).checkTold,
-		(*witness).checkReadable,
-		(*witness).checkStored,
-		(*witness).checkEnds,
-		(*witness).checkProducers,
-		(*witness).checkOrder,
+	for _, rule := range []func(*logMatch) *Violation{
+		(*logMatch).checkObserved,
+		(*logMatch).checkParsed,
+		(*logMatch).checkStored,
+		(*logMatch).checkEnds,
+		(*logMatch).checkProducers,
+		(*logMatch).checkOrder,
 	} {
-		if v := rule(w); v != nil {
+		if v := rule(lm); v != nil {
 			return v
 		}
 	}
 	return nil
 }
 
-// checkTold wants acknowledged and read records to stand where clients were told.
-func (w *witness) checkTold() *Violation {
-	for i := range w.h.ops {
-		if op := &w.h.ops[i]; op.Outcome == Done && op.Kind != End {
-			if v := w.checkRecords(Ref(i)); v != nil {
+// checkObserved checks that acknowledged and read records are at the offsets that clients received.
+func (lm *logMatch) checkObserved() *Violation {
+	for i := range lm.h.ops {
+		if op := &lm.h.ops[i]; op.Outcome == Done && op.Kind != End {
+			if v := lm.checkRecords(Ref(i)); v != nil {
 				return v
 			}
 		}
@@ -39,33 +39,33 @@ func (w *witness) checkTold() *Violation {
 	return nil
 }
 
-func (w *witness) checkRecords(r Ref) *Violation {
-	op := &w.h.ops[r]
-	for i, v := range w.h.Values(r) {
+func (lm *logMatch) checkRecords(r Ref) *Violation {
+	op := &lm.h.ops[r]
+	for i, v := range lm.h.Values(r) {
 		o := op.Offset + int64(i)
-		if o >= 0 && o < int64(len(w.at)) && w.at[o] == v {
+		if o >= 0 && o < int64(len(lm.values)) && lm.values[o] == v {
 			continue
 		}
 		if op.Kind == Append {
-			if s := w.elsewhere(r); s != "" {
-				return violation(RuleElsewhere, "%s; the batch stands %s", w.h.Describe(r), s)
+			if s := lm.describeOccurrences(r); s != "" {
+				return newViolation(RuleElsewhere, "%s; the batch stands %s", lm.h.Describe(r), s)
 			}
 		}
-		if o < 0 || o >= int64(len(w.at)) {
-			return violation(RuleLost, "%s; the final log is [%d, %d) and does not have %d at %d",
-				w.h.Describe(r), w.h.logStart, len(w.at), v, o)
+		if o < 0 || o >= int64(len(lm.values)) {
+			return newViolation(RuleLost, "%s; the final log is [%d, %d) and does not have %d at %d",
+				lm.h.Describe(r), lm.h.logStart, len(lm.values), v, o)
 		}
-		return violation(RuleChanged, "%s; offset %d should hold %d and holds %d%s", w.h.Describe(r), o, v, w.at[o], w.told(o))
+		return newViolation(RuleChanged, "%s; offset %d should hold %d and holds %d%s", lm.h.Describe(r), o, v, lm.values[o], lm.describeObserver(o))
 	}
 	return nil
 }
 
-// elsewhere says where else the batch of an append stands.
-func (w *witness) elsewhere(r Ref) string {
-	c := &w.contents[w.submissions[w.ofAppend[r]].content]
+// describeOccurrences lists the offsets at which an append's batch is stored, or returns "".
+func (lm *logMatch) describeOccurrences(r Ref) string {
+	c := &lm.contents[lm.submissions[lm.submissionOf[r]].content]
 	var bases []int64
 	for _, o := range c.occurrences {
-		bases = append(bases, w.occurrences[o].base)
+		bases = append(bases, lm.occurrences[o].base)
 	}
 	if bases == nil {
 		return ""
@@ -73,132 +73,136 @@ func (w *witness) elsewhere(r Ref) string {
 	return fmt.Sprintf("at %d", bases)
 }
 
-func (w *witness) checkReadable() *Violation { return w.unreadable }
+func (lm *logMatch) checkParsed() *Violation { return lm.parseError }
 
-// checkStored counts: each occurrence was stored by somebody, and each batch that was answered as stored occurs.
-func (w *witness) checkStored() *Violation {
-	for i := range w.submissions {
-		s := &w.submissions[i]
-		if s.occurrence != none || !w.answered(int32(i)) {
+// checkStored checks that every occurrence has a submission that stored it, and that every batch
+// reported as stored occurs in the log.
+func (lm *logMatch) checkStored() *Violation {
+	for i := range lm.submissions {
+		s := &lm.submissions[i]
+		if s.occurrence != none || !lm.reportedStored(int32(i)) {
 			continue
 		}
-		if offset, acked := w.ackedAt(int32(i)); acked {
-			return violation(RuleSharedOffset, "offset %d was given to another append of the same records as well as to %s",
-				offset, w.describe(s))
+		if offset, acked := lm.ackedAt(int32(i)); acked {
+			return newViolation(RuleSharedOffset, "offset %d was given to another append of the same records as well as to %s",
+				offset, lm.describe(s))
 		}
-		if len(w.holes) == 0 {
-			return violation(RuleNotADuplicate, "the log has nothing of %s", w.describe(s))
+		if len(lm.holes) == 0 {
+			return newViolation(RuleNotADuplicate, "the log has nothing of %s", lm.describe(s))
 		}
 	}
-	for _, o := range w.occurrences {
+	for _, o := range lm.occurrences {
 		if o.submission != none {
 			continue
 		}
-		c := &w.contents[o.content]
-		appended := w.describe(&w.submissions[c.submissions[0]])
-		if !slices.ContainsFunc(c.submissions, w.mayStore) {
-			return violation(RuleStoredFailed, "the log has at %d what cannot be stored: %s", o.base, appended)
+		c := &lm.contents[o.content]
+		appended := lm.describe(&lm.submissions[c.submissions[0]])
+		if !slices.ContainsFunc(c.submissions, lm.mayStore) {
+			return newViolation(RuleStoredFailed, "the log has at %d what cannot be stored: %s", o.base, appended)
 		}
-		return violation(RuleStoredTwice, "the batch at %d occurs %d times; %d appends can have stored it, first %s",
+		return newViolation(RuleStoredTwice, "the batch at %d occurs %d times; %d appends can have stored it, first %s",
 			o.base, len(c.occurrences), len(c.submissions), appended)
 	}
 	return nil
 }
 
-func (w *witness) describe(s *submission) string {
-	text := w.h.Describe(s.attempts[0])
+func (lm *logMatch) describe(s *submission) string {
+	text := lm.h.Describe(s.attempts[0])
 	for _, r := range s.attempts[1:] {
-		text += " and again " + w.h.Describe(r)
+		text += " and again " + lm.h.Describe(r)
 	}
 	return text
 }
 
-// checkEnds looks at each answered End and ReadToEnd by itself.
-func (w *witness) checkEnds() *Violation {
-	for i := range w.h.ops {
-		op := &w.h.ops[i]
+// checkEnds checks each completed End and ReadToEnd against the final log, ignoring time.
+func (lm *logMatch) checkEnds() *Violation {
+	for i := range lm.h.ops {
+		op := &lm.h.ops[i]
 		if !op.linearizable() {
 			continue
 		}
 		end := op.end()
 		switch {
-		case end > int64(len(w.at)):
-			return violation(RuleLost, "the final log ends at %d: %s", len(w.at), w.h.Describe(Ref(i)))
+		case end > int64(len(lm.values)):
+			return newViolation(RuleLost, "the final log ends at %d: %s", len(lm.values), lm.h.Describe(Ref(i)))
 		case op.Kind == End && (op.LogStart < 0 || op.LogStart > end):
-			return violation(RuleLogStart, "the log start is not within the log: %s", w.h.Describe(Ref(i)))
-		case op.Kind == End && op.LogStart > w.h.logStart:
-			return violation(RuleLogStart, "the final log starts at %d: %s", w.h.logStart, w.h.Describe(Ref(i)))
-		case w.inBatch(end):
-			o := w.occurrences[w.ownerOf[end]]
-			return violation(RuleEndInBatch, "the batch at [%d, %d) is one: %s", o.base, o.end, w.h.Describe(Ref(i)))
+			return newViolation(RuleLogStart, "the log start is not within the log: %s", lm.h.Describe(Ref(i)))
+		case op.Kind == End && op.LogStart > lm.h.logStart:
+			return newViolation(RuleLogStart, "the final log starts at %d: %s", lm.h.logStart, lm.h.Describe(Ref(i)))
+		case lm.inBatch(end):
+			o := lm.occurrences[lm.occurrenceAt[end]]
+			return newViolation(RuleEndInBatch, "the batch at [%d, %d) is one: %s", o.base, o.end, lm.h.Describe(Ref(i)))
 		}
 	}
 	return nil
 }
 
-// inBatch says whether a batch begins before offset and does not end there.
-func (w *witness) inBatch(offset int64) bool {
-	return offset > 0 && offset < int64(len(w.at)) && w.ownerOf[offset] != none && w.ownerOf[offset] == w.ownerOf[offset-1]
+// inBatch reports whether offset is inside a batch, after its first record.
+func (lm *logMatch) inBatch(offset int64) bool {
+	return offset > 0 && offset < int64(len(lm.values)) && lm.occurrenceAt[offset] != none && lm.occurrenceAt[offset] == lm.occurrenceAt[offset-1]
 }
 
-// checkProducers wants each epoch of a producer to stand in the order of its sequences, from 0, without a gap; an
-// epoch fences those before it. Where a hole may have held what is missing, a gap is none.
-func (w *witness) checkProducers() *Violation {
-	latest := make(map[int64]int32) // occurrence by producer
-	holes := w.holes
-	hole := int64(none) // the highest below the occurrence
-	for i, o := range w.occurrences {
+// checkProducers checks that each producer epoch is stored in sequence order, from 0 and without
+// gaps, and that an epoch fences earlier ones. A gap is accepted if a hole may have held the
+// missing batch.
+func (lm *logMatch) checkProducers() *Violation {
+	latest := make(map[int64]int32) // latest occurrence by producer ID
+	holes := lm.holes
+	hole := int64(none) // highest hole below the current occurrence
+	for i, o := range lm.occurrences {
 		for len(holes) > 0 && holes[0] < o.base {
 			hole, holes = holes[0], holes[1:]
 		}
-		p, _ := w.producerOf(int32(i))
+		p, _ := lm.producerOf(int32(i))
 		if p.ID == 0 {
 			continue
 		}
 		last, seen := latest[p.ID]
 		latest[p.ID] = int32(i)
 		want, before := Producer{ID: p.ID, Epoch: p.Epoch}, Ref(none)
-		end := int64(0) // of what was there before
+		end := int64(0) // end of the producer's previous batch
 		if seen {
 			var q Producer
-			q, before = w.producerOf(last)
-			end = w.occurrences[last].end
+			q, before = lm.producerOf(last)
+			end = lm.occurrences[last].end
 			if q.Epoch == p.Epoch {
-				want.Sequence = q.Sequence + end - w.occurrences[last].base
+				want.Sequence = q.Sequence + end - lm.occurrences[last].base
 			}
 			want.Epoch = max(q.Epoch, p.Epoch)
 		}
-		if v := w.checkSequence(int32(i), want, before, hole >= end); v != nil {
+		if v := lm.checkSequence(int32(i), want, before, hole >= end); v != nil {
 			return v
 		}
 	}
 	return nil
 }
 
-// producerOf returns the append too that stored an occurrence, at the earliest. If nobody did, there is none.
-func (w *witness) producerOf(o int32) (Producer, Ref) {
-	s := w.occurrences[o].submission
+// producerOf returns the producer and the earliest attempt that can have stored an occurrence, or
+// none.
+func (lm *logMatch) producerOf(o int32) (Producer, Ref) {
+	s := lm.occurrences[o].submission
 	if s == none {
 		return Producer{}, none
 	}
-	r := w.storer(s)
-	return w.h.ops[r].Producer, r
+	r := lm.storingAttempt(s)
+	return lm.h.ops[r].Producer, r
 }
 
-// checkSequence is told the producer's batch before it, or none.
-func (w *witness) checkSequence(o int32, want Producer, before Ref, lenient bool) *Violation {
-	p, r := w.producerOf(o)
+// checkSequence checks that occurrence o has the expected epoch and sequence. before is the
+// producer's previous batch, or none. If lenient is set, a gap is accepted.
+func (lm *logMatch) checkSequence(o int32, want Producer, before Ref, lenient bool) *Violation {
+	p, r := lm.producerOf(o)
 	wrongOrder := p.Epoch < want.Epoch || p.Sequence < want.Sequence
 	if p == want || lenient && !wrongOrder {
 		return nil
 	}
 	after := "nothing"
 	if before != none {
-		after = w.h.Describe(before)
+		after = lm.h.Describe(before)
 	}
 	if wrongOrder {
-		return violation(RuleProducerOrder, "at %d stands %s, after %s", w.occurrences[o].base, w.h.Describe(r), after)
+		return newViolation(RuleProducerOrder, "at %d stands %s, after %s", lm.occurrences[o].base, lm.h.Describe(r), after)
 	}
-	return violation(RuleProducerGap, "at %d stands %s, after %s: sequence %d is missing",
-		w.occurrences[o].base, w.h.Describe(r), after, want.Sequence)
+	return newViolation(RuleProducerGap, "at %d stands %s, after %s: sequence %d is missing",
+		lm.occurrences[o].base, lm.h.Describe(r), after, want.Sequence)
 }

@@ -2,7 +2,7 @@ package history
 
 import "testing"
 
-// checkPorcupine wants all windows to be decided.
+// checkPorcupine runs Porcupine and fails the test if any window is undecided.
 func checkPorcupine(t *testing.T, h *History) error {
 	t.Helper()
 	cover, err := Porcupine(h, Limits{})
@@ -12,17 +12,17 @@ func checkPorcupine(t *testing.T, h *History) error {
 	return err
 }
 
-func TestCorrectHistoriesPassBothCheckers(t *testing.T) {
+func TestCheckersAcceptCorrectHistories(t *testing.T) {
 	fired := map[string]int{}
 	for seed := range uint64(400) {
-		toy := generate(seed, 2+int(seed%7), 300)
-		if err := Check(toy.h); err != nil {
+		gen := generate(seed, 2+int(seed%7), 300)
+		if err := Check(gen.h); err != nil {
 			t.Fatalf("seed %d: Check: %v", seed, err)
 		}
-		if err := checkPorcupine(t, toy.h); err != nil {
+		if err := checkPorcupine(t, gen.h); err != nil {
 			t.Fatalf("seed %d: Porcupine: %v", seed, err)
 		}
-		for what, n := range toy.fired {
+		for what, n := range gen.eventCounts {
 			fired[what] += n
 		}
 	}

@@ -1,79 +1,82 @@
 package history
 
-// checkOrder is linearizability. Each answer shows the log to be stored up to some offset at the time of the
-// answer. Two things can be wrong, and nothing else:
+// checkOrder checks linearizability. Each response proves that the log was stored up to some offset
+// at that time. Only two violations are possible:
 //
-//   - a later question about the end is answered with less than was shown before it was asked;
-//   - a batch stands below what was shown before it was appended.
+//   - An End or ReadToEnd returns less than was proven before its call.
+//   - A batch lies below an offset that was proven before its append was called.
 //
-// Why that is all: order appends by offset, and each end h between the batch that ends at h and the one that
-// begins there. Two operations contradict this order only if the one that comes later in it was answered before
-// the other was asked. If the other is an end, it is the first case; if it is an append, the second. An append
-// without an answer has no Return, so only its call can contradict. An order that nothing contradicts can be
-// made one of all operations. A plain Read may be behind, so it shows, and is never too low.
+// To see why, order the appends by offset, and put each end h between the batch that ends at h and
+// the one that begins there. Two operations contradict this order only if the later one returned
+// before the earlier one was called. If the earlier one is an end, that is the first case; if it is
+// an append, the second. An append without a response has no Return, so only its call can
+// contradict. An order without contradictions extends to a total order of all operations. A plain
+// Read may lag, so it proves an offset but is never too low.
 //
-// One pass over the events keeps what has been shown and by whom.
-func (w *witness) checkOrder() *Violation {
-	shownBy := make([]Ref, len(w.at)) // by offset: whose answer showed it first
-	for o := range shownBy {
-		shownBy[o] = none
+// One pass over the events tracks the highest proven offset and the response that proved it.
+func (lm *logMatch) checkOrder() *Violation {
+	provenBy := make([]Ref, len(lm.values)) // by offset: the first response that proved it stored
+	for o := range provenBy {
+		provenBy[o] = none
 	}
-	var latest, started Ref = none, none // who showed the most, and who was told the highest log start
+	// The responses with the highest end offset and the highest log start.
+	var latest, started Ref = none, none
 	known, logStart := int64(0), int64(0)
-	for _, e := range w.h.events()[1:] {
+	for _, e := range lm.h.events()[1:] {
 		if e >= 0 {
-			if v := w.checkNotStale(e, known, latest, logStart, started); v != nil {
+			if v := lm.checkNotStale(e, known, latest, logStart, started); v != nil {
 				return v
 			}
 			continue
 		}
 		r := ^e
-		if end := min(w.shown(r), int64(len(w.at))); end > known {
+		if end := min(lm.provenEnd(r), int64(len(lm.values))); end > known {
 			for o := known; o < end; o++ {
-				shownBy[o] = r
+				provenBy[o] = r
 			}
 			known, latest = end, r
 		}
-		if op := &w.h.ops[r]; op.Kind == End && op.LogStart > logStart {
+		if op := &lm.h.ops[r]; op.Kind == End && op.LogStart > logStart {
 			logStart, started = op.LogStart, r
 		}
 	}
-	return w.checkCalledInTime(shownBy)
+	return lm.checkCalledInTime(provenBy)
 }
 
-// checkNotStale is at the call of r.
-func (w *witness) checkNotStale(r Ref, known int64, latest Ref, logStart int64, started Ref) *Violation {
-	op := &w.h.ops[r]
+// checkNotStale checks that r returns at least the end and log start that were known at its call.
+func (lm *logMatch) checkNotStale(r Ref, known int64, latest Ref, logStart int64, started Ref) *Violation {
+	op := &lm.h.ops[r]
 	if !op.linearizable() {
 		return nil
 	}
 	if end := op.end(); end < known {
-		return violation(RuleStaleEnd, "%s; before its call, the log was known up to %d from %s",
-			w.h.Describe(r), known, w.h.Describe(latest))
+		return newViolation(RuleStaleEnd, "%s; before its call, the log was known up to %d from %s",
+			lm.h.Describe(r), known, lm.h.Describe(latest))
 	}
 	if op.Kind == End && op.LogStart < logStart {
-		return violation(RuleLogStart, "%s; before its call, the log start was known to be %d from %s",
-			w.h.Describe(r), logStart, w.h.Describe(started))
+		return newViolation(RuleLogStart, "%s; before its call, the log start was known to be %d from %s",
+			lm.h.Describe(r), logStart, lm.h.Describe(started))
 	}
 	return nil
 }
 
-// checkCalledInTime wants each batch to be appended before the first answer that shows any of it.
-func (w *witness) checkCalledInTime(shownBy []Ref) *Violation {
-	for _, o := range w.occurrences {
-		r := shownBy[o.base]
-		if o.submission == none || r == none || w.calledAt(o.submission).Before(w.h.ops[r].Return) {
+// checkCalledInTime checks that each batch was appended before the first response that includes any
+// of it.
+func (lm *logMatch) checkCalledInTime(provenBy []Ref) *Violation {
+	for _, o := range lm.occurrences {
+		r := provenBy[o.base]
+		if o.submission == none || r == none || lm.calledAt(o.submission).Before(lm.h.ops[r].Return) {
 			continue
 		}
 		rule := RuleEndTooHigh
-		switch w.h.ops[r].Kind {
+		switch lm.h.ops[r].Kind {
 		case Append:
 			rule = RuleAppendOrder
 		case Read:
 			rule = RuleReadPastCommit
 		}
-		return violation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
-			o.base, o.end, w.describe(&w.submissions[o.submission]), w.h.Describe(r))
+		return newViolation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
+			o.base, o.end, lm.describe(&lm.submissions[o.submission]), lm.h.Describe(r))
 	}
 	return nil
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// disturb changes a history at random, for better or worse: the checkers have to find out which.
-func disturb(h *History, rng *rand.Rand) {
+// perturb changes a history at random. The result may or may not be correct.
+func perturb(h *History, rng *rand.Rand) {
 	for i := range h.ops {
-		h.ops[i].LogStart = 0 // only Check knows of log starts
+		h.ops[i].LogStart = 0 // only Check validates log starts
 	}
 	for range 1 + rng.IntN(3) {
 		switch rng.IntN(6) {
 		case 0, 1:
 			shiftEnd(h, rng)
 		case 2, 3, 4:
-			move(h, 1+rng.Int64N(h.last.Seq-1), 1+rng.Int64N(12))
+			delayEvent(h, 1+rng.Int64N(h.last.Seq-1), 1+rng.Int64N(12))
 		case 5:
-			forgetAnswer(h, rng)
+			dropResponse(h, rng)
 		}
 	}
 }
@@ -45,20 +45,21 @@ func shiftEnd(h *History, rng *rand.Rand) {
 	}
 }
 
-// move makes an event happen some events later, as far as that is not before its call or after its answer.
-func move(h *History, seq, by int64) {
+// delayEvent moves an event later by up to the given number of events. A call never passes its own
+// response.
+func delayEvent(h *History, seq, by int64) {
 	for ; by > 0 && seq < h.last.Seq; by-- {
-		exchange(h, seq)
+		swapEvents(h, seq)
 		seq++
 	}
 }
 
-// exchange makes the event at seq and the next one happen in the other order.
-func exchange(h *History, seq int64) {
+// swapEvents exchanges the event at seq with the next one.
+func swapEvents(h *History, seq int64) {
 	events := h.events()
 	a, b := events[seq], events[seq+1]
 	if a == ^b || a >= 0 && b >= 0 {
-		return // a call and its own answer; two calls, which are in the order of their Refs
+		return // a call must precede its response, and calls stay in Ref order
 	}
 	moment := func(e Ref) *Moment {
 		if e < 0 {
@@ -69,7 +70,7 @@ func exchange(h *History, seq int64) {
 	moment(a).Seq, moment(b).Seq = seq+1, seq
 }
 
-func forgetAnswer(h *History, rng *rand.Rand) {
+func dropResponse(h *History, rng *rand.Rand) {
 	op := &h.ops[rng.IntN(len(h.ops))]
 	if op.Kind != Append || op.Outcome != Done {
 		return
@@ -86,18 +87,18 @@ func forgetAnswer(h *History, rng *rand.Rand) {
 	h.last.Seq--
 }
 
-// orderMatters leaves out what only Check knows.
-func orderMatters(err error) bool {
+// visibleToPorcupine reports whether err is a violation that Porcupine's model covers too.
+func visibleToPorcupine(err error) bool {
 	var v *Violation
 	return errors.As(err, &v) && v.Rule != RuleProducerOrder && v.Rule != RuleProducerGap
 }
 
-func TestCheckAndPorcupineAgreeOnDisturbedHistories(t *testing.T) {
+func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 	good, bad := 0, 0
 	for seed := range uint64(1500) {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		h := generate(seed, 2+int(seed%6), 60).h
-		disturb(h, rng)
+		perturb(h, rng)
 		err := Check(h)
 		if errors.Is(err, ErrMisuse) {
 			t.Fatal(err)
@@ -107,11 +108,11 @@ func TestCheckAndPorcupineAgreeOnDisturbedHistories(t *testing.T) {
 			if cover.Undecided > 0 {
 				t.Fatalf("seed %d: undecided: %+v", seed, cover)
 			}
-			if orderMatters(err) != (other != nil) {
+			if visibleToPorcupine(err) != (other != nil) {
 				t.Fatalf("seed %d, windows of %d answers: Check: %v; Porcupine: %v", seed, answers, err, other)
 			}
 		}
-		if orderMatters(err) {
+		if visibleToPorcupine(err) {
 			bad++
 		} else {
 			good++
@@ -123,18 +124,18 @@ func TestCheckAndPorcupineAgreeOnDisturbedHistories(t *testing.T) {
 	t.Logf("%d good, %d bad", good, bad)
 }
 
-// reference is the partition as a client would describe it, with no idea of the final log: it leaves it to the
-// search where appends without an answer stand, or whether they do.
-func reference(h *History, stepsMax int) (ok, decided bool) {
+// referenceCheck checks linearizability with a naive model of the partition. Unlike the real
+// checkers, it leaves it to the search whether and where appends without a response were stored.
+func referenceCheck(h *History, stepsMax int) (ok, decided bool) {
 	var ops []porcupine.Operation
 	for i := range h.ops {
 		op := &h.ops[i]
 		if op.Outcome == Failed || op.Kind != Append && op.Outcome == Unknown {
 			continue
 		}
-		ops = append(ops, porcupine.Operation{Input: Ref(i), Call: 2 * op.Call.Seq, Return: doubled(op.Return)})
+		ops = append(ops, porcupine.Operation{Input: Ref(i), Call: 2 * op.Call.Seq, Return: logicalTime(op.Return)})
 	}
-	// The final log is read after all answers; an append that is not in it takes effect later.
+	// The final log is read after all responses. An append that is not in it takes effect later.
 	ops = append(ops, porcupine.Operation{Input: Ref(none), Call: 2*h.last.Seq + 1, Return: never - 1})
 	taken := 0
 	ok = porcupine.CheckOperations(porcupine.Model{
@@ -149,7 +150,7 @@ func reference(h *History, stepsMax int) (ok, decided bool) {
 		Hash: func(state any) uint64 {
 			var hash uint64
 			for _, v := range state.([]uint64) {
-				hash = mix(hash, v)
+				hash = mixHash(hash, v)
 			}
 			return hash
 		},
@@ -187,19 +188,19 @@ func referenceStep(h *History, log []uint64, r Ref) (bool, any) {
 	}
 }
 
-func TestCheckAgreesWithASearchThatDoesNotKnowTheFinalLog(t *testing.T) {
+func TestCheckAgreesWithReferenceModel(t *testing.T) {
 	good, bad, undecided := 0, 0, 0
 	for seed := range uint64(1200) {
-		h := newToy(seed, 2+int(seed%3), false).run(24).h
+		h := newGenerator(seed, 2+int(seed%3), false).run(24).h
 		if seed%4 > 0 {
-			disturb(h, rand.New(rand.NewPCG(seed, 11)))
+			perturb(h, rand.New(rand.NewPCG(seed, 11)))
 		}
 		err := Check(h)
-		ok, decided := reference(h, 100_000)
+		ok, decided := referenceCheck(h, 100_000)
 		switch {
 		case !decided:
 			undecided++
-		case orderMatters(err) == ok:
+		case visibleToPorcupine(err) == ok:
 			t.Fatalf("seed %d: Check: %v; the search: %v", seed, err, ok)
 		case ok:
 			good++

@@ -1,29 +1,36 @@
-// Package history records what clients of one partition asked and were told, and checks it against the log that
-// the replicas have in the end.
+// Package history records the requests and responses of one partition's clients, and checks them
+// against the replicas' final log.
 //
-//	calls and answers                      the final log
+//	calls and responses                    the final log
 //	      |  append to a slice                   |  SetLog
 //	      v                                      v
-//	   History ------------------------------> witness: which append stands where
+//	   History ------------------------------> logMatch: which append is at which offset
 //	                                             |                  |
-//	                                     Check: the whole      Porcupine: windows,
-//	                                     history, linear       searched for an order
+//	                                     Check: the whole      Porcupine: searches
+//	                                     history, linear time  each window for an order
 //
-// The partition is an append-only log of records with unique values; a batch is stored whole or not at all.
-// Offsets give the one order in which appends can have taken effect, so a history is linearizable exactly if
-// no two operations contradict it: x returned before y was called, and y stands before x. Check looks for such
-// pairs in one pass (check_time.go says how), and for all that has nothing to do with time: lost, changed,
-// doubled and invented records, producers' sequences, torn batches. Porcupine knows no such argument: it is
-// given what clients were told and searches for an order, with a checker that others wrote and use. The two
-// share only the witness; tests hold their verdicts against each other.
+// The partition is an append-only log of records with unique values, and a batch is stored whole or
+// not at all. Offsets give the only order in which appends can have taken effect. A history is
+// therefore linearizable exactly if there are no operations x and y such that x returned before y
+// was called and y precedes x in the log.
 //
-// Order of events. The simulator is one goroutine, so the order in which it records is the order in which things
-// happened, also at equal simulated times: an answer recorded before a call came before it. Record a call
-// when the client sends, an answer when the client has it.
+// Check looks for such pairs in one pass (check_time.go has the argument). It also finds violations
+// unrelated to time: lost, changed, duplicated and invented records, wrong producer sequences, and
+// torn batches. Porcupine does not rely on that argument: it searches for a valid order with the
+// third-party Porcupine checker. The two share only logMatch, and tests compare their results.
 //
-// Records below the final log start are known from what clients were told of them, or not at all. Nothing is
-// concluded from those that nobody saw.
+// # Event order
 //
-// It does not record what happens inside nodes (terms, votes, what is durable), and it does not decide which
-// operations to run. It reads no clock; Porcupine's search is bounded in steps, so verdicts are repeatable.
+// The simulator is one goroutine, so events are recorded in the order in which they happen, even at
+// equal simulated times. Record a call when the client sends it, and a response when the client
+// receives it.
+//
+// # Limits
+//
+// Records below the final log start are known only from client responses. An offset there whose
+// batch no client observed is a hole, and nothing is concluded from it.
+//
+// The package does not record node internals (terms, votes, durability) and does not choose which
+// operations to run. It reads no clock, and Porcupine's search is bounded in steps, so results are
+// repeatable.
 package history

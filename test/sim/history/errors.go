@@ -2,6 +2,7 @@ package history
 
 import "errors"
 
-// ErrMisuse: the history contradicts its own rules, so the recorder is at fault and nothing was checked: time
-// runs backwards, an operation is answered twice, a value belongs to two batches, there is no final log.
+// ErrMisuse means that the history was recorded incorrectly and nothing was checked. For example,
+// time runs backwards, an operation has two responses, a value belongs to two batches, or the final
+// log is missing.
 var ErrMisuse = errors.New("history: misrecorded")

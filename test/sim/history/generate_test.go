@@ -5,39 +5,39 @@ import (
 	"slices"
 )
 
-// toy is a partition with one correct log and clients that see all that clients of the real one can see: lost
-// answers, appends that come through long after their client gave up, retries, sequence gaps, lagging reads and
-// truncation. What it records is a correct history by construction.
-type toy struct {
-	rng       *rand.Rand
-	h         *History
-	now       int64
-	log       []uint64
-	logStart  int64
-	truncates bool
-	value     uint64
-	producer  map[int64]*session // what the partition's machine knows
-	clients   []*toyClient
-	limbo     []*request // nobody waits for these any more; they may take effect, or never
-	fired     map[string]int
+// generator simulates a correct partition and its clients, so the history that it records is
+// correct by construction. It covers everything that real clients can see: lost responses, appends
+// that take effect long after a timeout, retries, sequence gaps, lagging reads and truncation.
+type generator struct {
+	rng         *rand.Rand
+	h           *History
+	now         int64
+	log         []uint64
+	logStart    int64
+	truncates   bool
+	lastValue   uint64
+	sessions    map[int64]*session // the partition's state by producer ID
+	clients     []*genClient
+	abandoned   []*request // timed-out appends that may still take effect
+	eventCounts map[string]int
 }
 
 type session struct {
 	next    int64 // expected sequence
-	batches []stored
+	batches []storedBatch
 }
 
-type stored struct{ sequence, offset, count int64 }
+type storedBatch struct{ sequence, offset, count int64 }
 
-type toyClient struct {
-	id       int
-	producer Producer // zero: plain
-	inFlight []*request
-	again    []batchOf // to be sent before anything new, in this order
-	windowOf int
+type genClient struct {
+	id          int
+	producer    Producer // zero for a non-idempotent client
+	inFlight    []*request
+	retries     []genBatch // resent in this order, before any new batch
+	inFlightMax int
 }
 
-type batchOf struct {
+type genBatch struct {
 	producer Producer
 	values   []uint64
 }
@@ -45,7 +45,7 @@ type batchOf struct {
 type request struct {
 	ref     Ref
 	kind    Kind
-	batch   batchOf
+	batch   genBatch
 	from    int64
 	applied bool
 	outcome Outcome
@@ -56,135 +56,139 @@ type request struct {
 }
 
 const (
-	toyBatchMax  = 4
-	toyWindowMax = 3 // in flight per idempotent client
-	toyRemember  = 2 // batches whose offsets a session remembers
+	genBatchRecordsMax   = 4
+	genInFlightMax       = 3 // requests in flight per idempotent client
+	genRememberedBatches = 2 // batches whose offsets a session remembers
 )
 
-// generate makes a history of about n operations by that many clients, half of them idempotent.
-func generate(seed uint64, clients, n int) *toy { return newToy(seed, clients, true).run(n) }
+// generate makes a history of about n operations by the given number of clients, half of them
+// idempotent.
+func generate(seed uint64, clients, n int) *generator {
+	return newGenerator(seed, clients, true).run(n)
+}
 
-func newToy(seed uint64, clients int, truncates bool) *toy {
-	t := &toy{
+func newGenerator(seed uint64, clients int, truncates bool) *generator {
+	g := &generator{
 		rng: rand.New(rand.NewPCG(seed, 77)), h: new(History), truncates: truncates,
-		producer: map[int64]*session{}, fired: map[string]int{},
+		sessions: map[int64]*session{}, eventCounts: map[string]int{},
 	}
 	for i := range clients {
-		c := &toyClient{id: i, windowOf: 1}
+		c := &genClient{id: i, inFlightMax: 1}
 		if i%2 == 0 {
 			c.producer = Producer{ID: int64(i + 1)}
-			c.windowOf = 1 + t.rng.IntN(toyWindowMax)
+			c.inFlightMax = 1 + g.rng.IntN(genInFlightMax)
 		}
-		t.clients = append(t.clients, c)
+		g.clients = append(g.clients, c)
 	}
-	return t
+	return g
 }
 
-func (t *toy) run(n int) *toy {
-	for t.h.Len() < n {
-		t.step()
+func (g *generator) run(n int) *generator {
+	for g.h.Len() < n {
+		g.step()
 	}
-	t.h.SetLog(t.logStart, slices.Clone(t.log[t.logStart:]))
-	return t
+	g.h.SetLog(g.logStart, slices.Clone(g.log[g.logStart:]))
+	return g
 }
 
-func (t *toy) chance(percent int) bool { return t.rng.IntN(100) < percent }
+func (g *generator) chance(percent int) bool { return g.rng.IntN(100) < percent }
 
-func (t *toy) step() {
-	if t.chance(70) {
-		t.now += t.rng.Int64N(40)
+func (g *generator) step() {
+	if g.chance(70) {
+		g.now += g.rng.Int64N(40)
 	}
-	switch c := t.clients[t.rng.IntN(len(t.clients))]; {
-	case t.rng.IntN(1000) < 4:
-		t.changeLeader()
-	case t.truncates && t.rng.IntN(1000) < 4:
-		t.truncate()
-	case len(t.limbo) > 0 && t.chance(5):
-		i := t.rng.IntN(len(t.limbo))
-		t.apply(t.limbo[i])
-		t.limbo = slices.Delete(t.limbo, i, i+1)
-		t.fired["late"]++
-	case len(c.inFlight) > 0 && (len(c.inFlight) == c.windowOf || t.chance(60)):
-		t.advance(c)
+	switch c := g.clients[g.rng.IntN(len(g.clients))]; {
+	case g.rng.IntN(1000) < 4:
+		g.changeLeader()
+	case g.truncates && g.rng.IntN(1000) < 4:
+		g.truncate()
+	case len(g.abandoned) > 0 && g.chance(5):
+		i := g.rng.IntN(len(g.abandoned))
+		g.apply(g.abandoned[i])
+		g.abandoned = slices.Delete(g.abandoned, i, i+1)
+		g.eventCounts["late"]++
+	case len(c.inFlight) > 0 && (len(c.inFlight) == c.inFlightMax || g.chance(60)):
+		g.advance(c)
 	default:
-		t.call(c)
+		g.call(c)
 	}
 }
 
-// changeLeader leaves every append under way with an unknown outcome, or lost for certain.
-func (t *toy) changeLeader() {
-	t.fired["leader"]++
-	for _, c := range t.clients {
+// changeLeader ends every in-flight append with an unknown outcome or a definite failure.
+func (g *generator) changeLeader() {
+	g.eventCounts["leader"]++
+	for _, c := range g.clients {
 		for _, r := range slices.Clone(c.inFlight) {
 			switch {
 			case r.kind != Append:
-			case !r.applied && t.chance(30):
-				t.h.Failed(r.ref, t.now)
-				t.fired["lost"]++
-				t.forget(c, r, true)
+			case !r.applied && g.chance(30):
+				g.h.Failed(r.ref, g.now)
+				g.eventCounts["lost"]++
+				g.finish(c, r, true)
 			default:
-				t.giveUp(c, r)
+				g.abandon(c, r)
 			}
 		}
 	}
 }
 
-func (t *toy) giveUp(c *toyClient, r *request) {
-	t.fired["unknown"]++
+func (g *generator) abandon(c *genClient, r *request) {
+	g.eventCounts["unknown"]++
 	if !r.applied {
-		t.limbo = append(t.limbo, r)
+		g.abandoned = append(g.abandoned, r)
 	}
-	t.forget(c, r, true)
+	g.finish(c, r, true)
 }
 
-// forget ends a request; an unstored batch is sent again always by an idempotent client, sometimes by a plain one,
-// which now and then sends a stored one again too.
-func (t *toy) forget(c *toyClient, r *request, unstored bool) {
+// finish removes a request from the client. An idempotent client always retries a batch that may
+// not be stored. A non-idempotent client sometimes does, and occasionally resends a stored batch
+// too.
+func (g *generator) finish(c *genClient, r *request, unstored bool) {
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *request) bool { return o == r })
 	idempotent := c.producer.ID != 0
-	if r.kind == Append && (unstored && (idempotent || t.chance(50)) || !idempotent && t.chance(5)) {
-		c.again = append(c.again, r.batch)
-		slices.SortStableFunc(c.again, func(a, b batchOf) int { return int(a.producer.Sequence - b.producer.Sequence) })
+	if r.kind == Append && (unstored && (idempotent || g.chance(50)) || !idempotent && g.chance(5)) {
+		c.retries = append(c.retries, r.batch)
+		slices.SortStableFunc(c.retries, func(a, b genBatch) int { return int(a.producer.Sequence - b.producer.Sequence) })
 	}
 }
 
-func (t *toy) truncate() {
-	if n := int64(len(t.log)) - t.logStart; n > 0 {
-		t.logStart += t.rng.Int64N(n+1) / 2
-		t.fired["truncate"]++
+func (g *generator) truncate() {
+	if n := int64(len(g.log)) - g.logStart; n > 0 {
+		g.logStart += g.rng.Int64N(n+1) / 2
+		g.eventCounts["truncate"]++
 	}
 }
 
-func (t *toy) call(c *toyClient) {
+func (g *generator) call(c *genClient) {
 	r := &request{kind: Append}
 	switch {
-	case len(c.again) > 0:
-		t.fired["retry"]++
-		r.batch, c.again = c.again[0], c.again[1:]
-	case t.chance(60) || len(c.inFlight) > 0:
-		r.batch = t.newBatch(c)
+	case len(c.retries) > 0:
+		g.eventCounts["retry"]++
+		r.batch, c.retries = c.retries[0], c.retries[1:]
+	case g.chance(60) || len(c.inFlight) > 0:
+		r.batch = g.newBatch(c)
 	default:
-		r.kind = []Kind{End, End, Read, ReadToEnd}[t.rng.IntN(4)]
-		r.from = max(t.logStart, int64(len(t.log))-t.rng.Int64N(12))
+		r.kind = []Kind{End, End, Read, ReadToEnd}[g.rng.IntN(4)]
+		r.from = max(g.logStart, int64(len(g.log))-g.rng.Int64N(12))
 	}
 	switch r.kind {
 	case Append:
-		r.ref = t.h.Append(t.now, c.id, r.batch.producer, r.batch.values)
+		r.ref = g.h.Append(g.now, c.id, r.batch.producer, r.batch.values)
 	case End:
-		r.ref = t.h.End(t.now, c.id)
+		r.ref = g.h.End(g.now, c.id)
 	case Read:
-		r.ref = t.h.Read(t.now, c.id, r.from)
+		r.ref = g.h.Read(g.now, c.id, r.from)
 	case ReadToEnd:
-		r.ref = t.h.ReadToEnd(t.now, c.id, r.from)
+		r.ref = g.h.ReadToEnd(g.now, c.id, r.from)
 	}
 	c.inFlight = append(c.inFlight, r)
 }
 
-func (t *toy) newBatch(c *toyClient) batchOf {
-	b := batchOf{producer: c.producer}
-	for range 1 + t.rng.IntN(toyBatchMax) {
-		t.value++
-		b.values = append(b.values, t.value)
+func (g *generator) newBatch(c *genClient) genBatch {
+	b := genBatch{producer: c.producer}
+	for range 1 + g.rng.IntN(genBatchRecordsMax) {
+		g.lastValue++
+		b.values = append(b.values, g.lastValue)
 	}
 	if c.producer.ID != 0 {
 		c.producer.Sequence += int64(len(b.values))
@@ -192,80 +196,80 @@ func (t *toy) newBatch(c *toyClient) batchOf {
 	return b
 }
 
-// advance lets one request of a client take effect, or be answered.
-func (t *toy) advance(c *toyClient) {
-	r := c.inFlight[t.rng.IntN(len(c.inFlight))]
+// advance applies one of a client's requests, or delivers its response.
+func (g *generator) advance(c *genClient) {
+	r := c.inFlight[g.rng.IntN(len(c.inFlight))]
 	switch {
 	case !r.applied:
-		t.apply(r)
-	case r.kind == Append && t.chance(4): // the answer is lost
-		t.giveUp(c, r)
+		g.apply(r)
+	case r.kind == Append && g.chance(4): // the response is lost
+		g.abandon(c, r)
 	default:
-		t.answer(c, r)
+		g.respond(c, r)
 	}
 }
 
-func (t *toy) apply(r *request) {
+func (g *generator) apply(r *request) {
 	r.applied, r.outcome = true, Done
-	r.start, r.high = t.logStart, int64(len(t.log))
+	r.start, r.high = g.logStart, int64(len(g.log))
 	switch r.kind {
 	case Append:
-		t.applyAppend(r)
+		g.applyAppend(r)
 	case ReadToEnd:
-		r.values = t.log[r.from:]
-		if r.from < t.logStart {
-			r.kind = End // refused with both ends
+		r.values = g.log[r.from:]
+		if r.from < g.logStart {
+			r.kind = End // out of range: the response carries both bounds
 		}
-	case Read: // a replica that lags, a limit in bytes
-		high := max(r.from, r.high-t.rng.Int64N(8))
-		r.values = t.log[r.from:min(high, r.from+t.rng.Int64N(10))]
+	case Read: // simulate a lagging replica and a size limit
+		high := max(r.from, r.high-g.rng.Int64N(8))
+		r.values = g.log[r.from:min(high, r.from+g.rng.Int64N(10))]
 	}
 }
 
-func (t *toy) applyAppend(r *request) {
-	r.offset = int64(len(t.log))
+func (g *generator) applyAppend(r *request) {
+	r.offset = int64(len(g.log))
 	p := r.batch.producer
 	if p.ID == 0 {
-		t.log = append(t.log, r.batch.values...)
+		g.log = append(g.log, r.batch.values...)
 		return
 	}
-	s := t.producer[p.ID]
+	s := g.sessions[p.ID]
 	if s == nil {
 		s = new(session)
-		t.producer[p.ID] = s
+		g.sessions[p.ID] = s
 	}
 	switch {
 	case p.Sequence == s.next:
-		t.log = append(t.log, r.batch.values...)
+		g.log = append(g.log, r.batch.values...)
 		n := int64(len(r.batch.values))
 		s.next += n
-		s.batches = append(s.batches, stored{p.Sequence, r.offset, n})
+		s.batches = append(s.batches, storedBatch{p.Sequence, r.offset, n})
 	case p.Sequence > s.next:
 		r.outcome = Failed
-		t.fired["gap"]++
+		g.eventCounts["gap"]++
 	default:
-		i := slices.IndexFunc(s.batches, func(b stored) bool { return b.sequence == p.Sequence })
+		i := slices.IndexFunc(s.batches, func(b storedBatch) bool { return b.sequence == p.Sequence })
 		r.offset = s.batches[i].offset
-		t.fired["duplicate"]++
-		if i < len(s.batches)-toyRemember {
+		g.eventCounts["duplicate"]++
+		if i < len(s.batches)-genRememberedBatches {
 			r.outcome = Duplicate
-			t.fired["forgotten"]++
+			g.eventCounts["forgotten"]++
 		}
 	}
 }
 
-func (t *toy) answer(c *toyClient, r *request) {
+func (g *generator) respond(c *genClient, r *request) {
 	switch {
 	case r.outcome == Failed:
-		t.h.Failed(r.ref, t.now)
+		g.h.Failed(r.ref, g.now)
 	case r.outcome == Duplicate:
-		t.h.Duplicate(r.ref, t.now)
+		g.h.Duplicate(r.ref, g.now)
 	case r.kind == Append:
-		t.h.Acked(r.ref, t.now, r.offset)
+		g.h.Acked(r.ref, g.now, r.offset)
 	case r.kind == End:
-		t.h.Bounds(r.ref, t.now, r.start, r.high)
+		g.h.Bounds(r.ref, g.now, r.start, r.high)
 	default:
-		t.h.Records(r.ref, t.now, r.values)
+		g.h.Records(r.ref, g.now, r.values)
 	}
-	t.forget(c, r, r.outcome == Failed)
+	g.finish(c, r, r.outcome == Failed)
 }

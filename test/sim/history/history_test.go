@@ -12,8 +12,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// both wants the rule from Check, and from Porcupine what it says when something is wrong at all; "" is correct.
-func both(t *testing.T, h *History, rule string) {
+// checkBoth expects Check to report the given rule and Porcupine to report any violation. An empty
+// rule means that both must pass.
+func checkBoth(t *testing.T, h *History, rule string) {
 	t.Helper()
 	err := Check(h)
 	var v *Violation
@@ -25,7 +26,7 @@ func both(t *testing.T, h *History, rule string) {
 	}
 }
 
-func TestEventsAtOneTimeAreInTheOrderOfTheirRecording(t *testing.T) {
+func TestEqualTimesKeepRecordingOrder(t *testing.T) {
 	for _, ackFirst := range []bool{true, false} {
 		t.Run(fmt.Sprintf("ackFirst=%v", ackFirst), func(t *testing.T) {
 			h := new(History)
@@ -41,55 +42,55 @@ func TestEventsAtOneTimeAreInTheOrderOfTheirRecording(t *testing.T) {
 			h.Bounds(end, 20, 0, 0)
 			h.SetLog(0, []uint64{7})
 			if ackFirst {
-				both(t, h, RuleStaleEnd)
+				checkBoth(t, h, RuleStaleEnd)
 			} else {
-				both(t, h, "")
+				checkBoth(t, h, "")
 			}
 		})
 	}
 }
 
-func TestAnEmptyHistoryOfAnEmptyLogIsCorrect(t *testing.T) {
+func TestCheckAcceptsEmptyHistory(t *testing.T) {
 	h := new(History)
 	h.SetLog(0, nil)
-	both(t, h, "")
+	checkBoth(t, h, "")
 }
 
-func TestAnEmptyLogIsNotTheEndOfAnAcknowledgedAppend(t *testing.T) {
+func TestCheckDetectsLostAckedAppend(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 0)
 	h.SetLog(0, nil)
-	both(t, h, RuleLost)
+	checkBoth(t, h, RuleLost)
 }
 
-func TestAnswersOutsideOfAnyLogAreViolations(t *testing.T) {
+func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
 	for _, offset := range []int64{-1, -5, 1, math.MaxInt64, math.MinInt64} {
 		h := new(History)
 		h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 0)
 		h.Acked(h.Append(2, 1, Producer{}, []uint64{3, 4}), 3, offset)
 		h.SetLog(0, []uint64{1, 2, 3, 4})
-		both(t, h, RuleElsewhere)
+		checkBoth(t, h, RuleElsewhere)
 	}
 	for high, rule := range map[int64]string{-1: RuleLogStart, math.MinInt64: RuleLogStart, math.MaxInt64: RuleLost} {
 		h := new(History)
 		h.Bounds(h.End(0, 1), 1, 0, high)
 		h.SetLog(0, nil)
-		both(t, h, rule)
+		checkBoth(t, h, rule)
 	}
 }
 
-func TestAPlainRetryMayStoreTwiceAndAnIdempotentOneOnce(t *testing.T) {
+func TestIdempotentRetryStoresOnlyOnce(t *testing.T) {
 	for id, rule := range map[int64]string{0: "", 5: RuleStoredTwice} {
 		h := new(History)
 		p := Producer{ID: id}
 		h.Append(0, 1, p, []uint64{1, 2})
 		h.Acked(h.Append(1, 1, p, []uint64{1, 2}), 2, 2)
 		h.SetLog(0, []uint64{1, 2, 1, 2})
-		both(t, h, rule)
+		checkBoth(t, h, rule)
 	}
 }
 
-func TestAnAppendThatFailedMayHaveBeenStoredByAnEarlierAttempt(t *testing.T) {
+func TestFailedRetryAllowsEarlierAttempt(t *testing.T) {
 	for _, earlier := range []bool{true, false} {
 		h := new(History)
 		p := Producer{ID: 1}
@@ -99,109 +100,109 @@ func TestAnAppendThatFailedMayHaveBeenStoredByAnEarlierAttempt(t *testing.T) {
 		h.Failed(h.Append(1, 1, p, []uint64{1}), 2)
 		h.SetLog(0, []uint64{1})
 		if earlier {
-			both(t, h, "")
+			checkBoth(t, h, "")
 		} else {
-			both(t, h, RuleStoredFailed)
+			checkBoth(t, h, RuleStoredFailed)
 		}
 	}
 }
 
-func TestAnUnansweredAppendIsStoredOnlyAfterItsCall(t *testing.T) {
+func TestPendingAppendStoredOnlyAfterCall(t *testing.T) {
 	for _, called := range []bool{true, false} {
 		h := new(History)
 		end := h.End(0, 1)
 		if called {
 			h.Append(5, 2, Producer{}, []uint64{1})
 			h.Bounds(end, 6, 0, 1)
-			both(t, logged(h, 0, 1), "")
+			checkBoth(t, withLog(h, 0, 1), "")
 		} else {
 			h.Bounds(end, 6, 0, 1)
 			h.Append(7, 2, Producer{}, []uint64{1})
-			both(t, logged(h, 0, 1), RuleEndTooHigh)
+			checkBoth(t, withLog(h, 0, 1), RuleEndTooHigh)
 		}
 	}
 }
 
-func TestAnAcknowledgedAppendIsBelowThoseCalledLater(t *testing.T) {
+func TestAckedAppendPrecedesLaterAppends(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 1)
 	h.Acked(h.Append(2, 2, Producer{}, []uint64{3}), 3, 0)
-	both(t, logged(h, 0, 3, 1, 2), RuleAppendOrder)
+	checkBoth(t, withLog(h, 0, 3, 1, 2), RuleAppendOrder)
 }
 
-func TestAReadReturnsOnlyWhatWasAppendedBefore(t *testing.T) {
+func TestReadCannotReturnFutureAppend(t *testing.T) {
 	h := new(History)
 	h.Records(h.Read(0, 1, 0), 1, []uint64{1})
 	h.Append(2, 2, Producer{}, []uint64{1, 2})
-	both(t, logged(h, 0, 1, 2), RuleReadPastCommit)
+	checkBoth(t, withLog(h, 0, 1, 2), RuleReadPastCommit)
 }
 
-func TestAReadMayBeBehindAndStillShowsWhatItReturned(t *testing.T) {
+func TestReadMayLagButBoundsLaterEnd(t *testing.T) {
 	for high, rule := range map[int64]string{2: "", 1: RuleStaleEnd} {
 		h := new(History)
 		h.Append(0, 1, Producer{}, []uint64{1})
 		h.Append(1, 1, Producer{}, []uint64{2})
 		h.Records(h.Read(2, 2, 0), 3, []uint64{1, 2})
-		h.Records(h.Read(4, 2, 0), 5, []uint64{1}) // another replica
+		h.Records(h.Read(4, 2, 0), 5, []uint64{1}) // a lagging replica
 		h.Records(h.Read(6, 2, 1), 7, nil)
 		h.Bounds(h.End(8, 3), 9, 0, high)
-		both(t, logged(h, 0, 1, 2), rule)
+		checkBoth(t, withLog(h, 0, 1, 2), rule)
 	}
 }
 
-func logged(h *History, start int64, values ...uint64) *History {
+func withLog(h *History, start int64, values ...uint64) *History {
 	h.SetLog(start, values)
 	return h
 }
 
-func TestANewEpochStartsFromSequenceZero(t *testing.T) {
+func TestNewEpochRestartsSequence(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{ID: 9}, []uint64{1, 2}), 1, 0)
 	h.Acked(h.Append(2, 1, Producer{ID: 9, Sequence: 2}, []uint64{3}), 3, 2)
 	h.Acked(h.Append(4, 1, Producer{ID: 9, Epoch: 1}, []uint64{4}), 5, 3)
-	both(t, logged(h, 0, 1, 2, 3, 4), "")
+	checkBoth(t, withLog(h, 0, 1, 2, 3, 4), "")
 }
 
-func TestWhatNobodySawBelowTheLogStartIsLeftAlone(t *testing.T) {
+func TestCheckIgnoresHolesBelowLogStart(t *testing.T) {
 	h := new(History)
 	p := Producer{ID: 3}
 	h.Acked(h.Append(0, 1, p, []uint64{1}), 1, 0)
-	h.Append(2, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}) // in [1, 3), perhaps
+	h.Append(2, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}) // possibly stored at [1, 3)
 	h.Acked(h.Append(4, 1, Producer{ID: 3, Sequence: 3}, []uint64{4}), 5, 3)
 	h.Bounds(h.End(6, 1), 7, 2, 4)
 	h.Duplicate(h.Append(8, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}), 9)
-	both(t, logged(h, 3, 4), "")
+	checkBoth(t, withLog(h, 3, 4), "")
 }
 
-func TestABatchCutByTheLogStartIsRead(t *testing.T) {
+func TestCheckAcceptsPartlyTruncatedBatch(t *testing.T) {
 	h := new(History)
 	h.Append(0, 1, Producer{}, []uint64{1, 2, 3})
 	h.Acked(h.Append(2, 1, Producer{}, []uint64{4}), 3, 3)
-	both(t, logged(h, 2, 3, 4), "")
-	both(t, logged(h, 1, 3, 4), RuleElsewhere)
+	checkBoth(t, withLog(h, 2, 3, 4), "")
+	checkBoth(t, withLog(h, 1, 3, 4), RuleElsewhere)
 }
 
-func TestClientsThatDisagreeBelowTheLogStartAreHeard(t *testing.T) {
+func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1}), 1, 0)
 	h.Append(2, 1, Producer{}, []uint64{2})
 	h.Records(h.Read(3, 2, 0), 4, []uint64{2})
-	both(t, logged(h, 1), RuleChanged)
+	checkBoth(t, withLog(h, 1), RuleChanged)
 	if err := Check(h); err == nil || !strings.Contains(err.Error(), "told to {client 1") {
 		t.Errorf("%v does not say who was told otherwise", err)
 	}
 }
 
-func TestAReadToTheEndThatWasRefusedWithBothEndsIsAnEnd(t *testing.T) {
+func TestOutOfRangeReadToEndCountsAsEnd(t *testing.T) {
 	for high, rule := range map[int64]string{1: "", 0: RuleStaleEnd} {
 		h := new(History)
 		h.Acked(h.Append(0, 1, Producer{}, []uint64{1}), 1, 0)
 		h.Bounds(h.ReadToEnd(2, 1, 8), 3, 0, high)
-		both(t, logged(h, 0, 1), rule)
+		checkBoth(t, withLog(h, 0, 1), rule)
 	}
 }
 
-func TestAViolationNamesTheOperationsWithTimesAndValues(t *testing.T) {
+func TestViolationDescribesOperations(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(100, 1, Producer{ID: 4, Epoch: 2}, []uint64{71, 72}), 250, 0)
 	h.Bounds(h.End(300, 6), 350, 0, 0)
@@ -220,7 +221,7 @@ func TestAViolationNamesTheOperationsWithTimesAndValues(t *testing.T) {
 	}
 }
 
-func TestAMisrecordedHistoryIsRefused(t *testing.T) {
+func TestCheckersRejectMisrecordedHistory(t *testing.T) {
 	log := []uint64{1}
 	for name, record := range map[string]func(h *History){
 		"no log":            func(h *History) { h.hasLog = false },
@@ -256,7 +257,7 @@ func TestAMisrecordedHistoryIsRefused(t *testing.T) {
 	}
 }
 
-func TestAWindowThatIsGivenUpIsUndecidedAndNotAViolation(t *testing.T) {
+func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 	h := generate(1, 4, 300).h
 	cover, err := Porcupine(h, Limits{SearchStepsMax: 40})
 	if err != nil {
@@ -271,7 +272,7 @@ func TestAWindowThatIsGivenUpIsUndecidedAndNotAViolation(t *testing.T) {
 	}
 }
 
-func TestAWindowSaysOfARunOfWindowsWhereItStopped(t *testing.T) {
+func TestPorcupineCountsSkippedWindows(t *testing.T) {
 	h := generate(3, 4, 600).h
 	whole, err := Porcupine(h, Limits{WindowAnswers: 20})
 	if err != nil {

@@ -6,68 +6,68 @@ import (
 	"strings"
 )
 
-// Kind is what a client asked for.
+// Kind is the type of a client operation.
 type Kind uint8
 
 // The kinds of operation.
 const (
-	Append    Kind = iota // of a batch
-	End                   // the linearizable bounds: log start and high watermark
-	Read                  // from an offset on any replica; may be behind
-	ReadToEnd             // from an offset to the linearizable end
+	Append    Kind = iota // append a batch
+	End                   // get the linearizable log start and high watermark
+	Read                  // read from an offset on any replica, which may lag
+	ReadToEnd             // read from an offset to the linearizable end
 )
 
-// Outcome is what is known about an append, or whether a read was answered.
+// Outcome is the result of an operation as its client knows it.
 type Outcome uint8
 
-// The outcomes. An append that is never answered stays Unknown, as does one whose client was told so.
+// The outcomes. An append stays Unknown if it gets no response, or an "outcome unknown" error.
 const (
-	Unknown   Outcome = iota // never answered: it may have taken effect at any time since its call, or may yet
-	Done                     // read and answered, or appended and acknowledged at Offset
-	Failed                   // definitely not stored by this append
-	Duplicate                // stored by an earlier attempt; where is not known any more
+	Unknown   Outcome = iota // may take effect at any time after its call, or never
+	Done                     // a completed read, or an append acknowledged at Offset
+	Failed                   // definitely not stored by this attempt
+	Duplicate                // stored by an earlier attempt, at an offset that is no longer known
 )
 
-// Moment is when a call or an answer was recorded.
+// Moment is the time at which a call or a response was recorded.
 //
-// Invariant: Seq and Time have the same order; History refuses times that run backwards.
+// Invariant: Seq and Time have the same order, because History rejects times that run backwards.
 type Moment struct {
-	Time int64 // simulated ns, for people
-	Seq  int64 // 1, 2, ... over all events of the history; this decides
+	Time int64 // simulated nanoseconds, used only in messages
+	Seq  int64 // position among all events, from 1; defines the order
 }
 
-// Forever is the Return of an operation without an answer.
+// Forever is the Return of an operation without a response.
 var Forever = Moment{Time: math.MaxInt64, Seq: math.MaxInt64}
 
-// Before says whether m was recorded before o.
+// Before reports whether m was recorded before o.
 func (m Moment) Before(o Moment) bool { return m.Seq < o.Seq }
 
 func (m Moment) String() string { return fmt.Sprintf("%dns #%d", m.Time, m.Seq) }
 
-// Producer is the session and sequence of an idempotent append. The zero Producer is none: each call of a plain
-// append may store the batch once more. Appends with equal Producers are attempts at one batch, which together
-// store it at most once.
+// Producer is the session and sequence of an idempotent append. Appends with equal Producers are
+// attempts at one batch, which is stored at most once. The zero value means a non-idempotent
+// append, where every call may store the batch again.
 type Producer struct {
-	ID       int64 // from 1
-	Sequence int64 // of the batch's first record; the first of an epoch is 0, and it does not wrap
+	ID       int64 // starts at 1
+	Sequence int64 // of the batch's first record; starts at 0 in each epoch and never wraps
 	Epoch    int16
 }
 
-// Op is one operation of a client. It holds no pointers, so that millions cost the garbage collector nothing;
-// History.Values returns the records.
+// Op is one client operation. It holds no pointers, so the garbage collector need not scan millions
+// of them. History.Values returns its records.
 type Op struct {
 	Kind          Kind
 	Outcome       Outcome
 	Client        int
 	Producer      Producer
 	Call, Return  Moment
-	Offset        int64 // Append, once Done: of its first record. Read, ReadToEnd: the first asked for
-	LogStart      int64 // End
-	HighWatermark int64 // End
-	from, to      int   // in History.values
+	Offset        int64 // first offset acknowledged (Append) or requested (reads)
+	LogStart      int64 // set for End only
+	HighWatermark int64 // set for End only
+	from, to      int   // range in History.values
 }
 
-// end is the first offset after the records that a Done operation tells of.
+// end returns the offset after the last record that a Done operation covers.
 func (op *Op) end() int64 {
 	if op.Kind == End {
 		return op.HighWatermark
@@ -75,7 +75,7 @@ func (op *Op) end() int64 {
 	return op.Offset + int64(op.to-op.from)
 }
 
-// linearizable says whether the answer is a statement about the whole log at one time.
+// linearizable reports whether the response describes the whole log at one instant.
 func (op *Op) linearizable() bool {
 	return op.Outcome == Done && (op.Kind == End || op.Kind == ReadToEnd)
 }
@@ -96,14 +96,14 @@ func (op *Op) text(values []uint64) string {
 	case ReadToEnd:
 		fmt.Fprintf(&b, "reads from %d to the end", op.Offset)
 	}
-	fmt.Fprintf(&b, " at %v, %s", op.Call, op.answerText(values))
+	fmt.Fprintf(&b, " at %v, %s", op.Call, op.responseText(values))
 	if op.Outcome != Unknown {
 		fmt.Fprintf(&b, " at %v", op.Return)
 	}
 	return b.String() + "}"
 }
 
-func (op *Op) answerText(values []uint64) string {
+func (op *Op) responseText(values []uint64) string {
 	switch {
 	case op.Outcome == Unknown:
 		return "never answered"
@@ -120,7 +120,7 @@ func (op *Op) answerText(values []uint64) string {
 	}
 }
 
-// valuesTextMax keeps sentences readable.
+// valuesTextMax limits the number of values printed in a message.
 const valuesTextMax = 12
 
 func valuesText(values []uint64) string {

@@ -12,62 +12,69 @@ import (
 
 // Defaults of Limits.
 const (
-	windowAnswers     = 20
-	searchStepsMax    = 200_000
-	culpritsShownMax  = 6
-	longWindowsFactor = 2 // a window that finds no quiet moment is cut at this many times its answers
+	defaultWindowResponses = 20
+	defaultSearchStepsMax  = 200_000
+	blockedStepsShownMax   = 6
+	// A window that is never idle is cut at this multiple of WindowAnswers.
+	busyWindowFactor = 2
 )
 
-// Limits bound what Porcupine searches. Zero values mean the defaults.
+// Limits bounds Porcupine's search. Zero values mean the defaults.
 type Limits struct {
-	// WindowAnswers is how many answers a window has at least: 20. It ends at the next moment with nothing
-	// under way, or after twice as many. Where it is cut makes no difference to what is found.
+	// WindowAnswers is the minimum number of responses in a window (default 20). The window ends at
+	// the next moment with no operation in flight, or after twice as many responses. The position
+	// of the cut does not affect which violations are found.
 	WindowAnswers int
-	// SearchStepsMax is after how many tried operations a window is given up, undecided: 200,000. With 8
-	// operations at once a window has taken up to 3,000, with 16 up to 20,000; with 32 some are not decided.
-	// Steps, not seconds, so that a run repeats.
+	// SearchStepsMax is the number of tried steps after which a window counts as undecided (default
+	// 200,000). A window has needed up to 3,000 with 8 concurrent operations and up to 20,000 with
+	// 16; with 32, some stay undecided. The limit is in steps, not seconds, so that runs are
+	// repeatable.
 	SearchStepsMax int
 }
 
 func (l Limits) orDefaults() Limits {
 	if l.WindowAnswers <= 0 {
-		l.WindowAnswers = windowAnswers
+		l.WindowAnswers = defaultWindowResponses
 	}
 	if l.SearchStepsMax <= 0 {
-		l.SearchStepsMax = searchStepsMax
+		l.SearchStepsMax = defaultSearchStepsMax
 	}
 	return l
 }
 
-// Coverage is what Porcupine did. Undecided windows are not known to be right.
+// Coverage holds the statistics of a Porcupine run. Undecided windows are not known to be correct.
 type Coverage struct {
-	Windows      int // searched, undecided ones included
+	Windows      int // windows searched, including undecided ones
 	Undecided    int
-	Operations   int // in all windows
-	AtOnceMax    int // operations under way at one moment
-	StepsMax     int // taken by one window
-	WildRecords  int // below the log start and seen by nobody: anything is right there
-	NeverStarted int // windows after the one with the violation
+	Operations   int // total over all windows
+	AtOnceMax    int // most concurrent operations
+	StepsMax     int // most steps tried in one window
+	WildRecords  int // unobserved records below the log start, which match any value
+	NeverStarted int // windows skipped after a violation
 }
 
-// Porcupine searches each window of a history for an order of its operations that explains all answers, appends
-// without an answer included, and that ends in the final log. It returns nil, a *Violation with RuleOrder, or an
-// error that is ErrMisuse. Producers' sequences are not part of its model.
+// Porcupine searches each window of a history for an order of its operations that explains all
+// responses and ends in the final log. Appends without a response are included, but producer
+// sequences are not modeled. It returns nil, a *Violation with RuleOrder, or an error that wraps
+// ErrMisuse.
 //
-// A history may be cut at any moment: what was shown before it is a floor. An operation answered before the cut
-// belongs to the window before it, one called later to the window after it, and one under way to the window
-// before it exactly if it stands within the floor. The next window starts from the final log up to the floor. A
-// correct history passes, since each window holds what lies between two floors; and nothing is missed, since of
-// two operations that contradict each other across a cut, the one asked later finds its place below the floor.
+// A history can be cut into windows at any moment. The highest offset proven to be stored before a
+// cut is the cut's floor. An operation that returned before the cut belongs to the earlier window,
+// and one called after it to the later window. An operation in flight belongs to the earlier window
+// exactly if it lies within the floor. The next window starts from the final log up to the floor.
+//
+// A correct history passes, because each window contains what lies between two floors. No violation
+// is missed: if two operations contradict each other across a cut, the later one needs a position
+// below the floor.
 func Porcupine(h *History, limits Limits) (Coverage, error) {
-	w, err := newWitness(h)
+	lm, err := newLogMatch(h)
 	if err != nil {
 		return Coverage{}, err
 	}
 	limits = limits.orDefaults()
-	ws := &windowSearch{w}
+	ws := &windowSearch{lm}
 	windows := ws.windows(limits.WindowAnswers)
-	cover := Coverage{WildRecords: len(w.holes)}
+	cover := Coverage{WildRecords: len(lm.holes)}
 	for i := range windows {
 		v := ws.search(&windows[i], limits.SearchStepsMax, &cover)
 		if v != nil {
@@ -78,66 +85,67 @@ func Porcupine(h *History, limits Limits) (Coverage, error) {
 	return cover, nil
 }
 
-// cut is the end of a window: times are doubled Moment.Seqs, so that a cut fits between two events.
+// cut is the end of a window. Its time is an odd logical time, which falls between two events.
 type cut struct {
 	time  int64
-	floor int64 // what was shown before, up to the end of its batch
+	floor int64 // highest offset proven before the cut, rounded up to a batch end
 }
 
 const never = math.MaxInt64
 
 // windowSearch cuts a history into windows and runs Porcupine on each.
-type windowSearch struct{ w *witness }
+type windowSearch struct{ lm *logMatch }
 
-func (ws *windowSearch) cuts(answers int) []cut {
-	w := ws.w
+func (ws *windowSearch) cuts(responses int) []cut {
+	lm := ws.lm
 	var cuts []cut
-	floor, seen, underWay := int64(0), 0, 0
-	for seq, e := range w.h.events() {
+	floor, seen, inFlight := int64(0), 0, 0
+	for seq, e := range lm.h.events() {
 		switch {
 		case seq == 0:
 		case e >= 0:
-			if w.h.ops[e].Return != Forever {
-				underWay++
+			if lm.h.ops[e].Return != Forever {
+				inFlight++
 			}
 		default:
-			floor = max(floor, w.floor(w.shown(^e)))
+			floor = max(floor, lm.roundUpToBatchEnd(lm.provenEnd(^e)))
 			seen++
-			underWay--
-			if seen >= answers && underWay == 0 || seen >= longWindowsFactor*answers {
+			inFlight--
+			if seen >= responses && inFlight == 0 || seen >= busyWindowFactor*responses {
 				cuts = append(cuts, cut{time: 2*int64(seq) + 1, floor: floor})
 				seen = 0
 			}
 		}
 	}
-	return append(cuts, cut{time: never, floor: int64(len(w.at))})
+	return append(cuts, cut{time: never, floor: int64(len(lm.values))})
 }
 
-// floor rounds up to the end of a batch: who has seen a part knows that all of it is stored.
-func (w *witness) floor(shown int64) int64 {
-	shown = min(max(shown, 0), int64(len(w.at)))
-	if shown > 0 && w.ownerOf[shown-1] != none {
-		return w.occurrences[w.ownerOf[shown-1]].end
+// roundUpToBatchEnd rounds an end offset up to a batch boundary. Batches are atomic, so observing
+// part of one proves that all of it is stored.
+func (lm *logMatch) roundUpToBatchEnd(end int64) int64 {
+	end = min(max(end, 0), int64(len(lm.values)))
+	if end > 0 && lm.occurrenceAt[end-1] != none {
+		return lm.occurrences[lm.occurrenceAt[end-1]].end
 	}
-	return shown
+	return end
 }
 
 type window struct {
-	from, to int64 // floors
-	end      int64 // time
+	from, to int64 // floors of the previous cut and of this window's cut
+	end      int64 // logical time of the cut
 	steps    []step
 }
 
-func (ws *windowSearch) windows(answers int) []window {
-	w := ws.w
-	cuts := ws.cuts(answers)
+func (ws *windowSearch) windows(responses int) []window {
+	lm := ws.lm
+	cuts := ws.cuts(responses)
 	windows := make([]window, len(cuts))
 	from := int64(0)
 	for i, c := range cuts {
 		windows[i] = window{from: from, to: c.floor, end: c.time}
 		from = c.floor
 	}
-	builder := &stepBuilder{w: w}
+	builder := &stepBuilder{lm: lm}
 	for _, s := range builder.steps() {
 		i := windowOf(cuts, s)
 		windows[i].steps = append(windows[i].steps, s)
@@ -145,38 +153,39 @@ func (ws *windowSearch) windows(answers int) []window {
 	for i := range windows {
 		win := &windows[i]
 		win.steps = append(win.steps, step{
-			kind: toEnd, op: none, offset: win.from, end: win.to, values: w.at[win.from:win.to], call: min(win.end, never-1), ret: never,
+			kind: stepExactEnd, op: none, offset: win.from, end: win.to, values: lm.values[win.from:win.to], call: min(win.end, never-1), ret: never,
 		})
 		for j := range win.steps {
-			w.checkBelow(&win.steps[j], win.from)
+			lm.trimBelow(&win.steps[j], win.from)
 		}
 	}
 	return windows
 }
 
-// windowOf is the first one by whose cut the step was answered, or called and within the floor.
+// windowOf returns the first window by whose cut the step has returned, or has been called and lies
+// within the floor.
 func windowOf(cuts []cut, s step) int {
 	first := func(of func(c cut) bool) int {
 		return min(sort.Search(len(cuts), func(i int) bool { return of(cuts[i]) }), len(cuts)-1)
 	}
-	answered := first(func(c cut) bool { return s.ret < c.time })
+	returned := first(func(c cut) bool { return s.ret < c.time })
 	called := first(func(c cut) bool { return s.call < c.time })
-	within := first(func(c cut) bool { return s.place <= c.floor })
-	return min(answered, max(called, within))
+	within := first(func(c cut) bool { return s.position <= c.floor })
+	return min(returned, max(called, within))
 }
 
-// search runs porcupine over one window.
+// search runs Porcupine on one window.
 func (ws *windowSearch) search(win *window, stepsMax int, cover *Coverage) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]
 		ops[i] = porcupine.Operation{Input: s, Call: s.call, Return: s.ret}
 	}
-	taken, m := model(win, stepsMax)
+	taken, m := newModel(win, stepsMax)
 	ok := porcupine.CheckOperations(m, ops)
 	cover.Windows++
 	cover.Operations += len(ops) - 1
-	cover.AtOnceMax = max(cover.AtOnceMax, atOnce(win.steps))
+	cover.AtOnceMax = max(cover.AtOnceMax, maxConcurrency(win.steps))
 	cover.StepsMax = max(cover.StepsMax, *taken)
 	if ok {
 		return nil
@@ -185,13 +194,14 @@ func (ws *windowSearch) search(win *window, stepsMax int, cover *Coverage) *Viol
 		cover.Undecided++
 		return nil
 	}
-	_, again := model(win, stepsMax)
-	_, info := porcupine.CheckOperationsVerbose(again, ops, 0)
+	_, retry := newModel(win, stepsMax)
+	_, info := porcupine.CheckOperationsVerbose(retry, ops, 0)
 	return ws.explain(win, info.PartialLinearizations())
 }
 
-// atOnce leaves out the window's own last step, and records that nobody saw.
-func atOnce(steps []step) int {
+// maxConcurrency returns the largest number of overlapping steps, ignoring holes and the final-log
+// step.
+func maxConcurrency(steps []step) int {
 	type change struct{ at, by int64 }
 	var changes []change
 	for _, s := range steps {
@@ -208,7 +218,7 @@ func atOnce(steps []step) int {
 	return int(most)
 }
 
-// explain shows how far the longest order came, and what could not be next.
+// explain describes the longest valid order and the operations that could not come next.
 func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 	var longest []int
 	for _, order := range partial[0] {
@@ -220,11 +230,11 @@ func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 	end := win.from
 	for _, i := range longest {
 		ordered[i] = true
-		if win.steps[i].kind == store {
+		if win.steps[i].kind == stepAppend {
 			end = win.steps[i].end
 		}
 	}
-	first := int64(never) // an answer that must come after whatever is next
+	first := int64(never) // the next step must be called before this earliest remaining return
 	for i, s := range win.steps {
 		if !ordered[i] {
 			first = min(first, s.ret)
@@ -235,22 +245,22 @@ func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 		if ordered[i] || s.call > first {
 			continue
 		}
-		if n++; n <= culpritsShownMax {
+		if n++; n <= blockedStepsShownMax {
 			text += "\n\t" + ws.stepText(&s)
 		}
 	}
-	if n > culpritsShownMax {
-		text += fmt.Sprintf("\n\tand %d more", n-culpritsShownMax)
+	if n > blockedStepsShownMax {
+		text += fmt.Sprintf("\n\tand %d more", n-blockedStepsShownMax)
 	}
-	return violation(RuleOrder, "of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
+	return newViolation(RuleOrder, "of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
 		len(win.steps)-1, win.from, len(longest), end, text)
 }
 
 func (ws *windowSearch) stepText(s *step) string {
 	switch {
 	case s.op != none:
-		return ws.w.h.Describe(s.op)
-	case s.kind == store:
+		return ws.lm.h.Describe(s.op)
+	case s.kind == stepAppend:
 		return fmt.Sprintf("{a record at %d that nobody saw}", s.offset)
 	default:
 		return fmt.Sprintf("{the final log, which holds %s in [%d, %d)}", valuesText(s.values), s.offset, s.end)

@@ -2,29 +2,30 @@ package history
 
 import "fmt"
 
-// What a Violation's Rule may be.
+// The values of Violation.Rule.
 const (
-	RuleLost           = "lost"             // a record that was acknowledged or read is not in the log
-	RuleElsewhere      = "elsewhere"        // an acknowledged batch stands at another offset than told
-	RuleChanged        = "changed"          // the log, or what another client saw, has something else at an offset
+	RuleLost           = "lost"             // an acknowledged or read record is not in the log
+	RuleElsewhere      = "elsewhere"        // a batch is not at its acknowledged offset
+	RuleChanged        = "changed"          // two observations of one offset have different values
 	RuleSharedOffset   = "shared-offset"    // two appends were acknowledged at one offset
-	RuleInvented       = "invented"         // a record that nobody appended
-	RuleTorn           = "torn"             // a part of a batch without the rest
-	RuleStoredFailed   = "stored-failed"    // an append that was answered "definitely not stored" is in the log
-	RuleStoredTwice    = "stored-twice"     // a batch is in the log more often than it was appended
-	RuleNotADuplicate  = "not-a-duplicate"  // an append was answered "stored before", and is not in the log
-	RuleProducerOrder  = "producer-order"   // a producer's batches stand in another order than its sequences
-	RuleProducerGap    = "producer-gap"     // a producer's batch was stored without the one before it
-	RuleAppendOrder    = "append-order"     // an append stands before one that was acknowledged before its call
-	RuleEndTooHigh     = "end-too-high"     // an end, or a read to it, counts records appended only afterwards
-	RuleReadPastCommit = "read-past-commit" // a read returned records appended only afterwards
-	RuleStaleEnd       = "stale-end"        // an end, or a read to it, is below what was known before its call
-	RuleEndInBatch     = "end-in-batch"     // an end, or a read to it, counts a part of a batch
-	RuleLogStart       = "log-start"        // a log start fell, or is above the end
-	RuleOrder          = "linearizability"  // Porcupine found no order of a window's operations
+	RuleInvented       = "invented"         // a record was never appended
+	RuleTorn           = "torn"             // only part of a batch is stored
+	RuleStoredFailed   = "stored-failed"    // a definitely failed append is in the log
+	RuleStoredTwice    = "stored-twice"     // a batch is stored more often than it was appended
+	RuleNotADuplicate  = "not-a-duplicate"  // a batch reported as a duplicate is not in the log
+	RuleProducerOrder  = "producer-order"   // a producer's batches are out of sequence order
+	RuleProducerGap    = "producer-gap"     // a producer's batch is stored without its predecessor
+	RuleAppendOrder    = "append-order"     // an append precedes one acknowledged before its call
+	RuleEndTooHigh     = "end-too-high"     // an end offset includes records appended later
+	RuleReadPastCommit = "read-past-commit" // a read returned records appended later
+	RuleStaleEnd       = "stale-end"        // an end offset is below one known before its call
+	RuleEndInBatch     = "end-in-batch"     // an end offset is inside a batch
+	RuleLogStart       = "log-start"        // a log start decreased, or is above the end
+	RuleOrder          = "linearizability"  // Porcupine found no valid order for a window
 )
 
-// Violation is what a checker found. Text names the operations, so that one can start to look from there.
+// Violation is a checker's finding. Text describes the operations involved, as a starting point for
+// debugging.
 type Violation struct {
 	Rule string // one of the Rule constants
 	Text string
@@ -32,6 +33,6 @@ type Violation struct {
 
 func (v *Violation) Error() string { return "history: " + v.Rule + ": " + v.Text }
 
-func violation(rule, format string, args ...any) *Violation {
+func newViolation(rule, format string, args ...any) *Violation {
 	return &Violation{Rule: rule, Text: fmt.Sprintf(format, args...)}
 }

@@ -1,0 +1,360 @@
+package history
+
+import "slices"
+
+// mutations lists the violations to inject. apply returns false if the history has no suitable
+// operation.
+var mutations = []struct {
+	name      string
+	rules     []string // acceptable results of Check; one fault can break several rules
+	checkOnly string   // if not empty, the reason why Porcupine need not detect it
+	apply     func(m *mutator) bool
+}{
+	{"the log loses its end from an acknowledged batch on", []string{RuleLost, RuleElsewhere}, "", func(m *mutator) bool {
+		_, op := m.pick(m.ackedInLog)
+		if op == nil {
+			return false
+		}
+		m.log = m.log[:op.Offset-m.logStart]
+		return true
+	}},
+	{"the log loses an acknowledged batch from its middle", []string{RuleLost, RuleElsewhere, RuleChanged}, "", func(m *mutator) bool {
+		_, op := m.pick(m.ackedInLog)
+		if op == nil {
+			return false
+		}
+		m.log = slices.Delete(m.log, int(op.Offset-m.logStart), int(op.end()-m.logStart))
+		return true
+	}},
+	{"a batch is acknowledged that was never stored", []string{RuleLost}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
+		if op == nil {
+			return false
+		}
+		op.Outcome, op.Offset, op.Return = Done, m.end(), m.nextMoment(m.last.Time)
+		return true
+	}},
+	{"a batch is acknowledged at another's offset", []string{RuleChanged, RuleLost}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
+		_, other := m.pick(m.ackedInLog)
+		if op == nil || other == nil {
+			return false
+		}
+		op.Outcome, op.Offset, op.Return = Done, other.Offset, m.nextMoment(m.last.Time)
+		return true
+	}},
+	{"a batch is acknowledged beside where it stands", []string{RuleElsewhere}, "", func(m *mutator) bool {
+		_, op := m.pick(m.ackedInLog)
+		if op == nil {
+			return false
+		}
+		op.Offset += int64(m.rng.IntN(2)*2 - 1)
+		return true
+	}},
+	{"two appends are acknowledged at one offset", []string{RuleSharedOffset}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.otherAcked(r) != none })
+		if op == nil {
+			return false
+		}
+		op.Offset = m.ops[m.otherAcked(Ref(slices.Index(m.ops, *op)))].Offset
+		return true
+	}},
+	{"a record of an acknowledged batch has changed", []string{RuleChanged}, "", func(m *mutator) bool {
+		_, op := m.pick(m.ackedInLog)
+		if op == nil {
+			return false
+		}
+		m.log[op.Offset-m.logStart+m.rng.Int64N(op.end()-op.Offset)] = m.unusedValue()
+		return true
+	}},
+	{"two records of a batch are exchanged", []string{RuleChanged}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.ackedInLog(r, op) && op.to-op.from > 1 })
+		if op == nil {
+			return false
+		}
+		at := m.log[op.Offset-m.logStart:]
+		at[0], at[1] = at[1], at[0]
+		return true
+	}},
+	{"a record comes out of thin air", []string{RuleInvented}, "", func(m *mutator) bool {
+		m.addToLog(m.unusedValue())
+		return true
+	}},
+	{"an idempotent batch is stored twice", []string{RuleStoredTwice}, "", func(m *mutator) bool {
+		o := m.pickStored(func(o *occurrence) bool { return m.firstAttempt(o).Producer.ID != 0 })
+		if o == nil {
+			return false
+		}
+		m.addToLog(m.valuesOf(o)...)
+		return true
+	}},
+	{"a plain append is stored twice", []string{RuleStoredTwice}, "", func(m *mutator) bool {
+		o := m.pickStored(func(o *occurrence) bool {
+			return m.firstAttempt(o).Producer.ID == 0 && m.sentOnce(m.lm.submissions[o.submission].attempts[0])
+		})
+		if o == nil {
+			return false
+		}
+		m.addToLog(m.valuesOf(o)...)
+		return true
+	}},
+	{"a definite failure is stored", []string{RuleStoredFailed}, "", func(m *mutator) bool {
+		r, op := m.pick(func(r Ref, op *Op) bool { return op.Outcome == Failed && m.sentOnce(r) })
+		if op == nil {
+			return false
+		}
+		m.addToLog(m.Values(r)...)
+		return true
+	}},
+	{"a part of a batch is stored", []string{RuleTorn}, "", func(m *mutator) bool {
+		r, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.to-op.from > 1 })
+		if op == nil {
+			return false
+		}
+		cut := 1 + m.rng.IntN(op.to-op.from-1)
+		if m.rng.IntN(2) == 0 {
+			m.addToLog(m.Values(r)[:cut]...)
+		} else {
+			m.addToLog(m.Values(r)[cut:]...)
+		}
+		return true
+	}},
+	{"a batch that is nowhere is called a duplicate", []string{RuleNotADuplicate}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown && op.Producer.ID != 0 })
+		if op == nil || len(m.lm.holes) > 0 {
+			return false
+		}
+		op.Outcome, op.Return = Duplicate, m.nextMoment(m.last.Time)
+		return true
+	}},
+	{"a producer's batches change places", []string{RuleProducerOrder, RuleProducerGap}, "its model has no sequences", func(m *mutator) bool {
+		o := m.pickStored(func(o *occurrence) bool {
+			next := m.nextOfProducer(o)
+			return next != nil && next.end-next.base == o.end-o.base
+		})
+		if o == nil {
+			return false
+		}
+		a, b := m.firstAttempt(o).Producer, m.firstAttempt(m.nextOfProducer(o)).Producer
+		m.setProducer(o, b)
+		m.setProducer(m.nextOfProducer(o), a)
+		return true
+	}},
+	{"a producer's batch is stored without the one before", []string{RuleProducerGap}, "its model has no sequences", func(m *mutator) bool {
+		o := m.pickStored(func(o *occurrence) bool { return m.firstAttempt(o).Producer.ID != 0 && m.nextOfProducer(o) == nil })
+		if o == nil || len(m.lm.holes) > 0 {
+			return false
+		}
+		p := m.firstAttempt(o).Producer
+		p.Sequence += 1000
+		m.setProducer(o, p)
+		return true
+	}},
+	{"an old epoch's batch is stored after a newer one's", []string{RuleProducerOrder}, "its model has no epochs", func(m *mutator) bool {
+		o := m.pickStored(func(o *occurrence) bool {
+			return m.nextOfProducer(o) != nil && m.firstAttempt(o).Producer.Sequence == 0
+		})
+		if o == nil {
+			return false
+		}
+		p := m.firstAttempt(o).Producer
+		p.Epoch++
+		m.setProducer(o, p)
+		return true
+	}},
+	{"acknowledged appends stand in the wrong order", realTimeRules, "", swapAckedBatches},
+	{"an end is stale", []string{RuleStaleEnd}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.lastBatchBefore(op) >= 0 })
+		if op == nil {
+			return false
+		}
+		op.HighWatermark = m.lastBatchBefore(op)
+		op.LogStart = min(op.LogStart, op.HighWatermark)
+		return true
+	}},
+	{"a read to the end is stale", []string{RuleStaleEnd}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool {
+			return op.Kind == ReadToEnd && op.Outcome == Done && m.lastBatchBefore(op) >= op.Offset
+		})
+		if op == nil {
+			return false
+		}
+		op.to = op.from + int(m.lastBatchBefore(op)-op.Offset)
+		return true
+	}},
+	{"an end counts what is appended only later", realTimeRules, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.storedAfter(op) != nil })
+		if op == nil {
+			return false
+		}
+		op.HighWatermark = m.storedAfter(op).end
+		return true
+	}},
+	{"an end is beyond the log", []string{RuleLost}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done })
+		if op == nil {
+			return false
+		}
+		op.HighWatermark = m.end() + 1 + m.rng.Int64N(3)
+		return true
+	}},
+	{"an end is within a batch", []string{RuleEndInBatch}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool {
+			return op.Kind == End && op.Outcome == Done && op.HighWatermark > 0 && m.lm.inBatch(op.HighWatermark-1)
+		})
+		if op == nil {
+			return false
+		}
+		op.HighWatermark--
+		op.LogStart = min(op.LogStart, op.HighWatermark)
+		return true
+	}},
+	{"a read returns what is appended only later", realTimeRules, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == Read && op.Outcome == Done && m.storedAfter(op) != nil })
+		if op == nil {
+			return false
+		}
+		o := m.storedAfter(op)
+		op.Offset = o.base
+		m.setValues(op, m.valuesOf(o)[:1])
+		return true
+	}},
+	{"a read returns what was never committed", []string{RuleLost}, "", func(m *mutator) bool {
+		r, batch := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) })
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == Read && op.Outcome == Done })
+		if batch == nil || op == nil {
+			return false
+		}
+		op.Offset = m.end()
+		m.setValues(op, m.Values(r))
+		return true
+	}},
+	{"a read returns a changed record", []string{RuleChanged}, "", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool {
+			return (op.Kind == Read || op.Kind == ReadToEnd) && op.to > op.from && op.Offset >= m.logStart
+		})
+		if op == nil {
+			return false
+		}
+		m.values[op.from+m.rng.IntN(op.to-op.from)] = m.unusedValue()
+		return true
+	}},
+	{"a log start falls", []string{RuleLogStart}, "its model has no log start", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.startBefore(op) > 0 })
+		if op == nil {
+			return false
+		}
+		op.LogStart = m.rng.Int64N(m.startBefore(op))
+		return true
+	}},
+	{"a log start is above what was truncated", []string{RuleLogStart}, "its model has no log start", func(m *mutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done })
+		if op == nil {
+			return false
+		}
+		op.LogStart = m.logStart + 1
+		return true
+	}},
+}
+
+// swapAckedBatches exchanges two acknowledged batches in the log and in all responses.
+func swapAckedBatches(m *mutator) bool {
+	plain := func(r Ref, op *Op) bool { return m.ackedInLog(r, op) && op.Producer.ID == 0 }
+	ra, a := m.pick(plain)
+	if a == nil {
+		return false
+	}
+	rb, b := m.pick(func(r Ref, op *Op) bool {
+		return plain(r, op) && op.to-op.from == a.to-a.from && a.Return.Before(op.Call)
+	})
+	if b == nil {
+		return false
+	}
+	swap := map[uint64]uint64{}
+	for i, v := range m.Values(ra) {
+		swap[v], swap[m.Values(rb)[i]] = m.Values(rb)[i], v
+	}
+	exchange := func(values []uint64) {
+		for i, v := range values {
+			if to, is := swap[v]; is {
+				values[i] = to
+			}
+		}
+	}
+	exchange(m.log)
+	for i := range m.ops {
+		if m.ops[i].Kind != Append {
+			exchange(m.Values(Ref(i)))
+		}
+	}
+	a.Offset, b.Offset = b.Offset, a.Offset
+	return true
+}
+
+// neverStored reports whether an append's records were certainly never in the log.
+func (m *mutator) neverStored(r Ref) bool {
+	return m.ops[r].Kind == Append && m.sentOnce(r) && m.ops[r].Outcome != Failed && len(m.lm.holes) == 0 &&
+		m.lm.submissions[m.lm.submissionOf[r]].occurrence == none
+}
+
+// otherAcked returns another acknowledged non-idempotent append of the same records, if both are in
+// the log, or none.
+func (m *mutator) otherAcked(r Ref) Ref {
+	if m.ops[r].Kind != Append || m.ops[r].Producer.ID != 0 || m.ops[r].Outcome != Done || m.ops[r].Offset < m.logStart {
+		return none
+	}
+	for _, s := range m.lm.contents[m.lm.submissions[m.lm.submissionOf[r]].content].submissions {
+		other := m.lm.submissions[s].attempts[0]
+		if other != r && m.ops[other].Outcome == Done && m.ops[other].Offset >= m.logStart {
+			return other
+		}
+	}
+	return none
+}
+
+// nextOfProducer returns the next stored batch of the same idempotent producer, or nil.
+func (m *mutator) nextOfProducer(o *occurrence) *occurrence {
+	id := m.firstAttempt(o).Producer.ID
+	for i := range m.lm.occurrences {
+		if next := &m.lm.occurrences[i]; id != 0 && next.base > o.base && m.firstAttempt(next).Producer.ID == id {
+			return next
+		}
+	}
+	return nil
+}
+
+func (m *mutator) setProducer(o *occurrence, p Producer) {
+	for _, r := range m.lm.submissions[o.submission].attempts {
+		m.ops[r].Producer = p
+	}
+}
+
+// lastBatchBefore returns the base offset of the last batch known before op's call, or -1.
+func (m *mutator) lastBatchBefore(op *Op) int64 {
+	known := m.knownBefore(op.Call)
+	if known == 0 || m.lm.occurrenceAt[known-1] == none {
+		return -1
+	}
+	return m.lm.occurrences[m.lm.occurrenceAt[known-1]].base
+}
+
+// storedAfter returns the first stored batch whose append was called after op's response, or nil.
+func (m *mutator) storedAfter(op *Op) *occurrence {
+	for i := range m.lm.occurrences {
+		if o := &m.lm.occurrences[i]; op.Return.Before(m.lm.calledAt(o.submission)) {
+			return o
+		}
+	}
+	return nil
+}
+
+// startBefore returns the highest log start returned before op's call.
+func (m *mutator) startBefore(op *Op) int64 {
+	start := int64(0)
+	for i := range m.ops {
+		if m.ops[i].Return.Before(op.Call) {
+			start = max(start, m.ops[i].LogStart)
+		}
+	}
+	return start
+}

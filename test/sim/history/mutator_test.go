@@ -1,0 +1,124 @@
+package history
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// mutator holds a correct history, into which a test injects one violation.
+type mutator struct {
+	*History
+	lm  *logMatch
+	rng *rand.Rand
+}
+
+func newMutator(t *testing.T, seed uint64) *mutator {
+	t.Helper()
+	gen := generate(seed, 2+int(seed%5), 80)
+	lm, err := newLogMatch(gen.h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &mutator{History: gen.h, lm: lm, rng: rand.New(rand.NewPCG(seed, 5))}
+}
+
+// pick returns a random operation that satisfies the predicate, or none.
+func (m *mutator) pick(match func(r Ref, op *Op) bool) (Ref, *Op) {
+	var found []Ref
+	for i := range m.ops {
+		if match(Ref(i), &m.ops[i]) {
+			found = append(found, Ref(i))
+		}
+	}
+	if found == nil {
+		return none, nil
+	}
+	r := found[m.rng.IntN(len(found))]
+	return r, &m.ops[r]
+}
+
+// pickStored returns a random stored batch that satisfies the predicate, or nil.
+func (m *mutator) pickStored(match func(o *occurrence) bool) *occurrence {
+	var found []*occurrence
+	for i := range m.lm.occurrences {
+		if o := &m.lm.occurrences[i]; match(o) {
+			found = append(found, o)
+		}
+	}
+	if found == nil {
+		return nil
+	}
+	return found[m.rng.IntN(len(found))]
+}
+
+func (m *mutator) end() int64 { return int64(len(m.lm.values)) }
+
+func (m *mutator) unusedValue() uint64 { return 1<<40 + m.rng.Uint64N(1<<40) }
+
+// sentOnce reports whether no other append has the same records as r.
+func (m *mutator) sentOnce(r Ref) bool {
+	s := &m.lm.submissions[m.lm.submissionOf[r]]
+	return len(s.attempts) == 1 && len(m.lm.contents[s.content].submissions) == 1
+}
+
+// ackedInLog reports whether an append was sent once, was acknowledged, and is still in the log.
+func (m *mutator) ackedInLog(r Ref, op *Op) bool {
+	return op.Kind == Append && op.Outcome == Done && op.Offset >= m.logStart && m.sentOnce(r)
+}
+
+// knownBefore returns the highest end offset that responses had proven before at.
+func (m *mutator) knownBefore(at Moment) int64 {
+	known := int64(0)
+	for i := range m.ops {
+		if m.ops[i].Return.Before(at) {
+			known = max(known, m.lm.provenEnd(Ref(i)))
+		}
+	}
+	return known
+}
+
+func (m *mutator) addToLog(values ...uint64) { m.log = append(m.log, values...) }
+
+func (m *mutator) valuesOf(o *occurrence) []uint64 { return m.lm.contents[o.content].values }
+
+func (m *mutator) firstAttempt(o *occurrence) *Op {
+	return &m.ops[m.lm.submissions[o.submission].attempts[0]]
+}
+
+func (m *mutator) setValues(op *Op, values []uint64) {
+	op.from = len(m.values)
+	m.values = append(m.values, values...)
+	op.to = len(m.values)
+}
+
+var realTimeRules = []string{RuleAppendOrder, RuleEndTooHigh, RuleReadPastCommit, RuleStaleEnd}
+
+const runsPerMutation = 200
+
+func TestCheckersDetectEachMutation(t *testing.T) {
+	for _, p := range mutations {
+		t.Run(p.name, func(t *testing.T) {
+			t.Parallel()
+			applied := 0
+			for seed := uint64(0); applied < runsPerMutation; seed++ {
+				if seed > 100*runsPerMutation {
+					t.Fatalf("planted only %d times in %d histories", applied, seed)
+				}
+				m := newMutator(t, seed)
+				if !p.apply(m) {
+					continue
+				}
+				applied++
+				var v *Violation
+				if err := Check(m.History); !errors.As(err, &v) || !slices.Contains(p.rules, v.Rule) {
+					t.Fatalf("seed %d: Check finds %v, want one of %q", seed, err, p.rules)
+				}
+				if err := checkPorcupine(t, m.History); p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleOrder) {
+					t.Fatalf("seed %d: Porcupine finds %v; Check found %v", seed, err, Check(m.History))
+				}
+			}
+		})
+	}
+}
