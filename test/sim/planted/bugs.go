@@ -12,21 +12,21 @@ import (
 	"strings"
 )
 
-// ErrNone says that this binary was built without the bugs.
+// ErrNone means that this binary was built without the mutations.
 var ErrNone = errors.New("no bug is planted in this binary: make sim-selftest builds one")
 
 //go:embed *.bug
 var files embed.FS
 
-// Bug is one planted bug.
+// Bug is one mutation, parsed from a .bug file.
 type Bug struct {
 	Name, Text string
-	changes    []change
+	changes    []replacement
 }
 
-type change struct{ file, from, to string }
+type replacement struct{ file, from, to string }
 
-// Bugs returns all of them, by name.
+// Bugs returns all mutations, sorted by name.
 func Bugs() ([]Bug, error) {
 	names, err := files.ReadDir(".")
 	if err != nil {
@@ -38,7 +38,7 @@ func Bugs() ([]Bug, error) {
 		if err != nil {
 			return nil, err
 		}
-		b, err := parse(strings.TrimSuffix(n.Name(), ".bug"), string(data))
+		b, err := parseBug(strings.TrimSuffix(n.Name(), ".bug"), string(data))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", n.Name(), err)
 		}
@@ -51,14 +51,14 @@ const (
 	fileMark, fromMark, toMark, endMark = "file ", "<<<<\n", "====\n", ">>>>\n"
 )
 
-func parse(name, text string) (Bug, error) {
+func parseBug(name, text string) (Bug, error) {
 	head, rest, ok := strings.Cut(text, "\n"+fileMark)
 	b := Bug{Name: name, Text: strings.Join(strings.Fields(head), " ")}
 	if !ok || b.Text == "" {
 		return b, errors.New("want words, then a line that starts with \"file\"")
 	}
 	for _, part := range strings.Split(rest, "\n"+fileMark) {
-		file, body, _ := strings.Cut(part+"\n", "\n") // the newline before the next file is gone
+		file, body, _ := strings.Cut(part+"\n", "\n") // restore the newline that Split removed
 		for {
 			body = strings.TrimLeft(body, "\n")
 			if body == "" {
@@ -72,7 +72,7 @@ func parse(name, text string) (Bug, error) {
 			if !ok1 || !ok2 || !ok3 || from == "" {
 				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q", file, fromMark, toMark, endMark)
 			}
-			b.changes = append(b.changes, change{file, from, to})
+			b.changes = append(b.changes, replacement{file, from, to})
 		}
 	}
 	if len(b.changes) == 0 {
@@ -81,13 +81,13 @@ func parse(name, text string) (Bug, error) {
 	return b, nil
 }
 
-// Overlay writes changed copies of the files of the project at root into dir, and the file for go build
-// -overlay, whose path it returns. A bug that does not fit the source is an error.
+// Overlay writes mutated copies of the source files under root into dir. It returns the path of the
+// JSON file for go build -overlay, or an error if a mutation does not match the source.
 func Overlay(root, dir string, bugs []Bug) (string, error) {
 	sources := map[string]string{}
 	for _, b := range bugs {
 		for _, c := range b.changes {
-			if err := plant(root, sources, b.Name, c); err != nil {
+			if err := applyChange(root, sources, b.Name, c); err != nil {
 				return "", fmt.Errorf("%s.bug: %w", b.Name, err)
 			}
 		}
@@ -123,7 +123,7 @@ func keysOf(m map[string]string) func(func(string) bool) {
 	}
 }
 
-func plant(root string, sources map[string]string, name string, c change) error {
+func applyChange(root string, sources map[string]string, name string, c replacement) error {
 	text, ok := sources[c.file]
 	if !ok {
 		data, err := os.ReadFile(filepath.Join(root, c.file))
@@ -139,7 +139,7 @@ func plant(root string, sources map[string]string, name string, c change) error 
 	return nil
 }
 
-// importPlanted adds the import after the package clause.
+// importPlanted adds an import of this package after the package clause.
 func importPlanted(text string) string {
 	const line = "\nimport \"github.com/multiraftd/multiraftd/test/sim/planted\"\n"
 	at := strings.Index(text, "\npackage ") + 1

@@ -1,4 +1,4 @@
 package planted
 
-// compiled says that the bugs are in this binary. The overlay replaces this file.
+// compiled is true if the mutations are in this binary. The overlay replaces this file.
 const compiled = false

@@ -1,12 +1,17 @@
-// Package planted holds bugs for the simulator to find: changes of the product's source, each of which breaks a
-// rule on purpose.
+// Package planted holds the mutations that the simulator must detect. Each is a change to the
+// product's source that deliberately breaks one invariant. A file NAME.bug has this format:
 //
-//	NAME.bug = what it breaks, in words
-//	           file PATH             where, from the top of the project; several may follow
-//	           <<<<                  the source as it is; it must stand there exactly once
-//	           ====                  and as it is with the bug, where BUG is true when the bug is on
-//	           >>>>
+//	A description of the bug.
+//	file PATH
+//	<<<<
+//	the original source, which must occur exactly once in the file
+//	====
+//	the replacement, in which BUG is true while the mutation is active
+//	>>>>
 //
-// Overlay puts all of them into copies of the files, each behind its switch, for go build -overlay. The
-// product's own source has no switch in it. On is false for every name in a binary built without the overlay.
+// PATH is relative to the project root. A mutation may have several replacements and several files.
+//
+// Overlay applies all mutations to copies of the files, each behind its own switch, for go build
+// -overlay. The product's source has no such switches. In a binary built without the overlay, On is
+// false for every mutation.
 package planted

@@ -1,12 +1,13 @@
 package planted
 
-// active is the bug that is on; empty = none.
+// active is the name of the active mutation, or empty.
 var active string
 
-// On says whether a bug is on.
+// On reports whether the named mutation is active.
 func On(name string) bool { return active == name }
 
-// Activate turns one bug on for the rest of the process. It fails where there are none.
+// Activate enables one mutation for the rest of the process. It returns ErrNone if the binary was
+// built without mutations.
 func Activate(name string) error {
 	if !compiled {
 		return ErrNone

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/planted"
 )
 
-// Selftest proves that the simulator finds what it is for: each planted bug within a number of seeds, and
-// nothing in the tree without them, on the same seeds.
+// Selftest checks that the simulator detects each mutation within o.Seeds seeds, and that the same
+// seeds pass without mutations.
 func Selftest(o Options, out io.Writer) error {
 	bugs, err := planted.Bugs()
 	if err != nil {
@@ -37,9 +37,9 @@ func Selftest(o Options, out io.Writer) error {
 			continue
 		}
 		began := time.Now()
-		hunt := o
-		hunt.Binary, hunt.Bug = binary, b.Name
-		found, seeds, err := Find(hunt)
+		mutated := o
+		mutated.Binary, mutated.Bug = binary, b.Name
+		found, seeds, err := Find(mutated)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
@@ -50,25 +50,25 @@ func Selftest(o Options, out io.Writer) error {
 		last, needed = max(last, found.Seed), append(needed, seeds)
 		fmt.Fprintf(out, "%-28s %5d seeds %5.1f s  %s\n", b.Name, seeds, time.Since(began).Seconds(), found.Violation)
 	}
-	return conclude(o, out, binary, len(bugs), needed, last)
+	return verifyBaseline(o, out, binary, len(bugs), needed, last)
 }
 
-// conclude runs the seeds that the bugs took without any of them, and adds up.
-func conclude(o Options, out io.Writer, binary string, bugs int, needed []uint64, last uint64) error {
+// verifyBaseline reruns the seeds up to last without mutations, and prints the summary.
+func verifyBaseline(o Options, out io.Writer, binary string, bugs int, needed []uint64, last uint64) error {
 	if o.Bug != "" {
 		bugs = 1
 	}
 	clean := o
 	clean.Binary, clean.Bug, clean.Seeds = binary, "", last-o.From+1
 	t := NewTotal(o)
-	if err := farm(clean, func(r Result) bool { t.Add(r); return true }); err != nil {
+	if err := runWorkers(clean, func(r Result) bool { t.Add(r); return true }); err != nil {
 		return err
 	}
 	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
-	if quiet := t.neverFired(); len(quiet) > 0 && clean.Seeds >= 100 {
-		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.Seeds, strings.Join(quiet, ","))
+	if missing := t.neverFired(); len(missing) > 0 && clean.Seeds >= 100 {
+		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.Seeds, strings.Join(missing, ","))
 	}
 	if len(needed) < bugs {
 		return fmt.Errorf("%d of %d planted bugs found", len(needed), bugs)
@@ -79,9 +79,9 @@ func conclude(o Options, out io.Writer, binary string, bugs int, needed []uint64
 	return nil
 }
 
-// Find runs seeds until one fails, and says how many it took.
+// Find runs seeds until one fails. It returns that result, or nil, and the number of seeds needed.
 func Find(o Options) (found *Result, seeds uint64, err error) {
-	err = farm(o, func(r Result) bool {
+	err = runWorkers(o, func(r Result) bool {
 		if r.Violation == "" {
 			return true
 		}
@@ -96,7 +96,8 @@ func Find(o Options) (found *Result, seeds uint64, err error) {
 	return found, found.Seed - o.From + 1, err
 }
 
-// BuildPlanted builds mrsim with the bugs in it, from the project that contains the current directory.
+// BuildPlanted builds mrsim with the given mutations into dir, from the project that contains the
+// current directory. It returns the binary's path.
 func BuildPlanted(dir string, bugs []planted.Bug) (string, error) {
 	root, err := ProjectRoot()
 	if err != nil {

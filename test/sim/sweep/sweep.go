@@ -13,26 +13,28 @@ import (
 type Options struct {
 	Seeds, From uint64        // number of seeds, and the first one
 	Jobs        int           // number of worker processes
-	Bug         string        // one that is planted
-	Binary      string        // what to run workers of; empty = this one
-	SeedTimeout time.Duration // 0 = SeedTimeoutDefault
+	Bug         string        // name of the mutation to activate; empty for none
+	Binary      string        // worker executable; empty means the current one
+	SeedTimeout time.Duration // 0 means SeedTimeoutDefault
 	FaultNames  []string      // one for each element of Result.Fired
 }
 
-// Run runs many seeds in several processes: etcd/raft draws its timeouts from a variable of the process, so
-// that each can hold one world at a time. It ends early when enough have failed, or with ctx, and says now and then how
-// far it is.
+// Run runs a range of seeds in worker processes and reports progress periodically. It stops early
+// after failuresMax failures or when ctx is done.
+//
+// It needs processes because etcd/raft takes its timeouts from a global random source, so a process
+// can run only one simulation at a time.
 func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 	began := time.Now()
-	said := began
+	lastProgress := began
 	t := NewTotal(o)
-	err := farm(o, func(r Result) bool {
+	err := runWorkers(o, func(r Result) bool {
 		t.Add(r)
 		if r.Violation != "" {
 			fmt.Fprintf(out, "seed %d: %s\n", r.Seed, r.Violation)
 		}
-		if now := time.Now(); now.Sub(said) >= progressInterval {
-			said = now
+		if now := time.Now(); now.Sub(lastProgress) >= progressInterval {
+			lastProgress = now
 			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n", t.seeds, o.Seeds, now.Sub(began).Round(time.Second), len(t.failed))
 		}
 		return len(t.failed) < failuresMax && ctx.Err() == nil
@@ -46,11 +48,12 @@ func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 
 const progressInterval = 30 * time.Second
 
-// failuresMax ends a sweep: more of the same say nothing new.
+// failuresMax is the number of failed seeds that ends a sweep. More would add little information.
 const failuresMax = 20
 
-// farm hands the seeds out to workers, and their results to take, one at a time, until it returns false.
-func farm(o Options, take func(Result) bool) error {
+// runWorkers distributes the seeds to workers and passes each result to onResult, one at a time,
+// until it returns false.
+func runWorkers(o Options, onResult func(Result) bool) error {
 	seeds, results := make(chan uint64), make(chan Result)
 	stop := make(chan struct{})
 	var feeding, working sync.WaitGroup
@@ -74,12 +77,12 @@ func farm(o Options, take func(Result) bool) error {
 	}()
 	stopped := false
 	for r := range results {
-		if !stopped && !take(r) {
+		if !stopped && !onResult(r) {
 			stopped = true
 			close(stop)
 		}
 	}
-	if !stopped { // all workers are done, or have died and leave seeds behind
+	if !stopped { // all workers have finished or died; unblock the feeder
 		close(stop)
 	}
 	feeding.Wait()

@@ -10,39 +10,39 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Result is what a run tells.
+// Result is the outcome of one seed.
 type Result struct {
 	Seed      uint64
 	Trace     uint64
 	Simulated time.Duration
 	Acked     uint64
-	Fired     []uint64      // by fault kind
-	Calm      time.Duration // until everything pending had ended
-	Windows   int           // searched by porcupine
-	Truncated uint64        // log starts that moved
-	Quiet     uint64        // times that a replica went quiet
+	Fired     []uint64      // count by fault kind
+	Calm      time.Duration // time for pending requests to finish after a quorum had healed
+	Windows   int           // history windows searched by Porcupine
+	Truncated uint64        // log truncations
+	Quiet     uint64        // times that a replica quiesced
 	Violation string        `json:",omitempty"`
 }
 
-// Total adds up what runs tell.
+// Total accumulates the results of many seeds.
 type Total struct {
-	seeds     uint64
-	from      uint64 // the first of them
-	simulated time.Duration
-	acked     uint64
-	faults    []string // names, by fault kind
-	fired     []uint64 // by fault kind
-	calmMax   time.Duration
-	windows   uint64
-	truncated uint64 // log starts seen to move
-	quiet     uint64 // times that a replica went quiet
-	traces    uint64 // what happened in all of them; in any order the same
-	failed    []Result
+	seeds        uint64
+	from         uint64 // first seed
+	simulated    time.Duration
+	acked        uint64
+	faultNames   []string // names, by fault kind
+	faultCounts  []uint64 // count by fault kind
+	healTimeMax  time.Duration
+	windows      uint64
+	truncations  uint64 // log truncations
+	quiesceCount uint64 // times that a replica quiesced
+	digest       uint64 // digest of all traces, independent of their order
+	failed       []Result
 }
 
 // NewTotal returns an empty Total for the seeds and fault kinds of o.
 func NewTotal(o Options) *Total {
-	return &Total{from: o.From, faults: o.FaultNames, fired: make([]uint64, len(o.FaultNames))}
+	return &Total{from: o.From, faultNames: o.FaultNames, faultCounts: make([]uint64, len(o.FaultNames))}
 }
 
 // Add counts the result of one seed.
@@ -51,30 +51,31 @@ func (t *Total) Add(r Result) {
 	t.simulated += r.Simulated
 	t.acked += r.Acked
 	for k, n := range r.Fired {
-		t.fired[k] += n
+		t.faultCounts[k] += n
 	}
-	t.calmMax = max(t.calmMax, r.Calm)
+	t.healTimeMax = max(t.healTimeMax, r.Calm)
 	t.windows += uint64(r.Windows)
-	t.truncated += r.Truncated
-	t.quiet += r.Quiet
-	t.traces += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.Trace))
+	t.truncations += r.Truncated
+	t.quiesceCount += r.Quiet
+	t.digest += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.Trace))
 	if r.Violation != "" {
 		t.failed = append(t.failed, r)
 	}
 }
 
-// Print says what was done. Its last line is the summary; that of a failed run is Err's.
+// Print writes the fault counts and then a summary line. After a failed run, the caller prints Err
+// as the last line.
 func (t *Total) Print(out io.Writer, took time.Duration) {
-	for k, n := range t.fired {
-		fmt.Fprintf(out, "%10d %s\n", n, t.faults[k])
+	for k, n := range t.faultCounts {
+		fmt.Fprintf(out, "%10d %s\n", n, t.faultNames[k])
 	}
-	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; logs were cut %d times; replicas went quiet %d times\n", t.calmMax, t.windows, t.truncated, t.quiet)
+	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; logs were cut %d times; replicas went quiet %d times\n", t.healTimeMax, t.windows, t.truncations, t.quiesceCount)
 	faults := uint64(0)
-	for _, n := range t.fired {
+	for _, n := range t.faultCounts {
 		faults += n
 	}
 	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, %d faults fired; traces %016x\n",
-		t.seeds, t.from, took.Round(time.Millisecond), float64(t.seeds)/took.Seconds(), t.simulated.Hours(), t.acked, faults, t.traces)
+		t.seeds, t.from, took.Round(time.Millisecond), float64(t.seeds)/took.Seconds(), t.simulated.Hours(), t.acked, faults, t.digest)
 }
 
 // Err returns an error if a seed failed or if no record was acknowledged.
@@ -90,11 +91,11 @@ func (t *Total) Err() error {
 }
 
 // neverFired lists the faults that did not take effect.
-func (t *Total) neverFired() (quiet []string) {
-	for k, n := range t.fired {
+func (t *Total) neverFired() (names []string) {
+	for k, n := range t.faultCounts {
 		if n == 0 {
-			quiet = append(quiet, t.faults[k])
+			names = append(names, t.faultNames[k])
 		}
 	}
-	return quiet
+	return names
 }

@@ -15,10 +15,13 @@ import (
 // SeedTimeoutDefault is several hundred times what a seed usually takes.
 const SeedTimeoutDefault = 2 * time.Minute
 
-// RunWorker keeps one worker process busy. If the worker dies or hangs, the seed that it was running fails.
+// RunWorker runs seeds in one worker process. If the worker dies or hangs, the seed that it was
+// running fails.
 func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	cmd := exec.Command(cmp.Or(o.Binary, os.Args[0]), "-worker", "-bug", o.Bug)
-	cmd.Env = append(os.Environ(), WorkerEnv+"=1", "GOMAXPROCS=2", "GOGC=400") // one for the world, one for the collector, which runs seldom: a world is small and short
+	// One CPU runs the simulation and one the garbage collector. Simulations are small and short,
+	// so the collector can run rarely.
+	cmd.Env = append(os.Environ(), WorkerEnv+"=1", "GOMAXPROCS=2", "GOGC=400")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -34,8 +37,9 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	out := json.NewDecoder(bufio.NewReader(outPipe))
 	for s := range seeds {
 		limit := cmp.Or(o.SeedTimeout, SeedTimeoutDefault)
-		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() }) // fails only if the worker has exited
-		r, err := ask(in, out, s)
+		// Kill fails only if the worker has already exited.
+		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
+		r, err := requestSeed(in, out, s)
 		if !watchdog.Stop() {
 			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
 			_ = cmd.Wait() // killed, and reported as the violation
@@ -51,17 +55,18 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	return errors.Join(in.Close(), cmd.Wait())
 }
 
-func ask(in io.Writer, out *json.Decoder, seed uint64) (r Result, err error) {
+func requestSeed(in io.Writer, out *json.Decoder, seed uint64) (r Result, err error) {
 	if _, err = fmt.Fprintln(in, seed); err == nil {
 		err = out.Decode(&r)
 	}
 	return r, err
 }
 
-// WorkerEnv tells a test binary that it was started as a worker.
+// WorkerEnv is the environment variable that makes a test binary act as a worker.
 const WorkerEnv = "MRSIM_WORKER"
 
-// ServeSeeds is a worker: a seed per line in, a result per line out.
+// ServeSeeds is the worker's main loop. It reads one seed per line and writes one JSON Result per
+// line.
 func ServeSeeds(in io.Reader, out io.Writer, run func(seed uint64) Result) error {
 	lines, enc := bufio.NewScanner(in), json.NewEncoder(out)
 	for lines.Scan() {
