@@ -19,113 +19,116 @@ import (
 	gates "github.com/multiraftd/multiraftd/router/access"
 )
 
-// access are users and rules of a world, which change while there are faults. Guests call as these users. Each change that the
-// log has is followed in an account of its own (rules.go), which the nodes are held against:
+// accessChecker changes users and ACLs during the fault phase and runs clients that act as those
+// users. It checks the nodes against an independent model (acl_model.go):
 //
-//	what a node shows     is what the log makes of the changes up to there, and never goes back while it lives
-//	what a node decides   is what the rules say that it has applied, and not by rules that were changed informedMax ago or more
-//	what is answered      is what happened: a change that was taken is there, one that was refused has changed nothing
-type access struct {
-	w   *world
+//   - A node's users and ACLs match the log, and never roll back within an incarnation.
+//   - A node authorizes by the ACLs that it has applied, and never by ACLs that were superseded
+//     stalenessMax ago or longer.
+//   - An accepted change is in effect, and a rejected change has no effect.
+type accessChecker struct {
+	sim *simulation
 	rnd *rand.Rand
-	laws
-	informedMax time.Duration
-	insists     bool              // nodes ask rules, whether the metadata say so or not
-	topics      []string          // that there are rules about
-	furthest    map[uint64]uint64 // the latest revision that each node has shown, in whichever life
+	aclModel
+	stalenessMax    time.Duration
+	requireAuth     bool              // nodes enforce ACLs even if the metadata disables them
+	topics          []string          // topics that the ACLs refer to
+	highestRevision map[uint64]uint64 // per node, across incarnations
 }
 
-// drawAccess draws from a sequence of its own, as drawParting does. Users take a cluster of this build's version.
-func drawAccess(w *world, seed uint64) *access {
+// newAccessChecker enables users and ACLs for a third of the seeds, if the cluster starts at the
+// current version. Otherwise it returns nil.
+func newAccessChecker(sim *simulation, seed uint64) *accessChecker {
 	rnd := rand.New(rand.NewPCG(seed, 16))
-	if rnd.IntN(3) > 0 || w.builds.first != raftcore.VersionKnown {
+	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.VersionKnown {
 		return nil
 	}
-	return &access{w: w, rnd: rnd, laws: newLaws(), informedMax: 2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))), insists: rnd.IntN(2) == 0, furthest: map[uint64]uint64{}}
+	return &accessChecker{sim: sim, rnd: rnd, aclModel: newACLModel(), stalenessMax: 2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))), requireAuth: rnd.IntN(2) == 0, highestRevision: map[uint64]uint64{}}
 }
 
-// asked says whether nodes ask rules also where the metadata do not say so.
-func (a *access) asked() bool { return a != nil && a.insists }
+// authRequired reports whether nodes enforce ACLs even if the metadata disables them.
+func (a *accessChecker) authRequired() bool { return a != nil && a.requireAuth }
 
-// found makes the first users, and has rules asked, before there are faults. Then the guests come.
-func (a *access) found(topics []*topicRequest) {
-	if a == nil || a.w.broken != nil {
+// bootstrap creates the first users and enables authorization before the fault phase, and then
+// starts the clients.
+func (a *accessChecker) bootstrap(topics []*topicRequest) {
+	if a == nil || a.sim.violation != nil {
 		return
 	}
 	topic := topics[0]
 	a.topics = []string{topic.create.GetName()}
-	first := &metav1.ChangeAccess{Revision: new(uint64), Authorization: proto.Bool(true), Users: []*metav1.User{userOf("ada", 1), userOf("bob", 1)}, Rules: []*metav1.Rule{a.rule(), a.rule()}}
-	for !a.latest().on && a.w.loop.now < foundingMax && a.w.broken == nil {
-		a.ask(first)
-		a.w.loop.until(a.w.loop.now + electionTimeout/2)
+	first := &metav1.ChangeAccess{Revision: new(uint64), Authorization: proto.Bool(true), Users: []*metav1.User{newUser("ada", 1), newUser("bob", 1)}, Rules: []*metav1.Rule{a.randomRule(), a.randomRule()}}
+	for !a.latest().enabled && a.sim.loop.now < bootstrapTimeout && a.sim.violation == nil {
+		a.propose(first)
+		a.sim.loop.runUntil(a.sim.loop.now + electionTimeout/2)
 	}
-	if !a.w.loop.await(foundingMax, func() bool { return a.latest().on && a.disagree() == "" }) {
-		a.w.violate("liveness", "rules are not asked everywhere: %s", a.disagree())
+	if !a.sim.loop.await(bootstrapTimeout, func() bool { return a.latest().enabled && a.staleNode() == "" }) {
+		a.sim.failf("liveness", "rules are not asked everywhere: %s", a.staleNode())
 		return
 	}
-	for i, name := range names {
-		a.invite(i, name, topic)
+	for i, name := range userNames {
+		a.startClient(i, name, topic)
 	}
 }
 
-// names are those of users that there may be.
-var names = []string{"ada", "bob", "eve"}
+// userNames lists the users that may be created.
+var userNames = []string{"ada", "bob", "eve"}
 
-// change asks for one change now, and later for another, while there are faults. Nobody asks for the same one again.
-func (a *access) change() {
-	if a == nil || !a.w.faults.faulty || a.w.broken != nil {
+// changeLoop proposes random changes during the fault phase. It never retries one.
+func (a *accessChecker) changeLoop() {
+	if a == nil || !a.sim.faults.enabled || a.sim.violation != nil {
 		return
 	}
-	c := a.draw()
-	if a.rnd.IntN(2) == 0 { // it was made for what some node shows
-		if n := a.w.nodes[a.rnd.IntN(len(a.w.nodes))]; n.up {
+	c := a.randomChange()
+	if a.rnd.IntN(2) == 0 { // make the change conditional on a random node's revision
+		if n := a.sim.nodes[a.rnd.IntN(len(a.sim.nodes))]; n.up {
 			c.Revision = proto.Uint64(n.core.Table().Meta.Access().Revision())
 		}
 	}
-	a.ask(c)
-	a.w.loop.after(time.Duration(a.rnd.Int64N(int64(electionTimeout/3))), a.change)
+	a.propose(c)
+	a.sim.loop.after(time.Duration(a.rnd.Int64N(int64(electionTimeout/3))), a.changeLoop)
 }
 
-// draw makes a change. Some are wrong in one part, and so must not happen at all.
-func (a *access) draw() *metav1.ChangeAccess {
+// randomChange returns a change of users or ACLs. Some are partly invalid and must be rejected as a
+// whole.
+func (a *accessChecker) randomChange() *metav1.ChangeAccess {
 	c := &metav1.ChangeAccess{}
-	switch name := names[a.rnd.IntN(len(names))]; a.rnd.IntN(12) {
+	switch name := userNames[a.rnd.IntN(len(userNames))]; a.rnd.IntN(12) {
 	case 0:
 		c.Gone = []string{name}
-	case 1, 2: // somebody else gets the name, and perhaps the same password
-		c.Gone, c.Users = []string{name}, []*metav1.User{userOf(name, byte(1+a.rnd.IntN(2)))}
+	case 1, 2: // recreate the user, possibly with the same password
+		c.Gone, c.Users = []string{name}, []*metav1.User{newUser(name, byte(1+a.rnd.IntN(2)))}
 	case 3, 4, 5:
-		c.Users = []*metav1.User{userOf(name, byte(1+a.rnd.IntN(2)))}
+		c.Users = []*metav1.User{newUser(name, byte(1+a.rnd.IntN(2)))}
 	case 6, 7:
-		c.Lifted = a.present()
+		c.Lifted = a.randomExistingRules()
 	default:
-		c.Rules = []*metav1.Rule{a.rule(), a.rule()}
+		c.Rules = []*metav1.Rule{a.randomRule(), a.randomRule()}
 	}
-	if a.insists && a.rnd.IntN(8) == 0 {
+	if a.requireAuth && a.rnd.IntN(8) == 0 {
 		c.Authorization = proto.Bool(a.rnd.IntN(2) == 0)
 	}
 	if a.rnd.IntN(8) == 0 {
-		c.Users = append(c.Users, userOf(wrongName, 1))
+		c.Users = append(c.Users, newUser(invalidUserName, 1))
 	}
 	return c
 }
 
-// rule draws one.
-func (a *access) rule() *metav1.Rule {
+func (a *accessChecker) randomRule() *metav1.Rule {
 	on := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: a.topics[a.rnd.IntN(len(a.topics))]}}
 	if on.Prefixed = a.rnd.IntN(3) == 0; on.Prefixed {
 		on.Name = on.Name[:1]
 	}
 	return metadata.RuleProto(acl.Rule{
-		Principal: metadata.PrincipalOf(append(names, "*")[a.rnd.IntN(len(names)+1)]), Host: acl.AnyHost, Pattern: on,
+		Principal: metadata.PrincipalOf(append(userNames, "*")[a.rnd.IntN(len(userNames)+1)]), Host: acl.AnyHost, Pattern: on,
 		Operation: []acl.Operation{acl.Read, acl.Write}[a.rnd.IntN(2)], Deny: a.rnd.IntN(8) == 0,
 	})
 }
 
-// present draws rules that some node shows, to be taken back.
-func (a *access) present() (some []*metav1.Rule) {
-	n := a.w.nodes[a.rnd.IntN(len(a.w.nodes))]
-	if n.core == nil { // it has never come up
+// randomExistingRules returns a random subset of a random node's ACLs, to be revoked.
+func (a *accessChecker) randomExistingRules() (some []*metav1.Rule) {
+	n := a.sim.nodes[a.rnd.IntN(len(a.sim.nodes))]
+	if n.core == nil { // the node has never started
 		return nil
 	}
 	for _, r := range n.core.Table().Meta.Access().Rules().List() {
@@ -136,239 +139,247 @@ func (a *access) present() (some []*metav1.Rule) {
 	return some
 }
 
-// ask has the leader of the metadata group make a change, and holds the answer against the account, once that has followed.
-func (a *access) ask(c *metav1.ChangeAccess) {
-	w := a.w
-	w.command(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}}, func(res actors.ProposeResult) {
-		w.loop.after(0, func() { a.answered(res) })
+// propose sends a change to the metadata leader, and checks the result after the model has applied
+// the entry.
+func (a *accessChecker) propose(c *metav1.ChangeAccess) {
+	sim := a.sim
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}}, func(res actors.ProposeResult) {
+		sim.loop.after(0, func() { a.checkResult(res) })
 	})
 }
 
-func (a *access) answered(res actors.ProposeResult) {
-	w := a.w
+func (a *accessChecker) checkResult(res actors.ProposeResult) {
+	sim := a.sim
 	if res.Err != nil {
 		return
 	}
-	made, _ := res.Outcome.Value.(*metadata.Access)
-	why, _ := res.Outcome.Value.(error)
+	result, _ := res.Outcome.Value.(*metadata.Access)
+	cause, _ := res.Outcome.Value.(error)
 	switch v := res.Outcome.Verdict; {
-	case v == raftcore.Accepted && made != nil && made.Revision() <= a.latest().revision && a.byRevision[made.Revision()].differs(made) == "":
-		w.fire(rulesChanged, "users and rules have revision %d", made.Revision())
-	case v == raftcore.Refused && (errors.Is(why, metadata.ErrAccessChanged) || errors.Is(why, metadata.ErrUnknownUser) || errors.Is(why, metadata.ErrInvalid)):
-		w.fire(changeRefused, "")
+	case v == raftcore.Accepted && result != nil && result.Revision() <= a.latest().revision && a.byRevision[result.Revision()].diff(result) == "":
+		sim.recordFault(accessChanged, "users and rules have revision %d", result.Revision())
+	case v == raftcore.Refused && (errors.Is(cause, metadata.ErrAccessChanged) || errors.Is(cause, metadata.ErrUnknownUser) || errors.Is(cause, metadata.ErrInvalid)):
+		sim.recordFault(accessChangeRejected, "")
 	default:
-		w.violate("a change of rules is lost", "entry %d: %v %v, the log has revision %d", res.At.Index, v, res.Outcome.Value, a.latest().revision)
+		sim.failf("a change of rules is lost", "entry %d: %v %v, the log has revision %d", res.At.Index, v, res.Outcome.Value, a.latest().revision)
 	}
 }
 
-// watch holds what a node shows against the account.
-func (a *access) watch(n *node) {
+// checkNode compares a node's users and ACLs with the model.
+func (a *accessChecker) checkNode(n *node) {
 	if a == nil {
 		return
 	}
-	shows := n.core.Table().Meta.Access()
-	if shows == n.access {
+	actual := n.core.Table().Meta.Access()
+	if actual == n.lastAccess {
 		return
 	}
-	before := n.access
-	n.access = shows
-	switch revision := shows.Revision(); {
+	before := n.lastAccess
+	n.lastAccess = actual
+	switch revision := actual.Revision(); {
 	case before != nil && revision < before.Revision():
-		a.w.violate("rules go back", "node %d shows revision %d after %d", n.id, revision, before.Revision())
+		a.sim.failf("rules go back", "node %d shows revision %d after %d", n.id, revision, before.Revision())
 	case revision > a.latest().revision:
-		a.w.violate("rules that nobody has made", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
+		a.sim.failf("rules that nobody has made", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
 	default:
-		a.compare(n, shows, a.byRevision[revision])
-		a.furthest[n.id] = max(a.furthest[n.id], revision)
+		a.compare(n, actual, a.byRevision[revision])
+		a.highestRevision[n.id] = max(a.highestRevision[n.id], revision)
 	}
 }
 
-func (a *access) compare(n *node, shows *metadata.Access, want *law) {
-	if what := want.differs(shows); what != "" {
-		a.w.violate("rules differ from the log", "node %d, revision %d: %s", n.id, want.revision, what)
+func (a *accessChecker) compare(n *node, actual *metadata.Access, want *aclState) {
+	if diff := want.diff(actual); diff != "" {
+		a.sim.failf("rules differ from the log", "node %d, revision %d: %s", n.id, want.revision, diff)
 		return
 	}
-	for _, u := range shows.Users() {
-		if !a.holds(u, want.accounts[u.GetName()]) {
-			a.w.violate("an id of a user is given out twice", "node %d: %d, to %s", n.id, u.GetUserId(), u.GetName())
+	for _, u := range actual.Users() {
+		if !a.claimUserID(u, want.accounts[u.GetName()]) {
+			a.sim.failf("an id of a user is given out twice", "node %d: %d, to %s", n.id, u.GetUserId(), u.GetName())
 		}
 	}
 }
 
-// reached wants the latest change on every node, and each node to know that it has it, within the time for which one may go by older rules.
-func (a *access) reached() {
-	if a == nil || a.w.broken != nil {
+// awaitPropagation checks that, within stalenessMax, every node has the latest revision and has
+// confirmed that it is current.
+func (a *accessChecker) awaitPropagation() {
+	if a == nil || a.sim.violation != nil {
 		return
 	}
-	if !a.w.loop.await(a.informedMax, func() bool { return a.disagree() == "" }) && a.w.broken == nil {
-		a.w.violate("liveness", "a change of rules is not everywhere %v after everybody has healed: %s", a.informedMax, a.disagree())
+	if !a.sim.loop.await(a.stalenessMax, func() bool { return a.staleNode() == "" }) && a.sim.violation == nil {
+		a.sim.failf("liveness", "a change of rules is not everywhere %v after everybody has healed: %s", a.stalenessMax, a.staleNode())
 	}
 }
 
-// guest is a client that is somebody: it appends, reads and commits how far it has come where the node that it calls allows it. It logs in
-// by a password, or comes with a certificate.
-type guest struct {
-	a        *access
-	name     string
-	password bool
-	appends  *producer
-	reads    *reader
-	commits  int64
-	logins   map[uint64]*login // by node
+// authClient is an authenticated client. It appends, reads and commits offsets whenever the node
+// authorizes it, and logs in with a password or a certificate.
+type authClient struct {
+	a            *accessChecker
+	name         string
+	usesPassword bool
+	producer     *producer
+	reader       *reader
+	commits      int64
+	logins       map[uint64]*login // by node ID
 }
 
-// login is a connection to one life of a node, and as whom the guest has come. It stays until the node says that it has ended.
+// login is an authenticated connection to one incarnation of a node. It lasts until the node
+// reports that the login has ended.
 type login struct {
-	life int
-	user *metav1.User // nil = it has shown a certificate
-	as   account
+	incarnation int
+	user        *metav1.User // nil for certificate authentication
+	account     account
 }
 
-func (a *access) invite(i int, name string, topic *topicRequest) {
-	g := &guest{a: a, name: name, password: a.rnd.IntN(4) > 0, logins: map[uint64]*login{}}
-	g.appends = &producer{w: a.w, id: firstGuestClient + i, log: topic.ledgers[i%len(topic.ledgers)], guest: g}
-	g.reads = &reader{w: a.w, id: firstGuestClient + i, logs: topic.ledgers}
-	a.w.clients.producers = append(a.w.clients.producers, g.appends)
-	g.appends.work()
-	g.work()
+func (a *accessChecker) startClient(i int, name string, topic *topicRequest) {
+	ac := &authClient{a: a, name: name, usesPassword: a.rnd.IntN(4) > 0, logins: map[uint64]*login{}}
+	ac.producer = &producer{sim: a.sim, id: firstAuthClientID + i, log: topic.partitions[i%len(topic.partitions)], authClient: ac}
+	ac.reader = &reader{sim: a.sim, id: firstAuthClientID + i, logs: topic.partitions}
+	a.sim.clients.producers = append(a.sim.clients.producers, ac.producer)
+	ac.producer.produceLoop()
+	ac.requestLoop()
 }
 
-const firstGuestClient = 500
+const firstAuthClientID = 500
 
-// errDenied is the services' refusal of who may not do what it asks for.
+// errDenied stands for the service's rejection of an unauthorized request.
 var errDenied = errors.New("no rule allows it")
 
-// work reads, or commits a position, now and then.
-func (g *guest) work() {
-	w := g.a.w
-	if w.still {
+// requestLoop reads or commits an offset at random intervals until the fault phase ends.
+func (ac *authClient) requestLoop() {
+	sim := ac.a.sim
+	if sim.faultPhaseOver {
 		return
 	}
-	if n := w.anyNode(); n != nil && g.a.rnd.IntN(3) > 0 {
-		g.read(n, g.reads.logs[g.a.rnd.IntN(len(g.reads.logs))])
+	if n := sim.randomNodeIfUp(); n != nil && ac.a.rnd.IntN(3) > 0 {
+		ac.read(n, ac.reader.logs[ac.a.rnd.IntN(len(ac.reader.logs))])
 	} else {
-		g.commit()
+		ac.commit()
 	}
-	w.clients.busy(time.Duration(g.a.rnd.Int64N(int64(60*time.Millisecond))), g.work)
+	sim.clients.afterThinkTime(time.Duration(ac.a.rnd.Int64N(int64(60*time.Millisecond))), ac.requestLoop)
 }
 
-func (g *guest) read(n *node, l *ledger) {
-	if g.may(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: g.a.topics[0]}) {
-		g.reads.readAt(n, l, l.first, false)
+func (ac *authClient) read(n *node, l *partitionLog) {
+	if ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.a.topics[0]}) {
+		ac.reader.readAt(n, l, l.firstOffset, false)
 	}
 }
 
-// commit says how far the guest has come, for a group that has no members.
-func (g *guest) commit() {
-	c := g.a.w.consuming
+// commit commits an offset for a consumer group that has no members.
+func (ac *authClient) commit() {
+	c := ac.a.sim.consumers
 	if c == nil || c.group == 0 {
 		return
 	}
-	n := g.a.w.leaderOf(c.group)
-	if n == nil || !g.may(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: g.a.topics[0]}) {
+	n := ac.a.sim.leaderOf(c.group)
+	if n == nil || !ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.a.topics[0]}) {
 		return
 	}
-	g.commits++
-	(&member{c: c, at: n}).ask(electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Commit{Group: "guest-" + g.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: sharedTopic, Offset: g.commits}}}
+	ac.commits++
+	(&member{c: c, coordinatorNode: n}).call(electionTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Commit{Group: "guest-" + ac.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commits}}}
 	}, func(error) {})
 }
 
-// may asks a node, as its services do when a call has come in, and holds what it decides against the account. A process that stands still
-// decides nothing.
-func (g *guest) may(n *node, op acl.Operation, on acl.Resource) bool {
-	if !n.up || n.paused || !g.connect(n) {
+// authorize asks a node's gate, as the services do for each request, and checks the decision
+// against the model. It returns false if the node is down or paused.
+func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource) bool {
+	if !n.up || n.paused || !ac.connect(n) {
 		return false
 	}
-	caller := gates.Caller{User: g.name, Host: "10.0.0.1", Login: g.logins[n.id].user}
-	err := n.gate.May(gates.With(context.Background(), caller), op, on)
-	g.a.w.mix(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
+	caller := gates.Caller{User: ac.name, Host: "10.0.0.1", Login: ac.logins[n.id].user}
+	err := n.gate.May(gates.With(context.Background(), caller), op, resource)
+	ac.a.sim.hashIntoTrace(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
 	var denied *gates.Denied
 	switch {
 	case errors.As(err, &denied) && denied.Unsure:
-		g.a.w.fire(unsure, "")
+		ac.a.sim.recordFault(deniedStaleACLs, "")
 	case errors.As(err, &denied) && denied.Ended:
-		g.ended(n)
+		ac.checkLoginEnded(n)
 	default:
-		g.judge(n, op, on, err)
+		ac.checkDecision(n, op, resource, err)
 	}
 	return err == nil
 }
 
-// connect logs in, if there is no connection to this life of the node. The guest tries the password that its user has by now.
-func (g *guest) connect(n *node) bool {
-	if l := g.logins[n.id]; l != nil && l.life == n.life {
+// connect logs in with the user's current password, unless the client is already connected to this
+// incarnation. It reports whether the client is connected.
+func (ac *authClient) connect(n *node) bool {
+	if l := ac.logins[n.id]; l != nil && l.incarnation == n.incarnation {
 		return true
 	}
-	l := &login{life: n.life}
-	if g.password {
-		user, known := n.core.Table().Meta.Access().User(g.name)
-		right, exists := g.a.latest().accounts[g.name]
-		if !known || !exists || keyOf(user) != right.key {
+	l := &login{incarnation: n.incarnation}
+	if ac.usesPassword {
+		user, known := n.core.Table().Meta.Access().User(ac.name)
+		current, exists := ac.a.latest().accounts[ac.name]
+		if !known || !exists || passwordKey(user) != current.key {
 			return false
 		}
-		l.user, l.as = user, g.a.applied(n).accounts[g.name]
+		l.user, l.account = user, ac.a.appliedState(n).accounts[ac.name]
 	}
-	g.logins[n.id] = l
+	ac.logins[n.id] = l
 	return true
 }
 
-// ended: the node says that the login holds no more.
-func (g *guest) ended(n *node) {
-	if g.a.applied(n).accounts[g.name] == g.logins[n.id].as {
-		g.a.w.violate("a login ends", "node %d says that %s has another password, or is gone", n.id, g.name)
+// checkLoginEnded checks that a node ended a login only because the user was changed or deleted.
+func (ac *authClient) checkLoginEnded(n *node) {
+	if ac.a.appliedState(n).accounts[ac.name] == ac.logins[n.id].account {
+		ac.a.sim.failf("a login ends", "node %d says that %s has another password, or is gone", n.id, ac.name)
 	}
-	delete(g.logins, n.id)
+	delete(ac.logins, n.id)
 }
 
-// judge holds a decision against the rules that the node has applied, and these against those that others have had since.
-func (g *guest) judge(n *node, op acl.Operation, on acl.Resource, err error) {
-	w, l, came := g.a.w, g.a.applied(n), g.logins[n.id]
-	if l == nil { // it has not read its store yet
-		w.violate("a node decides without rules", "node %d: %s, %s %v: %v", n.id, g.name, op, on, err)
+// checkDecision checks that a decision follows the node's applied ACLs, and that those are not too
+// stale.
+func (ac *authClient) checkDecision(n *node, op acl.Operation, resource acl.Resource, err error) {
+	sim, l, session := ac.a.sim, ac.a.appliedState(n), ac.logins[n.id]
+	if l == nil { // the node has not loaded its store yet
+		sim.failf("a node decides without rules", "node %d: %s, %s %v: %v", n.id, ac.name, op, resource, err)
 		return
 	}
-	asked := l.on || g.a.insists
-	switch want := !asked || l.allows(g.name, op, on); {
+	enforced := l.enabled || ac.a.requireAuth
+	switch want := !enforced || l.allows(ac.name, op, resource); {
 	case want != (err == nil):
-		w.violate("a node decides otherwise than by the rules that it has applied", "node %d, revision %d: %s, %s %v: %v", n.id, l.revision, g.name, op, on, err)
-	case asked && came.user != nil && l.accounts[g.name] != came.as:
-		w.violate("a login outlives its password", "node %d, revision %d: %s logged in as %+v, and is %+v", n.id, l.revision, g.name, came.as, l.accounts[g.name])
-	case l.revision == 0 && !g.a.insists: // it knows no user, and so not that there may be rules: nodes for which that matters insist
-	case l.until > 0 && l.until < w.loop.now-n.informedMax():
-		w.violate("a node goes by rules that were changed long ago", "node %d decides by revision %d, which ended at %v", n.id, l.revision, l.until)
-	case l.revision < g.a.furthest[n.id]:
-		w.violate("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d", n.id, l.revision, g.a.furthest[n.id])
+		sim.failf("a node decides otherwise than by the rules that it has applied", "node %d, revision %d: %s, %s %v: %v", n.id, l.revision, ac.name, op, resource, err)
+	case enforced && session.user != nil && l.accounts[ac.name] != session.account:
+		sim.failf("a login outlives its password", "node %d, revision %d: %s logged in as %+v, and is %+v", n.id, l.revision, ac.name, session.account, l.accounts[ac.name])
+	// A node with no users cannot know that ACLs exist. requireAuth covers that case.
+	case l.revision == 0 && !ac.a.requireAuth:
+	case l.supersededAt > 0 && l.supersededAt < sim.loop.now-n.metadataStalenessMax():
+		sim.failf("a node goes by rules that were changed long ago", "node %d decides by revision %d, which ended at %v", n.id, l.revision, l.supersededAt)
+	case l.revision < ac.a.highestRevision[n.id]:
+		sim.failf("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d", n.id, l.revision, ac.a.highestRevision[n.id])
 	}
 }
 
-// applied is what a node has to go by. Everything that it has to do at this moment is done, unless it is paused.
-func (a *access) applied(n *node) *law {
+// appliedState returns the model's state at the node's applied index. Unless the node is paused, it
+// has processed all its messages at this point.
+func (a *accessChecker) appliedState(n *node) *aclState {
 	s := n.status(raftcore.MetadataGroup)
 	if s == nil {
 		return nil
 	}
-	return a.at[s.Applied]
+	return a.byIndex[s.Applied]
 }
 
-// informedMax is the time for which a node may go by what it knows, as its clock runs, and a moment more: that counts milliseconds.
-func (n *node) informedMax() time.Duration {
-	return time.Duration(float64(n.w.access.informedMax)/n.clock.drift) + 2*time.Millisecond
+// metadataStalenessMax returns stalenessMax adjusted for the node's clock drift, plus a margin for
+// rounding to milliseconds.
+func (n *node) metadataStalenessMax() time.Duration {
+	return time.Duration(float64(n.sim.access.stalenessMax)/n.clock.drift) + 2*time.Millisecond
 }
 
-// disagree says which member of the cluster does not show the latest rules, or does not know that it has them.
-func (a *access) disagree() string {
-	l := a.w.leaderOf(raftcore.MetadataGroup)
+// staleNode describes a node that lacks the latest revision or has not confirmed it, or returns "".
+func (a *accessChecker) staleNode() string {
+	l := a.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
-		return a.w.liveness.leaderless(raftcore.MetadataGroup)
+		return a.sim.liveness.describeLeaderless(raftcore.MetadataGroup)
 	}
 	for _, m := range l.core.Table().Meta.Nodes() {
-		n := a.w.node(raftcore.NodeID(m.GetNodeId()))
+		n := a.sim.node(raftcore.NodeID(m.GetNodeId()))
 		if n == nil || !n.up {
 			return fmt.Sprintf("node %d is not there", m.GetNodeId())
 		}
-		if shows := n.core.Table().Meta.Access().Revision(); shows != a.latest().revision || !n.core.Informed() {
-			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v", n.id, shows, a.latest().revision, n.core.Informed())
+		if actual := n.core.Table().Meta.Access().Revision(); actual != a.latest().revision || !n.core.Informed() {
+			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v", n.id, actual, a.latest().revision, n.core.Informed())
 		}
 	}
 	return ""

@@ -8,159 +8,164 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Most clocks are right, more or less, as NTP keeps them: what they show differs by at most twice skewMax, however fast
-// the node ticks. In some worlds that of one node is years off, from the start or for a while: fewer than half of the
-// voters of a group with three replicas, which must not lose a record by it.
+// Most clocks are roughly right, as under NTP: they differ by at most twice skewMax, regardless of
+// tick drift. In some simulations one node's clock is years off, from the start or for a while.
+// That node is a minority in a group of three, so the group must not lose records because of it.
 
-// skewMax is how far a clock may be off that is right.
+// skewMax is the largest error of a correct clock.
 const skewMax = time.Second
 
-// year is by how much a clock is off at least that is wrong.
+// year is the smallest error of a wrong clock.
 const year = 365 * 24 * time.Hour
 
-// wrongClock is the one that is years off.
+// wrongClock sets one node's clock years ahead or behind.
 type wrongClock struct {
-	w    *world
-	rnd  *rand.Rand
-	node uint64 // 0 = none is, in this world
-	by   time.Duration
+	sim    *simulation
+	rnd    *rand.Rand
+	node   uint64 // 0 if all clocks are correct
+	offset time.Duration
 }
 
-// drawWrongClock draws from a sequence of its own, as drawParting does.
-func drawWrongClock(w *world, seed uint64, nodes int) wrongClock {
-	c := wrongClock{w: w, rnd: rand.New(rand.NewPCG(seed, 8))}
+// newWrongClock enables the fault for half of the seeds.
+func newWrongClock(sim *simulation, seed uint64, nodes int) wrongClock {
+	c := wrongClock{sim: sim, rnd: rand.New(rand.NewPCG(seed, 8))}
 	if c.rnd.IntN(2) == 0 {
 		return c
 	}
-	c.node, c.by = 1+c.rnd.Uint64N(uint64(nodes)), time.Duration(1+c.rnd.IntN(20))*year
+	c.node, c.offset = 1+c.rnd.Uint64N(uint64(nodes)), time.Duration(1+c.rnd.IntN(20))*year
 	if c.rnd.IntN(2) == 0 {
-		c.by = -c.by
+		c.offset = -c.offset
 	}
 	return c
 }
 
-// turnClock makes the wrong clock wrong, from the beginning in half of the worlds that have one, or right again.
-func (c *wrongClock) turnClock() {
-	w := c.w
+// toggleLoop switches the node's clock between wrong and correct at random intervals. Half of the
+// time it starts out wrong.
+func (c *wrongClock) toggleLoop() {
+	sim := c.sim
 	if c.node == 0 {
 		return
 	}
-	if n := w.nodes[c.node-1]; w.loop.now > 0 || c.rnd.IntN(2) == 0 {
-		if n.clock.wrong != 0 {
-			n.clock.wrong = 0
-			w.tell("node %d's clock is right again", n.id)
+	if n := sim.nodes[c.node-1]; sim.loop.now > 0 || c.rnd.IntN(2) == 0 {
+		if n.clock.faultOffset != 0 {
+			n.clock.faultOffset = 0
+			sim.logf("node %d's clock is right again", n.id)
 		} else {
-			n.clock.wrong = c.by
-			w.fire(clockWrong, "node %d's clock is off by %v years", n.id, int(c.by/year))
+			n.clock.faultOffset = c.offset
+			sim.recordFault(clockWrong, "node %d's clock is off by %v years", n.id, int(c.offset/year))
 		}
 	}
-	w.loop.after(electionTimeout+time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), c.turnClock)
+	sim.loop.after(electionTimeout+time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), c.toggleLoop)
 }
 
-// isNow says that a time is not years off.
-func (c *wrongClock) isNow(millis int64) bool {
-	off := millis - epochMillis - c.w.loop.now.Milliseconds()
+// isPlausible reports whether a timestamp is within half a year of the true time.
+func (c *wrongClock) isPlausible(millis int64) bool {
+	off := millis - epochMillis - c.sim.loop.now.Milliseconds()
 	return max(off, -off) < (year / 2).Milliseconds()
 }
 
-// watchTimes looks at what leaders write into their entries. It is years off only where there was no telling which clock is
-// right: with less than three voters, or when the leader has not heard all others since it started.
-func (c *wrongClock) watchTimes(n *node, env *raftv1.Envelope) {
-	l := c.w.records.logs[raftcore.GroupID(env.GetGroupId())]
-	if l == nil || c.node == 0 || l.ages.ahead {
+// checkEntryTimes checks the timestamps that a leader writes into entries. One may be years off
+// only if the leader could not identify the wrong clock: the group has fewer than three voters, or
+// the leader has not received all their clocks since it started.
+func (c *wrongClock) checkEntryTimes(n *node, env *raftv1.Envelope) {
+	l := c.sim.records.logs[raftcore.GroupID(env.GetGroupId())]
+	if l == nil || c.node == 0 || l.retention.logClockAhead {
 		return
 	}
 	for _, e := range env.GetEntries() {
 		entry, err := raftcore.DecodeEntry(e.GetData())
-		if err != nil || c.isNow(entry.Time) {
+		if err != nil || c.isPlausible(entry.Time) {
 			continue
 		}
-		l.ages.ahead = c.by > 0
-		proposed := time.Duration(entry.Time-epochMillis)*time.Millisecond - c.by
-		if s := n.status(l.group); s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.self.Start}) && n.clock.knewClocks(s.Voters, proposed-2*electionTimeout) {
-			c.w.violate("an entry is of another year", "node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v", n.id, l.group, e.GetIndex(), proposed, s.Voters)
+		l.retention.logClockAhead = c.offset > 0
+		proposed := time.Duration(entry.Time-epochMillis)*time.Millisecond - c.offset
+		if s := n.status(l.group); s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.self.Start}) && n.clock.knewCorrectClocks(s.Voters, proposed-2*electionTimeout) {
+			c.sim.failf("an entry is of another year", "node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v", n.id, l.group, e.GetIndex(), proposed, s.Voters)
 		}
 		return
 	}
 }
 
-// desert leaves those alone who might tell which clock is wrong. Either all others restart, and the node with the wrong one,
-// if it leads, leads on without hearing anybody; or one of the others is not heard for a while, and all have started since.
-func (c *wrongClock) desert() {
-	w := c.w
-	if c.node == 0 || !w.faults.faulty {
+// hideCorrectClocks makes the wrong clock hard to identify. Either all other nodes restart while
+// the node with the wrong clock keeps running, or all nodes restart while one correct node's
+// outbound links are cut.
+func (c *wrongClock) hideCorrectClocks() {
+	sim := c.sim
+	if c.node == 0 || !sim.faults.enabled {
 		return
 	}
-	w.loop.after(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.desert)
-	odd := w.nodes[c.node-1]
-	if odd.clock.wrong == 0 || !odd.up {
+	sim.loop.after(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.hideCorrectClocks)
+	wrongNode := sim.nodes[c.node-1]
+	if wrongNode.clock.faultOffset == 0 || !wrongNode.up {
 		return
 	}
-	silent := w.nodes[c.rnd.IntN(len(w.nodes))]
-	if silent != odd {
-		w.fire(cutOff, "node %d is cut off, while the clock of node %d is wrong", silent.id, odd.id)
-		for _, n := range w.nodes {
+	silent := sim.nodes[c.rnd.IntN(len(sim.nodes))]
+	if silent != wrongNode {
+		sim.recordFault(nodeIsolated, "node %d is cut off, while the clock of node %d is wrong", silent.id, wrongNode.id)
+		for _, n := range sim.nodes {
 			if n != silent {
-				w.network.cut(silent.id, n.id, desertedMax)
+				sim.network.cut(silent.id, n.id, clockIsolationTime)
 			}
 		}
 	}
-	for _, n := range w.nodes {
-		if n.up && (n != odd || silent != odd) {
+	for _, n := range sim.nodes {
+		if n.up && (n != wrongNode || silent != wrongNode) {
 			n.crash()
-			w.fire(crash, "node %d loses power, while the clock of node %d is wrong", n.id, odd.id)
+			sim.recordFault(crash, "node %d loses power, while the clock of node %d is wrong", n.id, wrongNode.id)
 			n.restartLater(electionTimeout)
 		}
 	}
 }
 
-// desertedMax is long enough for a leader to be elected, to wait for a third clock, and to look at what is old.
-const desertedMax = 4 * electionTimeout
+// clockIsolationTime is long enough for a leader to be elected, wait for a third clock, and run a
+// retention check.
+const clockIsolationTime = 4 * electionTimeout
 
 // nodeClock is a node's clock, with its drift and skew.
 type nodeClock struct {
-	n     *node
-	drift float64       // of its clock: 1.05 = runs 5 % fast
-	skew  time.Duration // of what it shows, while it is right
-	wrong time.Duration // on top, while it is not
-	// rightClocks are the other nodes whose clocks it knows to be right, and since when.
-	rightClocks map[uint64]time.Duration
+	n           *node
+	drift       float64       // speed; 1.05 runs 5% fast
+	skew        time.Duration // error of a correct clock
+	faultOffset time.Duration // additional error while the clock is wrong
+	// correctPeerSince records, per peer, since when this node has seen a correct clock from it.
+	correctPeerSince map[uint64]time.Duration
 }
 
 // NowMillis is part of actors.Clock.
 func (nc *nodeClock) NowMillis() int64 {
-	return epochMillis + (nc.n.w.loop.now + nc.skew + nc.wrong).Milliseconds()
+	return epochMillis + (nc.n.sim.loop.now + nc.skew + nc.faultOffset).Milliseconds()
 }
 
-// SteadyMillis is part of actors.Clock: nobody sets it, and it runs as fast as the node ticks.
+// SteadyMillis is part of actors.Clock. It is monotonic and runs at the node's tick speed.
 func (nc *nodeClock) SteadyMillis() int64 {
-	return int64(float64(nc.n.w.loop.now.Milliseconds()) * nc.drift)
+	return int64(float64(nc.n.sim.loop.now.Milliseconds()) * nc.drift)
 }
 
-// hearClocks takes note of whose clocks a node knows to be right, and since when in this life.
-func (nc *nodeClock) hearClocks(from uint64, f *raftv1.Frame) {
+// observePeerClock updates correctPeerSince from the timestamps in a received frame.
+func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 	for _, c := range f.GetControls() {
 		if c.GetTimeMs() == 0 {
 			continue
 		}
-		if !nc.n.w.wrongClock.isNow(c.GetTimeMs()) {
-			delete(nc.rightClocks, from)
-		} else if _, known := nc.rightClocks[from]; !known {
-			nc.rightClocks[from] = nc.n.w.loop.now
+		if !nc.n.sim.wrongClock.isPlausible(c.GetTimeMs()) {
+			delete(nc.correctPeerSince, from)
+		} else if _, known := nc.correctPeerSince[from]; !known {
+			nc.correctPeerSince[from] = nc.n.sim.loop.now
 		}
 	}
 }
 
-// knewClocks says that at some time a node knew the clocks of three or more voters, all but the wrong one.
-func (nc *nodeClock) knewClocks(voters []raftcore.NodeID, at time.Duration) bool {
+// knewCorrectClocks reports whether there are at least three voters and, at the given time, the
+// node knew the clocks of all except the wrong one.
+func (nc *nodeClock) knewCorrectClocks(voters []raftcore.NodeID, at time.Duration) bool {
 	for _, v := range voters {
-		since, known := nc.rightClocks[uint64(v)]
-		if uint64(v) != nc.n.w.wrongClock.node && uint64(v) != nc.n.id && (!known || since > at) {
+		since, known := nc.correctPeerSince[uint64(v)]
+		if uint64(v) != nc.n.sim.wrongClock.node && uint64(v) != nc.n.id && (!known || since > at) {
 			return false
 		}
 	}
 	return len(voters) >= 3
 }
 
-// epochMillis is the wall clock at the beginning of time.
+// epochMillis is the Unix time at which a simulation starts.
 const epochMillis = 1_700_000_000_000

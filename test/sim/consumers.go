@@ -11,172 +11,178 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// consuming is a consumer group of a world: its coordinator, its members, and what they were told. They share partitions of a topic
-// that there is for them alone: what they read does not matter, only who reads what, and from where on.
-type consuming struct {
-	w       *world
-	rnd     *rand.Rand
-	group   raftcore.GroupID // of the coordinator; 0 = there is none yet
-	members []*member
-	born    int
-	stopped bool
-	// balanced says that the coordinator assigns (sharer.go); else a member does. grown is when the topic gets the last of its partitions.
-	balanced bool
-	grown    time.Duration
-	readers  [sharedPartitions]readership
+// consumerGroup simulates one consumer group and checks its coordinator's responses. The members
+// share a fictitious topic, because only assignments and committed offsets matter, not records.
+type consumerGroup struct {
+	sim            *simulation
+	rnd            *rand.Rand
+	group          raftcore.GroupID // the coordinator's Raft group; 0 until it is created
+	members        []*member
+	membersCreated int
+	stopped        bool
+	// serverAssigns is set if the coordinator assigns partitions (member_kip848.go), and not a
+	// member. topicGrowsAt is when the topic gets its remaining partitions.
+	serverAssigns bool
+	topicGrowsAt  time.Duration
+	readers       [consumedPartitions]partitionOwner
 
-	leaders  map[int32]string            // of each generation
-	assigned map[int32]map[string]string // by the leader of each generation
-	latest   int32                       // generation of which a member has heard what it reads
-	since    time.Duration
-	offsets  [sharedPartitions]register
+	leaders map[int32]string // group leader by generation
+	// assigned holds the group leader's assignment, by generation and member ID.
+	assigned map[int32]map[string]string
+	// latestGeneration is the highest generation in which a member got its assignment.
+	latestGeneration   int32
+	latestGenerationAt time.Duration
+	offsets            [consumedPartitions]offsetRegister
 }
 
 const (
-	sharedPartitions = 4
-	sharedTopic      = 1 << 60 // no topic has ever had an id as large
-	consumersMax     = 4
+	consumedPartitions = 4
+	consumedTopicID    = 1 << 60 // larger than any real topic ID
+	consumersMax       = 4
 )
 
-// drawConsuming draws from a sequence of its own, as drawParting does. Coordinators take a cluster of this build's version.
-func drawConsuming(w *world, seed uint64) *consuming {
+// newConsumerGroup enables a consumer group for two thirds of the seeds, if the cluster starts at
+// the current version. Otherwise it returns nil.
+func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	rnd := rand.New(rand.NewPCG(seed, 13))
 	kind := rnd.IntN(3)
-	if kind > 1 || w.builds.first != raftcore.VersionKnown {
+	if kind > 1 || sim.upgrade.initialVersion != raftcore.VersionKnown {
 		return nil
 	}
-	c := &consuming{w: w, rnd: rnd, leaders: map[int32]string{}, assigned: map[int32]map[string]string{}}
-	if c.balanced = kind == 1; c.balanced {
-		c.grown = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
+	c := &consumerGroup{sim: sim, rnd: rnd, leaders: map[int32]string{}, assigned: map[int32]map[string]string{}}
+	if c.serverAssigns = kind == 1; c.serverAssigns {
+		c.topicGrowsAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
 	}
 	return c
 }
 
-// begin makes the coordinator, and then the members.
-func (c *consuming) begin() {
-	if c == nil || c.group != 0 || c.w.broken != nil {
+// start creates the coordinator and then the members.
+func (c *consumerGroup) start() {
+	if c == nil || c.group != 0 || c.sim.violation != nil {
 		return
 	}
-	w := c.w
-	w.command(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}}, func(res actors.ProposeResult) {
+	sim := c.sim
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}}, func(res actors.ProposeResult) {
 		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil && c.group == 0 {
 			c.group = raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
-			w.tell("group %d coordinates consumers", c.group)
+			sim.logf("group %d coordinates consumers", c.group)
 			for range 2 + c.rnd.IntN(consumersMax-1) {
-				c.add()
+				c.addMember()
 			}
-			c.look()
+			c.fetchOffsetsLoop()
 		}
 	})
-	w.loop.after(electionTimeout/2, c.begin)
+	sim.loop.after(electionTimeout/2, c.start)
 }
 
-// add begins the life of a member, which ends some time while there are faults.
-func (c *consuming) add() {
+// addMember starts a member, which may die and be replaced during the fault phase.
+func (c *consumerGroup) addMember() {
 	if c.stopped {
 		return
 	}
-	c.born++
-	m := &member{c: c, id: c.born}
+	c.membersCreated++
+	m := &member{c: c, id: c.membersCreated}
 	c.members = append(c.members, m)
-	m.begin()
-	c.w.loop.after(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
-		if c.w.faults.faulty {
-			c.w.fire(consumerDied, "consumer %d dies", m.id)
+	m.start()
+	c.sim.loop.after(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
+		if c.sim.faults.enabled {
+			c.sim.recordFault(consumerDied, "consumer %d dies", m.id)
 			m.dead = true
 			c.members = slices.DeleteFunc(c.members, func(o *member) bool { return o == m })
-			c.w.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout))), c.add)
+			c.sim.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout))), c.addMember)
 		}
 	})
 }
 
-// look has somebody ask how far the group has come who is no member of it, as tools do: of any node that thinks it leads the
-// coordinator. A leader that has just told somebody something may lose power right then.
-func (c *consuming) look() {
-	w := c.w
-	if c.stopped || w.still {
+// fetchOffsetsLoop fetches the committed offsets as a non-member, like an admin tool, from any node
+// that considers itself the coordinator's leader.
+func (c *consumerGroup) fetchOffsetsLoop() {
+	sim := c.sim
+	if c.stopped || sim.faultPhaseOver {
 		return
 	}
-	w.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.look)
-	n := w.nodes[c.rnd.IntN(len(w.nodes))]
+	sim.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.fetchOffsetsLoop)
+	n := sim.nodes[c.rnd.IntN(len(sim.nodes))]
 	if s := n.status(c.group); s == nil || s.Role != raftcore.Leader {
 		return
 	}
-	m := &member{c: c, at: n}
-	m.read([]int{0, 1, 2, 3}, func(error) {})
+	m := &member{c: c, coordinatorNode: n}
+	m.fetchOffsets([]int{0, 1, 2, 3}, func(error) {})
 }
 
-// strike takes power from the node that leads the coordinator, now and then, when it has just told somebody something: whoever leads
-// next has to know it as well.
-func (c *consuming) strike() {
-	if l := c.w.leaderOf(c.group); c.w.faults.faulty && l != nil && c.rnd.IntN(6) == 0 {
-		c.w.fire(crash, "node %d loses power, which has just told what a consumer reads", l.id)
+// maybeCrashCoordinator sometimes cuts the coordinator's power right after it has sent an
+// assignment. The next leader must know that assignment too.
+func (c *consumerGroup) maybeCrashCoordinator() {
+	if l := c.sim.leaderOf(c.group); c.sim.faults.enabled && l != nil && c.rnd.IntN(6) == 0 {
+		c.sim.recordFault(crash, "node %d loses power, which has just told what a consumer reads", l.id)
 		l.crash()
 		l.restartLater(2 * electionTimeout)
 	}
 }
 
-// joined is told to a member: of one generation all have the same leader.
-func (c *consuming) joined(m *member, generation int32, leader string) {
+// checkJoin checks that all members of a generation receive the same group leader.
+func (c *consumerGroup) checkJoin(m *member, generation int32, leader string) {
 	if before, known := c.leaders[generation]; known && before != leader && leader != "" {
-		c.w.violate("a generation has two leaders", "generation %d: %q, and consumer %d is told %q", generation, before, m.id, leader)
+		c.sim.failf("a generation has two leaders", "generation %d: %q, and consumer %d is told %q", generation, before, m.id, leader)
 	}
 	c.leaders[generation] = leader
 }
 
-// synced is told to a member: what the generation's leader has assigned to it, and nothing else.
-func (c *consuming) synced(m *member, assignment string) {
-	if want := c.assigned[m.generation][m.name]; want != assignment {
-		c.w.violate("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, its leader has said %q", m.generation, m.id, assignment, want)
+// checkSync checks that a member receives exactly what the generation's leader assigned to it.
+func (c *consumerGroup) checkSync(m *member, assignment string) {
+	if want := c.assigned[m.generation][m.memberID]; want != assignment {
+		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, its leader has said %q", m.generation, m.id, assignment, want)
 	}
-	if m.generation > c.latest {
-		c.latest, c.since = m.generation, c.w.loop.now
-		c.w.fire(agreed, "consumers agree on generation %d", m.generation)
-		c.strike()
+	if m.generation > c.latestGeneration {
+		c.latestGeneration, c.latestGenerationAt = m.generation, c.sim.loop.now
+		c.sim.recordFault(consumersRebalanced, "consumers agree on generation %d", m.generation)
+		c.maybeCrashCoordinator()
 	}
 }
 
-// agree wants the members that live to share all partitions, when all is well. Then they leave.
-func (c *consuming) agree() {
-	if c == nil || c.w.broken != nil {
+// awaitStableThenLeave checks that the live members of a healed cluster cover all partitions, and
+// then makes them leave.
+func (c *consumerGroup) awaitStableThenLeave() {
+	if c == nil || c.sim.violation != nil {
 		return
 	}
-	w := c.w
-	if !w.loop.await(healingMax, func() bool { return c.disagree() == "" }) && w.broken == nil {
-		w.violate("liveness", "consumers do not agree %v after everybody has healed: %s", healingMax, c.disagree())
+	sim := c.sim
+	if !sim.loop.await(convergeTimeout, func() bool { return c.assignmentProblem() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "consumers do not agree %v after everybody has healed: %s", convergeTimeout, c.assignmentProblem())
 	}
 	c.stopped = true
 	for _, m := range c.members {
 		m.leave()
 	}
-	if !w.loop.await(healingMax, func() bool { return c.left() && w.liveness.idle() && w.liveness.unlike() == "" }) && w.broken == nil {
-		w.violate("liveness", "not over %v after the consumers have left: %s%s", healingMax, w.liveness.pending(), w.liveness.unlike())
+	if !sim.loop.await(convergeTimeout, func() bool { return c.allLeft() && sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "not over %v after the consumers have left: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
 }
 
-func (c *consuming) left() bool {
+func (c *consumerGroup) allLeft() bool {
 	return !slices.ContainsFunc(c.members, func(m *member) bool { return !m.dead })
 }
 
-// disagree says which partition nobody reads, or who reads nothing.
-func (c *consuming) disagree() string {
+// assignmentProblem describes an unstable member or a partition without exactly one consumer, or
+// returns "".
+func (c *consumerGroup) assignmentProblem() string {
 	if c.group == 0 {
 		return "there is no coordinator"
 	}
-	readers := [sharedPartitions]int{}
+	readers := [consumedPartitions]int{}
 	for _, m := range c.members {
-		if c.balanced {
-			for p := range sharedPartitions {
-				if m.reads(p) {
+		if c.serverAssigns {
+			for p := range consumedPartitions {
+				if m.isReading(p) {
 					readers[p]++
 				}
 			}
 			continue
 		}
-		if !m.stable || m.generation != c.latest {
-			return fmt.Sprintf("consumer %d is in generation %d of %d, stable: %v", m.id, m.generation, c.latest, m.stable)
+		if !m.stable || m.generation != c.latestGeneration {
+			return fmt.Sprintf("consumer %d is in generation %d of %d, stable: %v", m.id, m.generation, c.latestGeneration, m.stable)
 		}
-		for _, p := range m.owns {
+		for _, p := range m.assignment {
 			readers[p]++
 		}
 	}
@@ -188,39 +194,43 @@ func (c *consuming) disagree() string {
 	return ""
 }
 
-// register is what was committed for a partition. Each commit has a note of its own, by which it is found again.
-type register struct{ commits []*committed }
+// offsetRegister records the offset commits of one partition. Each commit has a unique tag, sent as
+// its metadata.
+type offsetRegister struct{ commits []*offsetCommit }
 
-type committed struct {
-	note         string
-	generation   int32
-	begun, ended time.Duration
-	acked        bool
-	refused      bool
+type offsetCommit struct {
+	tag             string
+	generation      int32
+	sentAt, endedAt time.Duration
+	acked           bool
+	rejected        bool
 }
 
-// read holds what a group hears of its offset against what it has committed: it is the latest, or one that was under way.
-func (r *register) read(note string, begun time.Duration) (wrong string) {
-	i := slices.IndexFunc(r.commits, func(c *committed) bool { return c.note == note })
+// checkFetched checks that a fetch returned the latest acknowledged commit or a concurrent one. It
+// describes the violation, or returns "".
+func (r *offsetRegister) checkFetched(tag string, sentAt time.Duration) (problem string) {
+	i := slices.IndexFunc(r.commits, func(c *offsetCommit) bool { return c.tag == tag })
 	switch {
-	case i < 0 && note != "":
-		return fmt.Sprintf("%q, which nobody has committed", note)
-	case i >= 0 && r.commits[i].refused:
-		return fmt.Sprintf("%q, which was refused", note)
+	case i < 0 && tag != "":
+		return fmt.Sprintf("%q, which nobody has committed", tag)
+	case i >= 0 && r.commits[i].rejected:
+		return fmt.Sprintf("%q, which was refused", tag)
 	}
 	for _, c := range r.commits {
-		if c.acked && c.ended < begun && (i < 0 || r.commits[i].over(c) || r.commits[i].generation < c.generation) {
-			return fmt.Sprintf("%q, though %q was acknowledged after that", note, c.note)
+		if c.acked && c.endedAt < sentAt && (i < 0 || r.commits[i].ackedBefore(c) || r.commits[i].generation < c.generation) {
+			return fmt.Sprintf("%q, though %q was acknowledged after that", tag, c.tag)
 		}
 	}
 	return ""
 }
 
-// over says that c had ended when the later one began.
-func (c *committed) over(later *committed) bool { return c.acked && c.ended < later.begun }
+// ackedBefore reports whether c was acknowledged before later was sent.
+func (c *offsetCommit) ackedBefore(later *offsetCommit) bool {
+	return c.acked && c.endedAt < later.sentAt
+}
 
-// coordinators are the groups that coordinate consumers in this world.
-func (c *consuming) coordinators() []raftcore.GroupID {
+// coordinators returns the Raft groups of the simulation's coordinators.
+func (c *consumerGroup) coordinators() []raftcore.GroupID {
 	if c == nil || c.group == 0 {
 		return nil
 	}

@@ -19,28 +19,29 @@ var (
 	errDown = errors.New("the node is down")
 )
 
-// disk is a node's disk in one life: a store.MemKV with faults. The countdowns are armed by faults.go; 0 is
-// not armed.
+// disk wraps a node's store for one incarnation and injects faults. The fault injector arms the
+// countdowns; 0 means not armed.
 type disk struct {
-	n    *node
-	life int
+	n           *node
+	incarnation int
 
-	writesLeft int // the k-th commit fails
-	readsLeft  int // the k-th read fails
-	crashLeft  int // the k-th commit is cut short by a power loss
-	slowness   time.Duration
-	stalled    time.Duration    // until when nothing is written
-	quiet      time.Duration    // since when it has been sound
-	parked     []func()         // the log writer, while the disk is stalled
-	writing    writing          // of the log writer
-	turns      actor.Dispatcher // for the log writer, once the disk is ready
-	found      func(*store.DamageError)
-	// waiting is since when a leader here has had entries that the stalled disk does not take.
-	waiting map[raftcore.GroupID]time.Duration
+	commitsUntilError int // -1 after the error
+	readsUntilError   int
+	commitsUntilCrash int // power is lost during that commit
+	slowLatencyMax    time.Duration
+	stalledUntil      time.Duration
+	healthySince      time.Duration
+	parked            []func() // log writer runs held back by a stall
+	writer            writerState
+	dispatcher        actor.Dispatcher // runs the log writer once the disk is ready
+	onDamage          func(*store.DamageError)
+	// blockedSince records, per group, since when a local leader has had entries that the stalled
+	// disk has not written.
+	blockedSince map[raftcore.GroupID]time.Duration
 }
 
-// fires counts a countdown down and says whether it has run out.
-func fires(left *int) bool {
+// countDown decrements an armed countdown and reports whether it has reached zero.
+func countDown(left *int) bool {
 	if *left == 0 {
 		return false
 	}
@@ -50,32 +51,32 @@ func fires(left *int) bool {
 
 // View is part of store.KV.
 func (d *disk) View() (store.View, error) {
-	if !d.n.alive(d.life) {
+	if !d.n.alive(d.incarnation) {
 		return nil, errDown
 	}
-	if err := d.read(); err != nil {
+	if err := d.countRead(); err != nil {
 		return nil, err
 	}
 	v, err := d.n.view()
-	if err == nil && len(d.n.corrupt.lost) > 0 {
-		v = &rottenView{v, d.n}
+	if err == nil && len(d.n.corrupt.byKey) > 0 {
+		v = &corruptView{v, d.n}
 	}
-	if err != nil || d.readsLeft == 0 {
+	if err != nil || d.readsUntilError == 0 {
 		return v, err
 	}
 	return &failingView{v, d}, nil
 }
 
-func (d *disk) read() error {
-	if !fires(&d.readsLeft) {
+func (d *disk) countRead() error {
+	if !countDown(&d.readsUntilError) {
 		return nil
 	}
-	d.n.doomed = true
-	d.n.w.fire(readError, "node %d: a read fails", d.n.id)
+	d.n.hadIOError = true
+	d.n.sim.recordFault(readError, "node %d: a read fails", d.n.id)
 	return errIO
 }
 
-// failingView counts its reads.
+// failingView fails the read on which the disk's read countdown expires.
 type failingView struct {
 	store.View
 	d *disk
@@ -83,7 +84,7 @@ type failingView struct {
 
 // Get is part of store.View.
 func (v *failingView) Get(key []byte) ([]byte, error) {
-	if err := v.d.read(); err != nil {
+	if err := v.d.countRead(); err != nil {
 		return nil, err
 	}
 	return v.View.Get(key)
@@ -91,7 +92,7 @@ func (v *failingView) Get(key []byte) ([]byte, error) {
 
 // Scan is part of store.View.
 func (v *failingView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
-	if err := v.d.read(); err != nil {
+	if err := v.d.countRead(); err != nil {
 		return err
 	}
 	return v.View.Scan(lo, hi, reverse, f)
@@ -99,163 +100,165 @@ func (v *failingView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte
 
 // Commit is part of store.KV.
 func (d *disk) Commit(b *store.Batch, sync bool) error {
-	if !d.n.alive(d.life) {
+	if !d.n.alive(d.incarnation) {
 		return errDown
 	}
-	d.watchCommit(b, sync)
-	d.n.corrupt.watchLastCopy(b)
-	d.n.corrupt.renew(b)
+	d.checkCommit(b, sync)
+	d.n.corrupt.checkLastCopyKept(b)
+	d.n.corrupt.clearOverwritten(b)
 	switch {
-	case d.n.doomed && d.writesLeft < 0:
-		d.n.w.violate("fail-stop", "node %d writes again after a write that failed", d.n.id)
+	case d.n.hadIOError && d.commitsUntilError < 0:
+		d.n.sim.failf("fail-stop", "node %d writes again after a write that failed", d.n.id)
 		return errIO
-	case fires(&d.writesLeft):
-		d.writesLeft = -1
-		d.n.doomed = true
-		d.n.w.fire(writeError, "node %d: a write fails", d.n.id)
-		if d.n.w.chance(500) { // some of it may have reached the disk all the same
-			if err := d.n.store(b, false); err != nil {
+	case countDown(&d.commitsUntilError):
+		d.commitsUntilError = -1
+		d.n.hadIOError = true
+		d.n.sim.recordFault(writeError, "node %d: a write fails", d.n.id)
+		if d.n.sim.chance(500) { // a failed write may still reach the disk
+			if err := d.n.commitToDisk(b, false); err != nil {
 				return err
 			}
 		}
 		return errIO
-	case fires(&d.crashLeft):
-		if err := d.n.store(b, false); err != nil {
+	case countDown(&d.commitsUntilCrash):
+		if err := d.n.commitToDisk(b, false); err != nil {
 			return err
 		}
 		kept, unsynced := d.n.crash()
-		d.n.w.fire(crashInCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.n.id, kept, unsynced)
+		d.n.sim.recordFault(crashInCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.n.id, kept, unsynced)
 		d.n.restartLater(2 * time.Second)
 		return errDown
 	}
-	return d.n.store(b, sync)
+	return d.n.commitToDisk(b, sync)
 }
 
 // Close is part of store.KV.
 func (d *disk) Close() error { return nil }
 
-// run lets the log writer run, as late as the disk is slow.
-func (d *disk) run(f func()) {
-	w := d.n.w
-	if d.stalled > w.loop.now {
+// scheduleAfterLatency runs f after the disk's latency, or parks it during a stall.
+func (d *disk) scheduleAfterLatency(f func()) {
+	sim := d.n.sim
+	if d.stalledUntil > sim.loop.now {
 		d.parked = append(d.parked, f)
 		return
 	}
-	w.loop.after(d.latency(), func() { d.turns.Schedule(f) })
+	sim.loop.after(d.latency(), func() { d.dispatcher.Schedule(f) })
 }
 
-// latency is how long the log writer's next run takes. In a crowd each commit counts, those of the run before too.
+// latency returns the duration of the log writer's next run. In the overload scenario it is
+// proportional to the number of commits in the previous run.
 func (d *disk) latency() time.Duration {
-	w := d.n.w
-	if w.crowd != nil {
-		return w.crowd.commit * time.Duration(max(1, d.writing.count))
+	sim := d.n.sim
+	if sim.costs != nil {
+		return sim.costs.commit * time.Duration(max(1, d.writer.commits))
 	}
-	return w.between(0, max(d.slowness, w.shape.disk[int(d.n.id-1)%len(w.shape.disk)]))
+	return sim.randomDuration(0, max(d.slowLatencyMax, sim.config.commitLatencyMax[int(d.n.id-1)%len(sim.config.commitLatencyMax)]))
 }
 
-// stall stops the disk for a while.
-func (d *disk) stall(heal time.Duration) {
-	d.stalled = d.n.w.loop.now + heal
-	d.n.w.loop.after(heal, d.unstall)
+// stall blocks all writes for the given duration.
+func (d *disk) stall(length time.Duration) {
+	d.stalledUntil = d.n.sim.loop.now + length
+	d.n.sim.loop.after(length, d.unstall)
 }
 
-// unstall lets the disk go on, unless it has been stalled again meanwhile.
+// unstall resumes writes, unless a later stall is still in effect.
 func (d *disk) unstall() {
-	if d.stalled > d.n.w.loop.now {
+	if d.stalledUntil > d.n.sim.loop.now {
 		return
 	}
 	parked := d.parked
-	d.parked, d.waiting, d.quiet = nil, nil, d.n.w.loop.now
+	d.parked, d.blockedSince, d.healthySince = nil, nil, d.n.sim.loop.now
 	for _, f := range parked {
-		d.run(f)
+		d.scheduleAfterLatency(f)
 	}
 }
 
-// sound says that nothing has been wrong with a disk for a while.
-func (d *disk) sound() bool {
-	return d.slowness == 0 && d.stalled <= d.n.w.loop.now && d.n.w.loop.now-d.quiet >= steady
+// healthy reports whether the disk has been neither slow nor stalled for healthyAfter.
+func (d *disk) healthy() bool {
+	return d.slowLatencyMax == 0 && d.stalledUntil <= d.n.sim.loop.now && d.n.sim.loop.now-d.healthySince >= healthyAfter
 }
 
-// In half of the worlds the disks of the nodes are journals, as on a real disk. Beside each is the MemKV that other worlds have:
-// after every start the two must hold the same.
+// In half of the simulations the nodes' disks use the journal, as in production. Each node also
+// keeps a plain MemKV, and both must have the same contents after every start.
 
-// drawJournals draws from a sequence of its own, as drawParting does. A cluster that is being upgraded has no journals yet.
-func drawJournals(seed uint64, b *builds) bool {
-	return b.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
+// randomUseJournal decides whether the disks use the journal. A cluster that is being upgraded does
+// not have one yet.
+func randomUseJournal(seed uint64, u *rollingUpgrade) bool {
+	return u.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
 }
 
-// Small ones, so that there are many of them.
+// Journal sizes, kept small so that there are many segments and many journaled values.
 const (
 	simSegmentBytes = 16 << 10
 	simValueBytes   = 32
 )
 
-// journaled is a disk with a journal.
-type journaled struct {
-	w     *world
-	rnd   *rand.Rand // of the disk alone
+// journaledDisk is an in-memory disk with a journal and an index.
+type journaledDisk struct {
+	sim   *simulation
+	rnd   *rand.Rand // used only by this disk
 	files *journal.Memory
 	index *store.MemKV
 	kv    *store.JournaledKV
-	// Of the commits that the MemKV may lose: how many writes there were after each, and where it ended.
-	writes []uint64
-	ends   []journal.Position
-	base   uint64 // writes before them
-	lost   bool   // the power went since it was opened
+	// For each unsynced commit: the total number of file writes after it, and its end position.
+	writes       []uint64
+	ends         []journal.Position
+	syncedWrites uint64 // file writes before the first unsynced commit
+	crashed      bool   // power was lost since the last node start
 }
 
-// openJournal opens the node's journal, as the start of its process does. The first time it gets what the MemKV has.
+// openJournal opens the node's journal at process start. The first call fills it from the MemKV.
 func (n *node) openJournal() {
-	if !n.w.journals {
+	if !n.sim.useJournal {
 		return
 	}
 	j := n.journaled
 	if j == nil {
-		j = &journaled{w: n.w, rnd: rand.New(rand.NewPCG(n.w.seed, 1000+n.id)), files: journal.NewMemory(), index: store.NewMem()}
+		j = &journaledDisk{sim: n.sim, rnd: rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)), files: journal.NewMemory(), index: store.NewMem()}
 		j.open()
 		b := new(store.Batch)
-		eachRecord(n.w, n.mem.Synced(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
+		forEachKV(n.sim, n.mem.Synced(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
 		j.commit(b, true)
 		n.journaled = j
 		return
 	}
-	if !j.lost { // the process ended: what was written is there, but the index had some of it in its memory
+	if !j.crashed { // after a process exit the files are intact, but the index's memory is lost
 		j.index = j.index.Crash(nil)
 		j.open()
 	}
-	j.lost = false
-	if !slices.EqualFunc(records(n.w, j.kv), records(n.w, n.mem), bytes.Equal) {
-		n.w.violate("journal", "node %d starts with something else than what was committed", n.id)
+	j.crashed = false
+	if !slices.EqualFunc(dumpKV(n.sim, j.kv), dumpKV(n.sim, n.mem), bytes.Equal) {
+		n.sim.failf("journal", "node %d starts with something else than what was committed", n.id)
 	}
 }
 
-func (j *journaled) open() {
+func (j *journaledDisk) open() {
 	kv, err := store.OpenJournaled(store.MemIndex{MemKV: j.index}, store.JournalOptions{
 		Segments: j.files, SegmentBytes: simSegmentBytes, ValueBytesMin: simValueBytes,
 	})
 	if err != nil {
-		j.w.violate("journal", "a journal does not open: %v", err)
+		j.sim.failf("journal", "a journal does not open: %v", err)
 		return
 	}
 	j.kv = kv
 }
 
-func (j *journaled) commit(b *store.Batch, sync bool) {
+func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	err := j.kv.Commit(b, sync)
 	j.writes, j.ends = append(j.writes, j.files.Writes()), append(j.ends, j.kv.End())
 	if sync {
-		j.writes, j.ends, j.base = nil, nil, j.files.Writes()
+		j.writes, j.ends, j.syncedWrites = nil, nil, j.files.Writes()
 	}
 	if err == nil && j.rnd.IntN(8) == 0 {
-		err = j.upkeep()
+		err = j.runMaintenance()
 	}
 	if err != nil {
-		j.w.violate("journal", "%v", err)
+		j.sim.failf("journal", "%v", err)
 	}
 }
 
-// upkeep does what a goroutine does on a real disk.
-func (j *journaled) upkeep() error {
+// runMaintenance performs one random step of the journal's background goroutine.
+func (j *journaledDisk) runMaintenance() error {
 	switch j.rnd.IntN(4) {
 	case 0:
 		return j.kv.Vouch()
@@ -265,10 +268,10 @@ func (j *journaled) upkeep() error {
 	return j.kv.Collect(func(int) bool { return j.rnd.IntN(4) > 0 })
 }
 
-// crash loses what was not synced, but for so many commits, and a part of what follows. It returns how many have survived: a segment
-// that was full is synced.
-func (j *journaled) crash(keep int) (kept int) {
-	last := j.base
+// crash keeps the first keep unsynced commits and a random part of the next write. It returns the
+// number of surviving commits, which can exceed keep because full segments are synced.
+func (j *journaledDisk) crash(keep int) (kept int) {
+	last := j.syncedWrites
 	if keep > 0 {
 		last = j.writes[keep-1]
 	}
@@ -287,19 +290,19 @@ func (j *journaled) crash(keep int) (kept int) {
 	j.open()
 	at, err := store.IndexedPosition(j.index)
 	if err != nil {
-		j.w.violate("journal", "%v", err)
+		j.sim.failf("journal", "%v", err)
 	}
 	for kept < len(j.ends) && j.ends[kept] <= at {
 		kept++
 	}
 	if kept < keep {
-		j.w.violate("journal", "of %d commits %d are left, and %d were written", len(j.ends), kept, keep)
+		j.sim.failf("journal", "of %d commits %d are left, and %d were written", len(j.ends), kept, keep)
 	}
-	j.writes, j.ends, j.base, j.lost = nil, nil, j.files.Writes(), true
+	j.writes, j.ends, j.syncedWrites, j.crashed = nil, nil, j.files.Writes(), true
 	return kept
 }
 
-// view is that of the node's disk.
+// view returns a read view of the node's disk.
 func (n *node) view() (store.View, error) {
 	if n.journaled != nil {
 		return n.journaled.kv.View()
@@ -307,34 +310,34 @@ func (n *node) view() (store.View, error) {
 	return n.mem.View()
 }
 
-// store commits to the node's disk.
-func (n *node) store(b *store.Batch, sync bool) error {
+// commitToDisk writes b to the MemKV and, if there is one, to the journal.
+func (n *node) commitToDisk(b *store.Batch, sync bool) error {
 	if n.journaled != nil {
 		n.journaled.commit(b, sync)
 	}
 	return n.mem.Commit(b, sync)
 }
 
-// records returns keys and values, in turn.
-func records(w *world, kv store.KV) (all [][]byte) {
+// dumpKV returns the contents of kv as alternating keys and values.
+func dumpKV(sim *simulation, kv store.KV) (all [][]byte) {
 	v, err := kv.View()
 	if err != nil {
-		w.violate("journal", "%v", err)
+		sim.failf("journal", "%v", err)
 		return nil
 	}
-	eachRecord(w, v, func(key, value []byte) { all = append(all, bytes.Clone(key), bytes.Clone(value)) })
+	forEachKV(sim, v, func(key, value []byte) { all = append(all, bytes.Clone(key), bytes.Clone(value)) })
 	return all
 }
 
-func eachRecord(w *world, v store.View, f func(key, value []byte)) {
+func forEachKV(sim *simulation, v store.View, f func(key, value []byte)) {
 	err := v.Scan(nil, bytes.Repeat([]byte{0xff}, 64), false, func(key, value []byte) bool {
 		f(key, value)
 		return true
 	})
 	if err != nil {
-		w.violate("journal", "%v", err)
+		sim.failf("journal", "%v", err)
 	}
 	if err := v.Close(); err != nil {
-		w.violate("journal", "%v", err)
+		sim.failf("journal", "%v", err)
 	}
 }

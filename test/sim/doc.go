@@ -1,63 +1,83 @@
-// Command mrsim runs whole clusters in one goroutine, with faults, and checks what they may never do.
+// Command mrsim is a deterministic simulator. It runs whole clusters in one goroutine, injects
+// faults, and checks safety and liveness invariants.
 //
-//	make sim SEEDS=1000            many seeds
-//	make sim SEED=17 V=1           one seed again, with what happened in it
-//	make sim SEED=1 ARGS="-crowd 2000"  a crowd: thousands of partitions on nodes that are busy for a while (crowd.go)
-//	make sim-selftest              bugs planted on purpose, each of which must be found
+//	make sim SEEDS=1000                 run many seeds (a sweep)
+//	make sim SEED=17 V=1                replay one seed with an event log
+//	make sim SEED=1 ARGS="-crowd 2000"  run the overload scenario with 2,000 partitions
+//	make sim-selftest                   check that every mutation is detected
 //
-// A sweep ends with one number for the traces of all its seeds. After a pure move of code it is what it was.
+// A sweep prints one digest of the traces of all its seeds. A change that only moves or renames
+// code must leave the digest unchanged.
 //
-// # A world
+// # Simulations
 //
-// A world is some nodes, a network, disks and clients. The nodes are the real ones below their sockets:
-// node.Assemble's router, replicas, log writer and clock, on a dispatcher that is a queue. Everything that a
-// real node gets from outside is drawn from the seed:
+// A simulation consists of nodes, a network, disks and clients. The nodes run the production code
+// below the socket layer: the router, replicas, log writer and clock from node.Assemble, on a
+// dispatcher that is a plain queue. Every input that a real node gets from outside derives from the
+// seed:
 //
-//	time        a heap of events; nothing happens between two of them
-//	order       mailboxes that are ready run one at a time, which next is drawn
-//	network     transport.Inproc: real frames, lost, doubled, delayed, overtaken, cut
-//	disks       store.MemKV: what was not synced is lost in a crash, but for a prefix that is drawn
-//	elections   crypto/rand.Reader is replaced: etcd/raft draws its timeouts from it
-//	limits      of queues, commits, entries, turns, frames and reads: as small as what happens here is little
-//	clocks      right within a second, and in half of the worlds one is years off (clocks.go)
+//	time       a heap of events; no time passes while an event runs
+//	order      ready mailboxes run one at a time, in random order
+//	network    transport.Inproc loses, duplicates, delays and reorders real frames, and cuts links
+//	disks      store.MemKV keeps only a random prefix of the unsynced commits in a crash
+//	elections  crypto/rand.Reader, the source of etcd/raft's timeouts, is replaced
+//	limits     queues, commits, entries, frames and reads get limits low enough to be reached
+//	clocks     accurate to a second; in half of the simulations one clock is years off
 //
-// So a seed is a run: its trace, a hash over every frame, fault and acknowledgement, is the same each time.
+// The seed therefore determines the run. Its trace, a hash of every frame, fault and
+// acknowledgement, is the same every time. Most optional features have their own random stream
+// derived from the seed, so that adding one does not change the other random choices of existing
+// seeds.
 //
-//	start -> topic created, often with a short retention -> faults while clients work and retention changes -> calm: a quorum heals -> everybody heals -> all compared
+// The standard scenario has these phases:
+//
+//  1. Bootstrap: the cluster starts and creates a topic, often with a short retention.
+//  2. Fault phase: faults are injected while clients work and topic settings change.
+//  3. Quorum heal: faults stop, but one node may stay absent. All pending requests must finish.
+//  4. Full heal: all nodes run, and all replicas must converge.
+//  5. Final checks: the replicas and the clients' histories are compared with the log.
+//
+// An incarnation is one run of a node's process, from a start to a crash. Callbacks capture the
+// incarnation number and do nothing once that incarnation has ended.
 //
 // # Structure
 //
-// The world type (world.go) holds the nodes, the trace and one field for each part: the event loop,
-// the network, the clients, the fault injectors and the invariant checks. A part keeps its own state
-// and a pointer to the world. A scenario (scenario.go, crowd.go, worst.go) drives a world through
-// its phases. Package sweep runs many seeds in worker processes.
+// The simulation type (simulation.go) holds the nodes, the trace and one field for each component:
+// the event loop, the network, the clients, the fault injectors and the invariant checkers. A
+// component keeps its own state and a pointer to the simulation. A scenario (scenario.go,
+// overload.go, disaster.go) drives a simulation through its phases. Package sweep runs many seeds
+// in worker processes.
 //
-// # Who checks what
+// # Invariants
 //
-//	watch.go      after every mailbox run: terms, commit, watermark, leaders, hash chains of the node that ran
-//	durability.go each vote and acknowledgement that leaves a node, against what is synced on its disk
-//	overload.go   what a busy node does for elections: its log does not keep them waiting
-//	clocks.go     the time in each entry, against the clocks that its leader has heard
-//	retention.go  each record that goes, against what the topic promised its clients, by true time
-//	retention.go  also that records which clients delete are gone when they are told so, and no other ones
-//	rotting.go    that corrupt entries are repaired or their replicas replaced, and that no last intact copy is deleted
-//	responses.go  that a valid offset is never out of range, and that an acknowledged duplicate is really stored
-//	topics.go     that partitions begin at the offsets that their client wanted
-//	ledger.go     each answer to a client, against what is synced on a majority
-//	liveness.go   that everything pending ends, and that all replicas are alike to the last byte
-//	consumers.go  who reads what in a consumer group, and from where on: a member assigns, or the coordinator (sharer.go)
-//	access.go     what nodes show of users and rules, and what changes of them are answered
-//	access.go     also what nodes decide when somebody calls, against the rules that they have applied, and those that others have
-//	rules.go      who may do what, as the log says it: an account beside the product's
-//	worst.go      that a cluster which has lost most disks goes on from the others, and never believes them when they come back
-//	history/      what clients were told, against the log that came out of it
+//	raft_check.go        terms, commit indexes, watermarks, leaders and log hashes, after
+//	                     every mailbox run
+//	durability.go        votes and acknowledgements are fsynced before they leave a node
+//	log_writer_check.go  a busy log writer does not delay elections
+//	clocks.go            entry timestamps agree with the clocks that the leader knew
+//	retention.go         records are removed only when retention allows it in true time, or a
+//	                     client deletes them; deleted records are gone when acknowledged
+//	corruption.go        corrupt entries are repaired or their replicas replaced, and the last
+//	                     intact copy is never deleted
+//	responses.go         a valid offset is never out of range, and a batch acknowledged as a
+//	                     duplicate is really stored
+//	topics.go            partitions start at the requested offsets
+//	record_check.go      acknowledged and served records are fsynced on a majority
+//	liveness.go          pending requests finish, and replicas converge byte for byte
+//	consumers.go         partition assignments and committed offsets of a consumer group, with
+//	                     client-side or server-side assignment (member_kip848.go)
+//	access.go            users, ACLs, the responses to their changes and authorization
+//	                     decisions match an independent model (acl_model.go) and are not stale
+//	disaster.go          a cluster that lost most disks recovers from the rest, and ignores the
+//	                     lost disks if they return
+//	history/             the clients' responses are consistent with the final log
 //
-// # Planted bugs
+// # Mutations
 //
-// planted/*.bug are changes of the product's source, each of which breaks one rule. They are compiled into a
-// binary of its own with go build -overlay: the product itself has no hook for them. A change that no longer
-// fits the source fails the build, so that none of them goes stale.
+// Each file planted/*.bug is a change to the product's source that breaks one invariant. The
+// mutations are compiled into a separate binary with go build -overlay, so the product has no hooks
+// for them. A mutation that no longer matches the source fails the build and cannot go stale.
 //
-// The command does not simulate gRPC, Pebble or the founding of a cluster: these start goroutines, and have
-// tests of their own.
+// The command does not simulate gRPC, Pebble or the cluster bootstrap protocol. These start
+// goroutines and have their own tests.
 package main

@@ -7,11 +7,11 @@ import (
 
 // eventLoop holds the simulated time, and runs scheduled events and ready mailboxes one at a time.
 type eventLoop struct {
-	w      *world
-	now    time.Duration
-	events eventHeap
-	count  uint64 // of events scheduled: those of one moment keep their order
-	ready  []runnable
+	sim       *simulation
+	now       time.Duration
+	events    eventHeap
+	scheduled uint64 // event count; orders events that have the same time
+	ready     []runnable
 }
 
 type event struct {
@@ -36,22 +36,23 @@ func (h *eventHeap) Pop() any {
 	return e
 }
 
-// runnable is a mailbox with something in it. Those of an earlier life of their node never run.
+// runnable is a non-empty mailbox. It is dropped if its node's incarnation has ended.
 type runnable struct {
-	n    *node
-	life int
-	f    func()
+	n           *node
+	incarnation int
+	f           func()
 }
 
-// after schedules f. Nothing runs before the caller returns.
+// after schedules f to run after d. It never calls f directly.
 func (l *eventLoop) after(d time.Duration, f func()) {
-	l.count++
-	heap.Push(&l.events, event{l.now + d, l.count, f})
+	l.scheduled++
+	heap.Push(&l.events, event{l.now + d, l.scheduled, f})
 }
 
-// until runs the world until a time, or a violation. Mailboxes that are ready run before the next event.
-func (l *eventLoop) until(end time.Duration) {
-	for l.w.broken == nil {
+// runUntil runs the simulation until time end or a violation. Ready mailboxes run before the next
+// event.
+func (l *eventLoop) runUntil(end time.Duration) {
+	for l.sim.violation == nil {
 		if len(l.ready) > 0 {
 			l.runOne()
 			continue
@@ -68,11 +69,11 @@ func (l *eventLoop) until(end time.Duration) {
 
 func (l *eventLoop) runOne() {
 	last := len(l.ready) - 1
-	i := l.w.rnd.IntN(last + 1)
+	i := l.sim.rnd.IntN(last + 1)
 	r := l.ready[i]
 	l.ready[i], l.ready[last] = l.ready[last], runnable{}
 	l.ready = l.ready[:last]
-	if !r.n.alive(r.life) {
+	if !r.n.alive(r.incarnation) {
 		return
 	}
 	if r.n.paused {
@@ -80,21 +81,21 @@ func (l *eventLoop) runOne() {
 		return
 	}
 	r.f()
-	if l.w.crowd == nil {
-		l.w.raft.watch(r.n)
+	if l.sim.costs == nil {
+		l.sim.raft.checkNode(r.n)
 	}
 }
 
-// await runs the world until cond holds, and reports whether it did within limit.
+// await runs the simulation until cond holds, and reports whether that happened within limit.
 func (l *eventLoop) await(limit time.Duration, cond func() bool) bool {
-	for end := l.now + limit; l.w.broken == nil; {
+	for end := l.now + limit; l.sim.violation == nil; {
 		if cond() {
 			return true
 		}
 		if l.now >= end {
 			return false
 		}
-		l.until(l.now + awaitStep)
+		l.runUntil(l.now + awaitStep)
 	}
 	return false
 }

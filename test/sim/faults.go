@@ -8,19 +8,20 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// faultKind names what can go wrong. Each is counted when it takes effect, not when it is drawn.
+// faultKind identifies a fault or another event worth counting. It is counted when it takes effect,
+// not when it is chosen.
 type faultKind int
 
 const (
-	lost faultKind = iota
-	doubled
-	delayed
-	late
-	overtaken
+	frameLost faultKind = iota
+	frameDuplicated
+	frameDelayed
+	frameVeryLate
+	frameReordered
 	cutOneWay
-	cutOff
-	muted
-	split
+	nodeIsolated
+	outboundCut
+	networkSplit
 	crash
 	crashAll
 	crashInCommit
@@ -32,58 +33,58 @@ const (
 	clockJump
 	clockDrift
 	pause
-	goneTrue
-	goneFalse
+	peerExitReported
+	peerExitMisreported
 	requestLost
-	answerLost
-	retry
-	rebirth
-	moved
-	handedOver
-	deletedReplica
+	responseLost
+	batchRetried
+	producerEpochBumped
+	partitionMoved
+	leadershipTransferred
+	replicaDeleted
 	chunkLost
-	chunkSpoilt
-	logReplaced
-	joined
-	drained
+	chunkCorrupted
+	snapshotInstalled
+	nodeJoined
+	nodeDrained
 	fullDisk
-	refusedFull
+	rejectedDiskFull
 	topicDeleted
-	topicAgain
-	balanced
-	staleMet
-	staleLeft
-	parted
-	usurped
-	toldToStop
-	replaced
+	topicRecreated
+	leaderRebalanced
+	staleLeaderReconnected
+	transferHidden
+	jointExitHidden
+	leaderSuperseded
+	gracefulStop
+	deadNodeReplaced
 	clockWrong
 	settingsAltered
 	upgraded
-	dozed
-	forgot
-	resized
-	takenBack
-	erased
+	retryDelayed
+	producerExpired
+	replicationFactorChanged
+	moveCanceled
+	recordsDeleted
 	consumerDied
-	agreed
-	begunLater
-	rotted
-	rulesChanged
-	changeRefused
-	unsure
+	consumersRebalanced
+	nonzeroFirstOffset
+	entriesCorrupted
+	accessChanged
+	accessChangeRejected
+	deniedStaleACLs
 	disksLost
-	oldDisks
-	laidAside
-	undeleted
-	lingered
-	repaired
+	lostDisksReturned
+	topicSoftDeleted
+	topicUndeleted
+	jointExitDelayed
+	entryRepaired
 	sequenceRestarted
 	offsetConfirmed
-	faultKinds
+	numFaultKinds
 )
 
-var faultNames = [faultKinds]string{
+var faultNames = [numFaultKinds]string{
 	"frames lost", "frames doubled", "frames delayed", "frames very late", "frames overtaken", "one-way cuts", "nodes cut off", "nodes that are not heard", "splits",
 	"crashes", "crashes of all", "crashes in a commit", "crashes that lost unsynced writes", "write errors", "read errors",
 	"slow disks", "stalled disks", "clock jumps", "drifting clocks", "pauses", "news of a process's end", "false news of it",
@@ -106,49 +107,50 @@ var faultNames = [faultKinds]string{
 
 func (k faultKind) String() string { return faultNames[k] }
 
-// faultInjector draws random faults by the weights of the world's shape, and injects them.
+// faultInjector injects random faults, weighted by simConfig.faultWeights.
 type faultInjector struct {
-	w      *world
-	faulty bool // faults are drawn
+	sim     *simulation
+	enabled bool // true during the fault phase
 }
 
-// unleash turns the faults on.
-func (fi *faultInjector) unleash() {
-	w := fi.w
-	fi.faulty = true
-	w.network.net.SetFaults(w.network.networkShape())
-	w.network.lossy = w.shape.lossPerMille+w.shape.latePerMille > 0
-	w.clients.churn()
-	w.leaderFaults.usurpLater()
-	for _, n := range w.nodes {
+// start begins injecting faults.
+func (fi *faultInjector) start() {
+	sim := fi.sim
+	fi.enabled = true
+	sim.network.net.SetFaults(sim.network.configuredFaults())
+	sim.network.lossy = sim.config.lossPerMille+sim.config.latePerMille > 0
+	sim.clients.generateMetadataLoad()
+	sim.leaderFaults.scheduleSupersede()
+	for _, n := range sim.nodes {
 		if n.clock.drift != 1 {
-			w.fire(clockDrift, "node %d's clock runs at %.2f", n.id, n.clock.drift)
+			sim.recordFault(clockDrift, "node %d's clock runs at %.2f", n.id, n.clock.drift)
 		}
 	}
-	w.loop.after(w.between(0, w.shape.pace), fi.strike)
+	sim.loop.after(sim.randomDuration(0, sim.config.faultIntervalMax), fi.injectLoop)
 }
 
-// appease ends the faults of the network and the disks. Nodes that are down stay so; those that were told to stop have.
-func (fi *faultInjector) appease() {
-	w := fi.w
-	fi.faulty, w.network.lossy = false, false
-	w.network.era++
-	w.network.net.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
-	for at, n := range w.network.cuts { // healing does nothing by itself: the order does not matter
+// stop ends all network and disk faults and resumes paused nodes. Nodes in a graceful stop are
+// restarted; nodes that are down stay down.
+func (fi *faultInjector) stop() {
+	sim := fi.sim
+	fi.enabled, sim.network.lossy = false, false
+	sim.network.healEpoch++
+	sim.network.net.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+	for at, n := range sim.network.cuts { // Heal sends nothing, so the order does not matter.
 		if n > 0 {
-			w.network.net.Heal(at[0], at[1])
+			sim.network.net.Heal(at[0], at[1])
 		}
 	}
-	w.network.cuts, w.network.connected = map[[2]uint64]int{}, w.loop.now
-	for _, n := range w.nodes {
+	sim.network.cuts, sim.network.connectedSince = map[[2]uint64]int{}, sim.loop.now
+	for _, n := range sim.nodes {
 		if n.up && n.stopping {
 			n.crash()
 			n.start()
 		}
-		n.empty()
+		n.freeDiskSpace()
 		if n.disk != nil {
-			n.disk.writesLeft, n.disk.readsLeft, n.disk.crashLeft = min(n.disk.writesLeft, 0), 0, 0
-			n.disk.slowness, n.disk.stalled = 0, w.loop.now
+			n.disk.commitsUntilError, n.disk.readsUntilError, n.disk.commitsUntilCrash = min(n.disk.commitsUntilError, 0), 0, 0
+			n.disk.slowLatencyMax, n.disk.stalledUntil = 0, sim.loop.now
 			n.disk.unstall()
 		}
 		if n.paused {
@@ -157,153 +159,154 @@ func (fi *faultInjector) appease() {
 	}
 }
 
-// strike does one thing now, and the next one later, while faults are on.
-func (fi *faultInjector) strike() {
-	if !fi.faulty {
+// injectLoop injects one fault and schedules itself again, until the fault phase ends.
+func (fi *faultInjector) injectLoop() {
+	if !fi.enabled {
 		return
 	}
-	fi.inject(fi.draw())
-	fi.w.loop.after(fi.w.between(20*time.Millisecond, fi.w.shape.pace), fi.strike)
+	fi.inject(fi.randomKind())
+	fi.sim.loop.after(fi.sim.randomDuration(20*time.Millisecond, fi.sim.config.faultIntervalMax), fi.injectLoop)
 }
 
-func (fi *faultInjector) draw() faultKind {
+func (fi *faultInjector) randomKind() faultKind {
 	total := 0
-	for _, n := range fi.w.shape.weights {
+	for _, n := range fi.sim.config.faultWeights {
 		total += n
 	}
 	if total == 0 {
-		return faultKinds
+		return numFaultKinds
 	}
-	left := fi.w.rnd.IntN(total)
-	for k, n := range fi.w.shape.weights {
+	left := fi.sim.rnd.IntN(total)
+	for k, n := range fi.sim.config.faultWeights {
 		if left < n {
 			return faultKind(k)
 		}
 		left -= n
 	}
-	return faultKinds
+	return numFaultKinds
 }
 
 func (fi *faultInjector) inject(k faultKind) {
-	w := fi.w
-	n := w.nodes[w.rnd.IntN(len(w.nodes))]
-	if w.chance(300) { // leaders are where it hurts
-		if l := w.someLeader(); l != nil {
+	sim := fi.sim
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if sim.chance(300) { // prefer leaders, where faults do the most harm
+		if l := sim.randomLeader(); l != nil {
 			n = l
 		}
 	}
 	switch k {
-	case cutOneWay, cutOff, muted, split:
-		w.network.partition(k, n)
+	case cutOneWay, nodeIsolated, outboundCut, networkSplit:
+		sim.network.partition(k, n)
 	case crash, crashAll, crashInCommit:
 		fi.powerLoss(k, n)
 	case writeError, readError, slowDisk, stalledDisk:
 		fi.diskFault(k, n)
 	case fullDisk:
-		if !w.returning.regrets() {
-			w.space.fill(n)
+		if !sim.undeleter.undeletesTopics() {
+			sim.space.fill(n)
 		}
 	case clockJump:
-		n.clock.skew = w.between(-skewMax, skewMax)
-		w.fire(k, "node %d's clock jumps to %d", n.id, n.clock.NowMillis())
+		n.clock.skew = sim.randomDuration(-skewMax, skewMax)
+		sim.recordFault(k, "node %d's clock jumps to %d", n.id, n.clock.NowMillis())
 	case pause:
 		fi.pauseProcess(n)
-	case goneFalse:
-		if m := w.other(n); n.up && m.up {
-			w.fire(k, "node %d hears, wrongly, that node %d has ended", n.id, m.id)
+	case peerExitMisreported:
+		if m := sim.randomOtherNode(n); n.up && m.up {
+			sim.recordFault(k, "node %d hears, wrongly, that node %d has ended", n.id, m.id)
 			n.core.Gone(m.id)
 		}
-	case rebirth:
-		if p := w.clients.producers[w.rnd.IntN(len(w.clients.producers))]; p.idempotent() && !p.stopped {
-			w.fire(k, "")
-			p.rebirth()
+	case producerEpochBumped:
+		if p := sim.clients.producers[sim.rnd.IntN(len(sim.clients.producers))]; p.idempotent() && !p.stopped {
+			sim.recordFault(k, "")
+			p.bumpEpoch()
 		}
-	case moved:
-		w.copies.move()
-	case handedOver:
-		w.leaderFaults.handOver()
-	case toldToStop:
-		w.leaderFaults.tellToStop(n)
+	case partitionMoved:
+		sim.reassigner.movePartition()
+	case leadershipTransferred:
+		sim.leaderFaults.transferRandomGroup()
+	case gracefulStop:
+		sim.leaderFaults.stopGracefully(n)
 	}
 }
 
-// Elections are where it hurts: some candidates' disks stall, and some leaders lose power when they have just been
-// elected, most of those that would forget it.
+// Chances of faults aimed at elections: a candidate's disk stalls, or a new leader loses power. The
+// crash is more likely if the leader has not yet synced its term.
 const (
-	stallCandidateMille = 100
-	crashElectedMille   = 100
-	crashUnsyncedMille  = 700
+	stallCandidatePerMille = 100
+	crashElectedPerMille   = 100
+	crashUnsyncedPerMille  = 700
 )
 
-func (fi *faultInjector) strikeCandidate(n *node) {
-	w := fi.w
-	if !fi.faulty || w.shape.weights[stalledDisk] == 0 || !w.chance(stallCandidateMille) {
+func (fi *faultInjector) maybeStallCandidate(n *node) {
+	sim := fi.sim
+	if !fi.enabled || sim.config.faultWeights[stalledDisk] == 0 || !sim.chance(stallCandidatePerMille) {
 		return
 	}
-	d := w.between(20*time.Millisecond, 300*time.Millisecond)
-	w.fire(stalledDisk, "node %d's disk stalls for %v while it campaigns", n.id, d)
+	d := sim.randomDuration(20*time.Millisecond, 300*time.Millisecond)
+	sim.recordFault(stalledDisk, "node %d's disk stalls for %v while it campaigns", n.id, d)
 	n.disk.stall(d)
 }
 
-func (fi *faultInjector) strikeElected(n *node, s *actors.Status) {
-	w := fi.w
-	if !fi.faulty || w.shape.weights[crash] == 0 {
+func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
+	sim := fi.sim
+	if !fi.enabled || sim.config.faultWeights[crash] == 0 {
 		return
 	}
-	mille := crashElectedMille
+	perMille := crashElectedPerMille
 	if synced, err := store.Inspect(n.mem.Synced(), s.Group); err == nil && synced.Term < s.Term {
-		mille = crashUnsyncedMille
+		perMille = crashUnsyncedPerMille
 	}
-	if !w.chance(mille) {
+	if !sim.chance(perMille) {
 		return
 	}
-	life := n.life
-	w.loop.after(w.between(0, 20*time.Millisecond), func() {
-		if n.alive(life) {
+	incarnation := n.incarnation
+	sim.loop.after(sim.randomDuration(0, 20*time.Millisecond), func() {
+		if n.alive(incarnation) {
 			kept, unsynced := n.crash()
-			w.fire(crash, "node %d loses power after its election, %d of %d unsynced commits stay", n.id, kept, unsynced)
-			n.restartLater(w.between(10*time.Millisecond, electionTimeout))
+			sim.recordFault(crash, "node %d loses power after its election, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			n.restartLater(sim.randomDuration(10*time.Millisecond, electionTimeout))
 		}
 	})
 }
 
 func (fi *faultInjector) powerLoss(k faultKind, n *node) {
-	w := fi.w
+	sim := fi.sim
 	switch k {
 	case crash:
 		if !n.up {
 			return
 		}
 		kept, unsynced := n.crash()
-		w.fire(k, "node %d loses power, %d of %d unsynced commits stay", n.id, kept, unsynced)
+		sim.recordFault(k, "node %d loses power, %d of %d unsynced commits stay", n.id, kept, unsynced)
 		n.restartLater(3 * time.Second)
-		fi.spreadNews(n)
+		fi.reportPeerExit(n)
 	case crashAll:
-		w.fire(k, "all nodes lose power")
-		for _, n := range w.nodes {
+		sim.recordFault(k, "all nodes lose power")
+		for _, n := range sim.nodes {
 			if n.up {
 				n.crash()
 				n.restartLater(500 * time.Millisecond)
 			}
 		}
 	case crashInCommit:
-		if n.up && n.disk.crashLeft == 0 {
-			n.disk.crashLeft = 1 + w.rnd.IntN(20)
+		if n.up && n.disk.commitsUntilCrash == 0 {
+			n.disk.commitsUntilCrash = 1 + sim.rnd.IntN(20)
 		}
 	}
 }
 
-// spreadNews lets the others hear that a process has ended: its connections broke.
-func (fi *faultInjector) spreadNews(n *node) {
-	w := fi.w
-	for _, m := range w.nodes {
-		if m == n || !w.chance(500) {
+// reportPeerExit notifies a random subset of the peers that n's process has exited, as broken
+// connections would.
+func (fi *faultInjector) reportPeerExit(n *node) {
+	sim := fi.sim
+	for _, m := range sim.nodes {
+		if m == n || !sim.chance(500) {
 			continue
 		}
-		life := m.life
-		w.loop.after(w.between(0, 50*time.Millisecond), func() {
-			if m.alive(life) {
-				w.fire(goneTrue, "")
+		incarnation := m.incarnation
+		sim.loop.after(sim.randomDuration(0, 50*time.Millisecond), func() {
+			if m.alive(incarnation) {
+				sim.recordFault(peerExitReported, "")
 				m.core.Gone(n.id)
 			}
 		})
@@ -311,29 +314,30 @@ func (fi *faultInjector) spreadNews(n *node) {
 }
 
 func (fi *faultInjector) diskFault(k faultKind, n *node) {
-	w := fi.w
-	if !n.up || n.doomed {
+	sim := fi.sim
+	if !n.up || n.hadIOError {
 		return
 	}
-	d, heal := n.disk, w.between(100*time.Millisecond, 4*time.Second)
+	d, length := n.disk, sim.randomDuration(100*time.Millisecond, 4*time.Second)
 	switch k {
 	case writeError:
-		d.writesLeft = 1 + w.rnd.IntN(40)
+		d.commitsUntilError = 1 + sim.rnd.IntN(40)
 	case readError:
-		d.readsLeft = 1 + w.rnd.IntN(60)
-		w.loop.after(2*time.Second, func() { // somebody looks at the failed replica and restarts the node
-			if n.alive(d.life) && n.doomed {
+		d.readsUntilError = 1 + sim.rnd.IntN(60)
+		// An operator sees the failed replica and restarts the node.
+		sim.loop.after(2*time.Second, func() {
+			if n.alive(d.incarnation) && n.hadIOError {
 				n.exit(errIO)
 			}
-			d.readsLeft = 0
+			d.readsUntilError = 0
 		})
 	case slowDisk:
-		d.slowness = w.between(5*time.Millisecond, 80*time.Millisecond)
-		w.fire(k, "node %d's disk takes up to %v for %v", n.id, d.slowness, heal)
-		w.loop.after(heal, func() { d.slowness, d.quiet = 0, w.loop.now })
+		d.slowLatencyMax = sim.randomDuration(5*time.Millisecond, 80*time.Millisecond)
+		sim.recordFault(k, "node %d's disk takes up to %v for %v", n.id, d.slowLatencyMax, length)
+		sim.loop.after(length, func() { d.slowLatencyMax, d.healthySince = 0, sim.loop.now })
 	case stalledDisk:
-		w.fire(k, "node %d's disk stalls for %v", n.id, heal)
-		d.stall(heal)
+		sim.recordFault(k, "node %d's disk stalls for %v", n.id, length)
+		d.stall(length)
 	}
 }
 
@@ -341,11 +345,11 @@ func (fi *faultInjector) pauseProcess(n *node) {
 	if !n.up || n.paused {
 		return
 	}
-	life, d := n.life, fi.w.between(50*time.Millisecond, 3*time.Second)
-	this := n.pause()
-	fi.w.fire(pause, "node %d is paused for %v", n.id, d)
-	fi.w.loop.after(d, func() {
-		if n.alive(life) && n.pauses == this {
+	incarnation, d := n.incarnation, fi.sim.randomDuration(50*time.Millisecond, 3*time.Second)
+	pauseNumber := n.pause()
+	fi.sim.recordFault(pause, "node %d is paused for %v", n.id, d)
+	fi.sim.loop.after(d, func() {
+		if n.alive(incarnation) && n.pauseCount == pauseNumber {
 			n.resume()
 		}
 	})

@@ -10,44 +10,46 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// parting is the end of a joint membership that those hear of who leave, and not those who stay. Then the calm begins,
-// without the leader: those who stay have to find out by themselves.
-type parting struct {
-	w      *world
-	rnd    *rand.Rand // nil = not in this world
+// jointExitFault lets only the outgoing members learn that the exit from a joint configuration has
+// committed. The fault phase then ends with the leader absent, so the remaining members must finish
+// the change on their own.
+type jointExitFault struct {
+	sim    *simulation
+	rnd    *rand.Rand // nil if disabled
 	group  raftcore.GroupID
 	leader *node
-	index  uint64 // of the entry that ends the joint membership; 0 = there is none now
-	over   bool   // the leader has applied it
+	index  uint64 // of the entry that leaves the joint configuration; 0 if none
+	done   bool   // the leader has applied the entry
 }
 
-// partingMax is how long a leader has to commit the entry.
-const partingMax = 2 * electionTimeout
+// jointExitTimeout is how long the leader has to commit the exit from the joint configuration.
+const jointExitTimeout = 2 * electionTimeout
 
-// drawParting draws from a sequence of its own: worlds without it are as they were before there was any.
-func drawParting(w *world, seed uint64) parting {
+// newJointExitFault enables the fault for a third of the seeds.
+func newJointExitFault(sim *simulation, seed uint64) jointExitFault {
 	rnd := rand.New(rand.NewPCG(seed, 4))
 	if rnd.IntN(3) > 0 {
-		return parting{w: w}
+		return jointExitFault{sim: sim}
 	}
-	return parting{w: w, rnd: rnd}
+	return jointExitFault{sim: sim, rnd: rnd}
 }
 
-// watchParting looks at what a node sends. Who stays hears nothing more of the leader once it has acknowledged the
-// entry; those who leave get all that comes after it.
-func (p *parting) watchParting(n *node, to uint64, env *raftv1.Envelope) {
-	w := p.w
-	if p.rnd == nil || !w.faults.faulty {
+// onSend inspects an outgoing message. Once a remaining member has acknowledged the exit entry, the
+// leader's link to it is cut. Outgoing members continue to receive everything.
+func (p *jointExitFault) onSend(n *node, to uint64, env *raftv1.Envelope) {
+	sim := p.sim
+	if p.rnd == nil || !sim.faults.enabled {
 		return
 	}
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
-		index := uint64(endOfJoint(n.status(g), env))
-		if index == 0 || p.index > 0 || p.rnd.IntN(2) == 0 || w.rotting.rotten(g) { // without the leader as well there would be no majority
+		index := uint64(jointExitIndex(n.status(g), env))
+		// A group with a corrupt replica would have no majority without its leader.
+		if index == 0 || p.index > 0 || p.rnd.IntN(2) == 0 || sim.corruptor.groupCorrupt(g) {
 			return
 		}
 		p.group, p.leader, p.index = g, n, index
-		w.loop.after(partingMax, func() {
+		sim.loop.after(jointExitTimeout, func() {
 			if p.index == index {
 				p.index = 0
 			}
@@ -55,62 +57,62 @@ func (p *parting) watchParting(n *node, to uint64, env *raftv1.Envelope) {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		s := n.status(g)
 		if p.index > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.index && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
-			w.network.cut(to, n.id, partingMax)
+			sim.network.cut(to, n.id, jointExitTimeout)
 		}
 	}
 }
 
-// watchParted looks for the leader that has applied the entry. What it has sent before that still arrives; in half of
-// the cases it lives on for so long that who has left could be deleted.
-func (p *parting) watchParted(n *node, last, s *actors.Status) {
-	w := p.w
-	if p.index == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !w.faults.faulty {
+// onStatus ends the fault phase after the leader has applied the exit entry and its messages have
+// arrived. In half of the cases the leader runs long enough for outgoing replicas to be deleted.
+func (p *jointExitFault) onStatus(n *node, last, s *actors.Status) {
+	sim := p.sim
+	if p.index == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faults.enabled {
 		return
 	}
-	w.fire(parted, "group %d: the membership %v is in force, and node %d has told nobody who stays", s.Group, s.Voters, n.id)
+	sim.recordFault(jointExitHidden, "group %d: the membership %v is in force, and node %d has told nobody who stays", s.Group, s.Voters, n.id)
 	more := 50 * time.Millisecond
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
 	}
-	w.loop.after(w.shape.delayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.over = true })
+	sim.loop.after(sim.config.delayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.done = true })
 }
 
-// lingering has joint memberships last: the entry that ends one is lost on its way until the time that stands here for it. Left alone,
-// they are over after a tick, before the Controller has heard of them.
-type lingering struct {
-	w     *world
-	until map[applied]time.Duration // nil = not in this world
+// jointDelayFault prolongs joint configurations by dropping the entry that leaves them. Otherwise
+// they end after one tick, before the controller sees them.
+type jointDelayFault struct {
+	sim       *simulation
+	dropUntil map[indexKey]time.Duration // per exit entry; nil if disabled
 }
 
-// lingeringTime is enough for a report, a plan and a command.
-const lingeringTime = 2 * electionTimeout
+// jointExitDelay is long enough for a node report, a controller plan and the resulting command.
+const jointExitDelay = 2 * electionTimeout
 
-// drawLingering draws from a sequence of its own, as drawParting does.
-func drawLingering(w *world, seed uint64) lingering {
+// newJointDelayFault enables the fault for a third of the seeds.
+func newJointDelayFault(sim *simulation, seed uint64) jointDelayFault {
 	if rand.New(rand.NewPCG(seed, 61)).IntN(3) > 0 {
-		return lingering{w: w}
+		return jointDelayFault{sim: sim}
 	}
-	return lingering{w: w, until: map[applied]time.Duration{}}
+	return jointDelayFault{sim: sim, dropUntil: map[indexKey]time.Duration{}}
 }
 
-// lingers says whether what a node sends is lost for that.
-func (l *lingering) lingers(n *node, env *raftv1.Envelope) bool {
-	w := l.w
-	if l.until == nil || !w.faults.faulty {
+// shouldDrop reports whether an outgoing message carries an exit entry that is being delayed.
+func (l *jointDelayFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
+	sim := l.sim
+	if l.dropUntil == nil || !sim.faults.enabled {
 		return false
 	}
 	g := raftcore.GroupID(env.GetGroupId())
-	end := applied{g, endOfJoint(n.status(g), env)}
-	if end.index != 0 && l.until[end] == 0 {
-		l.until[end] = w.loop.now + lingeringTime
-		w.fire(lingered, "group %d: entry %d, which ends its joint membership, reaches nobody for %v", g, end.index, lingeringTime)
+	end := indexKey{g, jointExitIndex(n.status(g), env)}
+	if end.index != 0 && l.dropUntil[end] == 0 {
+		l.dropUntil[end] = sim.loop.now + jointExitDelay
+		sim.recordFault(jointExitDelayed, "group %d: entry %d, which ends its joint membership, reaches nobody for %v", g, end.index, jointExitDelay)
 	}
-	return w.loop.now < l.until[end]
+	return sim.loop.now < l.dropUntil[end]
 }
 
-// endOfJoint returns the entry in a leader's message that ends its joint membership, or 0. There is one change at a time: the next
-// one does.
-func endOfJoint(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
+// jointExitIndex returns the index of the entry in env that leaves the leader's joint
+// configuration, or 0. Only one change runs at a time, so that is the next configuration change.
+func jointExitIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
 	if leader == nil || !leader.Joint {
 		return 0
 	}

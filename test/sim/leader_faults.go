@@ -11,28 +11,28 @@ import (
 
 // leaderFaults forces leadership changes, and keeps old leaders from learning about them.
 type leaderFaults struct {
-	w        *world
-	usurping *rand.Rand // nil = not in this world
+	sim           *simulation
+	supersedeRand *rand.Rand // nil disables supersedeDuringRead
 }
 
-// handOver asks a leader to let another one lead.
-func (lf *leaderFaults) handOver() {
-	w := lf.w
-	groups := w.groups()
-	g := groups[w.rnd.IntN(len(groups))]
-	n := w.leaderOf(g)
+// transferRandomGroup asks the leader of a random group to transfer leadership.
+func (lf *leaderFaults) transferRandomGroup() {
+	sim := lf.sim
+	groups := sim.groups()
+	g := groups[sim.rnd.IntN(len(groups))]
+	n := sim.leaderOf(g)
 	if n == nil {
 		return
 	}
-	call := &transferCall{n: n, life: n.life}
-	if w.chance(500) {
-		call.to = raftcore.NodeID(w.other(n).id)
+	call := &transferCall{n: n, incarnation: n.incarnation}
+	if sim.chance(500) {
+		call.to = raftcore.NodeID(sim.randomOtherNode(n).id)
 	}
-	if call.to != 0 && w.faults.faulty && w.chance(staleMille) {
-		w.clients.askForEnds(n, g, transferDelay, 5)
-		w.loop.after(transferDelay, func() {
-			if n.alive(call.life) {
-				lf.leaveInTheDark(n, uint64(call.to), g)
+	if call.to != 0 && sim.faults.enabled && sim.chance(staleLeaderPerMille) {
+		sim.clients.scheduleEndReads(n, g, transferDelay, 5)
+		sim.loop.after(transferDelay, func() {
+			if n.alive(call.incarnation) {
+				lf.hideSuccessor(n, uint64(call.to), g)
 				lf.transfer(call, g)
 			}
 		})
@@ -41,114 +41,118 @@ func (lf *leaderFaults) handOver() {
 	lf.transfer(call, g)
 }
 
-// tellToStop does with a node what its operator does: it hands over what it leads, and ends a little later, whatever has
-// come of that.
-func (lf *leaderFaults) tellToStop(n *node) {
-	w := lf.w
+// stopGracefully mimics a graceful shutdown: the node starts transferring its leaderships and exits
+// shortly after, whether or not the transfers have finished.
+func (lf *leaderFaults) stopGracefully(n *node) {
+	sim := lf.sim
 	if !n.up || n.paused {
 		return
 	}
 	n.core.Leave()
 	led := 0
-	for _, g := range w.groups() {
-		if w.leaderOf(g) == n {
-			lf.transfer(&transferCall{n: n, life: n.life}, g)
+	for _, g := range sim.groups() {
+		if sim.leaderOf(g) == n {
+			lf.transfer(&transferCall{n: n, incarnation: n.incarnation}, g)
 			led++
 		}
 	}
-	w.fire(toldToStop, "node %d is told to stop, and leads %d groups", n.id, led)
-	life := n.life
+	sim.recordFault(gracefulStop, "node %d is told to stop, and leads %d groups", n.id, led)
+	incarnation := n.incarnation
 	n.stopping = true
-	w.loop.after(w.between(10*time.Millisecond, 2*electionTimeout), func() {
-		if n.alive(life) {
+	sim.loop.after(sim.randomDuration(10*time.Millisecond, 2*electionTimeout), func() {
+		if n.alive(incarnation) {
 			n.crash()
 			n.restartLater(2 * electionTimeout)
-			w.faults.spreadNews(n)
+			sim.faults.reportPeerExit(n)
 		}
 	})
 }
 
-// transferDelay is long enough for some reads to be answered.
+// transferDelay is long enough for some reads to complete before the transfer starts.
 const transferDelay = 200 * time.Millisecond
 
 func (lf *leaderFaults) transfer(call *transferCall, g raftcore.GroupID) {
-	call.n.open[call] = true
+	call.n.pendingRequests[call] = true
 	call.n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Transfer{To: call.to, Reply: call}})
 }
 
 type transferCall struct {
-	n    *node
-	life int
-	to   raftcore.NodeID
+	n           *node
+	incarnation int
+	to          raftcore.NodeID
 }
 
 // Transferred is part of actors.TransferReply.
 func (c *transferCall) Transferred(to raftcore.NodeID, err error) {
-	w := c.n.w
-	if !c.n.alive(c.life) {
+	sim := c.n.sim
+	if !c.n.alive(c.incarnation) {
 		return
 	}
-	delete(c.n.open, c)
+	delete(c.n.pendingRequests, c)
 	if err != nil {
 		return
 	}
-	w.fire(handedOver, "node %d hands over to node %d", c.n.id, to)
+	sim.recordFault(leadershipTransferred, "node %d hands over to node %d", c.n.id, to)
 	if c.to != 0 && to != c.to {
-		w.violate("a transfer ends elsewhere", "from node %d to node %d, asked was %d", c.n.id, to, c.to)
+		sim.failf("a transfer ends elsewhere", "from node %d to node %d, asked was %d", c.n.id, to, c.to)
 	}
 }
 
-// staleMille is how often two leaders of a group are led into temptation.
-const staleMille = 500
+// staleLeaderPerMille is the chance of injecting a fault that invites stale reads from an old
+// leader.
+const staleLeaderPerMille = 500
 
-// strikeStale is for when a group has a new leader and the old one has not heard of it: in a while the old one sees all
-// the others again, which know better, but not the new one; and readers ask it for the end just then.
-func (lf *leaderFaults) strikeStale(n *node, g raftcore.GroupID) {
-	w := lf.w
+// maybeReconnectStaleLeader runs when n has been elected while the old leader still considers
+// itself leader. It reconnects the old leader to every node except n, and has readers ask it for
+// the end offset around that time.
+func (lf *leaderFaults) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
+	sim := lf.sim
 	old := lf.staleLeader(n, g)
-	if old == nil || !w.faults.faulty || !w.chance(staleMille) {
+	if old == nil || !sim.faults.enabled || !sim.chance(staleLeaderPerMille) {
 		return
 	}
-	w.fire(staleMet, "node %d, which led group %d, is to meet all but node %d", old.id, g, n.id)
-	meet := w.between(0, electionTimeout/2)
-	w.network.cut(old.id, n.id, meet+electionTimeout)
-	w.network.cut(n.id, old.id, meet+electionTimeout)
-	era := w.network.era
-	w.loop.after(meet, func() {
-		if era != w.network.era { // who is cut off in the calm stays so
+	sim.recordFault(staleLeaderReconnected, "node %d, which led group %d, is to meet all but node %d", old.id, g, n.id)
+	reconnectAfter := sim.randomDuration(0, electionTimeout/2)
+	sim.network.cut(old.id, n.id, reconnectAfter+electionTimeout)
+	sim.network.cut(n.id, old.id, reconnectAfter+electionTimeout)
+	epoch := sim.network.healEpoch
+	sim.loop.after(reconnectAfter, func() {
+		// After the fault phase, reconnecting could end the absent node's isolation.
+		if epoch != sim.network.healEpoch {
 			return
 		}
-		for _, m := range w.nodes {
+		for _, m := range sim.nodes {
 			if m != old && m != n {
-				w.network.reconnect(old.id, m.id)
-				w.network.reconnect(m.id, old.id)
+				sim.network.reconnect(old.id, m.id)
+				sim.network.reconnect(m.id, old.id)
 			}
 		}
 	})
-	w.clients.askForEnds(old, g, meet+50*time.Millisecond, 1)
+	sim.clients.scheduleEndReads(old, g, reconnectAfter+50*time.Millisecond, 1)
 }
 
-// leaveInTheDark lets a leader that hands over hear nothing of its successor, nor be heard by others who would answer
-// it. What they sent before still arrives, late.
-func (lf *leaderFaults) leaveInTheDark(old *node, successor uint64, g raftcore.GroupID) {
-	w := lf.w
-	d := w.between(electionTimeout/2, 2*electionTimeout)
-	w.fire(staleLeft, "node %d, which hands group %d over to node %d, hears nothing of it for %v", old.id, g, successor, d)
-	for _, m := range w.nodes {
+// hideSuccessor keeps a leader from learning that its transfer has succeeded. It cuts the link from
+// the successor, and the links to the other nodes, whose responses would reveal the new term.
+// Messages already in flight still arrive.
+func (lf *leaderFaults) hideSuccessor(old *node, successor uint64, g raftcore.GroupID) {
+	sim := lf.sim
+	d := sim.randomDuration(electionTimeout/2, 2*electionTimeout)
+	sim.recordFault(transferHidden, "node %d, which hands group %d over to node %d, hears nothing of it for %v", old.id, g, successor, d)
+	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:
 		case successor:
-			w.network.cut(successor, old.id, d)
+			sim.network.cut(successor, old.id, d)
 		default:
-			w.network.cut(old.id, m.id, d)
+			sim.network.cut(old.id, m.id, d)
 		}
 	}
-	w.clients.askForEnds(old, g, d, 5)
+	sim.clients.scheduleEndReads(old, g, d, 5)
 }
 
-// staleLeader returns a node that leads a group in an earlier term than n, as far as it knows.
+// staleLeader returns a node that still acts as leader of g in an earlier term than n, or nil.
 func (lf *leaderFaults) staleLeader(n *node, g raftcore.GroupID) *node {
-	for _, m := range lf.w.nodes {
+	for _, m := range lf.sim.nodes {
 		if s := m.status(g); m != n && s != nil && s.Role == raftcore.Leader && s.Term < n.status(g).Term {
 			return m
 		}
@@ -156,65 +160,66 @@ func (lf *leaderFaults) staleLeader(n *node, g raftcore.GroupID) *node {
 	return nil
 }
 
-// drawUsurping draws from a sequence of its own, as drawParting does.
-func drawUsurping(seed uint64) *rand.Rand {
+// newSupersedeRand returns the random stream for supersedeDuringRead, or nil for two thirds of the
+// seeds.
+func newSupersedeRand(seed uint64) *rand.Rand {
 	if rnd := rand.New(rand.NewPCG(seed, 5)); rnd.IntN(3) == 0 {
 		return rnd
 	}
 	return nil
 }
 
-func (lf *leaderFaults) usurpLater() {
-	if lf.usurping != nil {
-		lf.w.loop.after(electionTimeout/2+time.Duration(lf.usurping.Int64N(int64(2*electionTimeout))), lf.usurp)
+func (lf *leaderFaults) scheduleSupersede() {
+	if lf.supersedeRand != nil {
+		lf.sim.loop.after(electionTimeout/2+time.Duration(lf.supersedeRand.Int64N(int64(2*electionTimeout))), lf.supersedeDuringRead)
 	}
 }
 
-// usurp lets a leader ask whether it still leads, and be told so when it does no more: the answers are slow, and those who
-// gave them have heard since, wrongly, that it has ended. Questions that it has asked in between must not be taken for
-// answered.
-func (lf *leaderFaults) usurp() {
-	w := lf.w
-	if !w.faults.faulty {
+// supersedeDuringRead delays the responses to a leader's ReadIndex round and meanwhile makes the
+// followers elect a new leader. The old leader must not use the late responses to confirm reads
+// that it started afterwards.
+func (lf *leaderFaults) supersedeDuringRead() {
+	sim := lf.sim
+	if !sim.faults.enabled {
 		return
 	}
-	defer lf.usurpLater()
-	logs := w.clients.readers[lf.usurping.IntN(len(w.clients.readers))].logs
+	defer lf.scheduleSupersede()
+	logs := sim.clients.readers[lf.supersedeRand.IntN(len(sim.clients.readers))].logs
 	if len(logs) == 0 {
 		return
 	}
-	g := logs[lf.usurping.IntN(len(logs))].group
-	old := w.leaderOf(g)
+	g := logs[lf.supersedeRand.IntN(len(logs))].group
+	old := sim.leaderOf(g)
 	if old == nil {
 		return
 	}
-	d := electionTimeout/2 + time.Duration(lf.usurping.Int64N(int64(electionTimeout)))
-	w.fire(usurped, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
-	for _, m := range w.nodes {
-		w.network.net.Slow(m.id, old.id, d)
+	d := electionTimeout/2 + time.Duration(lf.supersedeRand.Int64N(int64(electionTimeout)))
+	sim.recordFault(leaderSuperseded, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
+	for _, m := range sim.nodes {
+		sim.network.net.Slow(m.id, old.id, d)
 	}
-	w.clients.askForEnds(old, g, time.Millisecond, 1)
-	w.loop.after(clientDelayMax+w.shape.delayMax+5*time.Millisecond, func() { lf.succeed(old, g, d) })
+	sim.clients.scheduleEndReads(old, g, time.Millisecond, 1)
+	sim.loop.after(clientDelayMax+sim.config.delayMax+5*time.Millisecond, func() { lf.forceElection(old, g, d) })
 }
 
-func (lf *leaderFaults) succeed(old *node, g raftcore.GroupID, d time.Duration) {
-	w := lf.w
-	if !w.faults.faulty || !old.up {
+func (lf *leaderFaults) forceElection(old *node, g raftcore.GroupID, d time.Duration) {
+	sim := lf.sim
+	if !sim.faults.enabled || !old.up {
 		return
 	}
-	for _, m := range w.nodes {
+	for _, m := range sim.nodes {
 		if m == old {
 			continue
 		}
-		w.network.cut(old.id, m.id, d)
+		sim.network.cut(old.id, m.id, d)
 		if m.up {
 			m.core.Gone(old.id)
 		}
 	}
-	w.clients.askForEnds(old, g, d, 5)
-	w.loop.after(d, func() {
-		for _, m := range w.nodes {
-			w.network.net.Slow(m.id, old.id, 0)
+	sim.clients.scheduleEndReads(old, g, d, 5)
+	sim.loop.after(d, func() {
+		for _, m := range sim.nodes {
+			sim.network.net.Slow(m.id, old.id, 0)
 		}
 	})
 }

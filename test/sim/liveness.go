@@ -15,11 +15,11 @@ import (
 )
 
 // livenessChecker reports what keeps the cluster from being idle, converged or quiesced.
-type livenessChecker struct{ w *world }
+type livenessChecker struct{ sim *simulation }
 
-func (lc *livenessChecker) registered() bool {
-	for _, n := range lc.w.nodes {
-		for id := range lc.w.nodes {
+func (lc *livenessChecker) allRegistered() bool {
+	for _, n := range lc.sim.nodes {
+		for id := range lc.sim.nodes {
 			if _, ok := n.core.Table().Meta.Node(raftcore.NodeID(id + 1)); !ok {
 				return false
 			}
@@ -28,53 +28,53 @@ func (lc *livenessChecker) registered() bool {
 	return true
 }
 
-func (lc *livenessChecker) led(r *topicRequest) bool {
-	for _, l := range r.ledgers {
-		if lc.w.leaderOf(l.group) == nil {
+func (lc *livenessChecker) hasLeaders(r *topicRequest) bool {
+	for _, l := range r.partitions {
+		if lc.sim.leaderOf(l.group) == nil {
 			return false
 		}
 	}
 	return true
 }
 
-func (lc *livenessChecker) idle() bool { return lc.pending() == "" }
+func (lc *livenessChecker) idle() bool { return lc.pendingWork() == "" }
 
-// pending says what has not ended yet.
-func (lc *livenessChecker) pending() string {
-	w := lc.w
-	for _, p := range slices.Concat(w.clients.producers, w.passing.programs) {
+// pendingWork describes an unfinished request or a leaderless group, or returns "".
+func (lc *livenessChecker) pendingWork() string {
+	sim := lc.sim
+	for _, p := range slices.Concat(sim.clients.producers, sim.oneShot.producers) {
 		if len(p.queue) > 0 {
 			return fmt.Sprintf("producer %d waits for %d batches in group %d, leader %d", p.id, len(p.queue), p.log.group, p.leader)
 		}
 	}
-	for _, n := range w.nodes {
-		if len(n.open) > 0 && n != w.away {
-			return fmt.Sprintf("node %d has %d requests that do not end", n.id, len(n.open))
+	for _, n := range sim.nodes {
+		if len(n.pendingRequests) > 0 && n != sim.absentNode {
+			return fmt.Sprintf("node %d has %d requests that do not end", n.id, len(n.pendingRequests))
 		}
 	}
-	for _, r := range w.topics.requests {
+	for _, r := range sim.topics.requests {
 		if r.topic == 0 {
 			return fmt.Sprintf("topic %s is not created", r.create.GetName())
 		}
-		if r.away {
+		if r.softDeleted {
 			return fmt.Sprintf("topic %d, %s, is not taken back", r.topic, r.create.GetName())
 		}
 		if r.deleting && !r.deleted {
 			return fmt.Sprintf("topic %d, %s, is not deleted", r.topic, r.create.GetName())
 		}
 	}
-	for _, g := range w.groups() {
-		if w.leaderOf(g) == nil {
-			return lc.leaderless(g)
+	for _, g := range sim.groups() {
+		if sim.leaderOf(g) == nil {
+			return lc.describeLeaderless(g)
 		}
 	}
 	return ""
 }
 
-// leaderless says what each replica of a group without a leader shows.
-func (lc *livenessChecker) leaderless(g raftcore.GroupID) string {
+// describeLeaderless describes the state of each replica of a group that has no leader.
+func (lc *livenessChecker) describeLeaderless(g raftcore.GroupID) string {
 	var all []string
-	for _, n := range lc.w.nodes {
+	for _, n := range lc.sim.nodes {
 		if s := n.status(g); s != nil {
 			all = append(all, fmt.Sprintf("node %d: %v in term %d, log %d-%d, commit %d, voters %v, outgoing %v", n.id, s.Role, s.Term, s.FirstIndex, s.Last, s.Commit, s.Voters, s.OutgoingIDs))
 		}
@@ -82,38 +82,40 @@ func (lc *livenessChecker) leaderless(g raftcore.GroupID) string {
 	return fmt.Sprintf("group %d has no leader: %s", g, strings.Join(all, "; "))
 }
 
-// unlike says which replicas differ, or lag.
-func (lc *livenessChecker) unlike() string {
-	w := lc.w
-	for _, g := range w.groups() {
-		l := w.leaderOf(g)
+// divergence describes a replica that lags its leader or a node with a stale leader hint, or
+// returns "".
+func (lc *livenessChecker) divergence() string {
+	sim := lc.sim
+	for _, g := range sim.groups() {
+		l := sim.leaderOf(g)
 		if l == nil {
-			return lc.leaderless(g)
+			return lc.describeLeaderless(g)
 		}
 		want := l.status(g)
 		for _, id := range slices.Concat(want.Voters, want.Learners) {
-			if w.node(id) == nil {
+			if sim.node(id) == nil {
 				return fmt.Sprintf("node %d was admitted and has not heard of it", id)
 			}
-			s := w.node(id).status(g)
+			s := sim.node(id).status(g)
 			if s == nil || s.Applied != want.Last || want.Applied != want.Last {
 				return fmt.Sprintf("group %d: node %d has applied %v of %d; the leader shows %+v", g, id, s, want.Last, want)
 			}
-			if stored := w.node(id).stored(g); stored != want.Last {
+			if stored := sim.node(id).storedAppliedIndex(g); stored != want.Last {
 				return fmt.Sprintf("group %d: node %d has stored what it applied up to %d of %d", g, id, stored, want.Last)
 			}
 		}
-		if unheard := lc.unheard(g, l, want.Term); unheard != "" {
-			return unheard
+		if stale := lc.staleLeaderHint(g, l, want.Term); stale != "" {
+			return stale
 		}
 	}
 	return ""
 }
 
-// unheard says which member of the cluster does not know who leads a group, whether it has a replica or not.
-func (lc *livenessChecker) unheard(g raftcore.GroupID, l *node, term uint64) string {
+// staleLeaderHint describes a node that does not know the current leader of g, or returns "". Nodes
+// without a replica of g count too.
+func (lc *livenessChecker) staleLeaderHint(g raftcore.GroupID, l *node, term uint64) string {
 	for _, member := range l.core.Table().Meta.Nodes() {
-		n := lc.w.node(raftcore.NodeID(member.GetNodeId()))
+		n := lc.sim.node(raftcore.NodeID(member.GetNodeId()))
 		if n == nil || !n.up {
 			continue
 		}
@@ -124,41 +126,41 @@ func (lc *livenessChecker) unheard(g raftcore.GroupID, l *node, term uint64) str
 	return ""
 }
 
-// stored is how far what a node has applied is in its store.
-func (n *node) stored(g raftcore.GroupID) raftcore.Index {
+// storedAppliedIndex returns the applied index of g in the node's store.
+func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
 	v, err := n.mem.View()
 	if err != nil {
 		return 0
 	}
 	defer v.Close()
 	s, err := store.Inspect(v, g)
-	if errors.Is(err, store.ErrTombstone) && n.w.rotting.rottenAt(n, g) {
+	if errors.Is(err, store.ErrTombstone) && n.sim.corruptor.everCorruptOn(n, g) {
 		return 0
 	}
 	if err != nil {
-		n.w.violate("the store can't be read", "node %d, group %d: %v", n.id, g, err)
+		n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 	}
 	return s.Applied
 }
 
-// unsettled says which group is on its way, or where something is left of a replica that was to be deleted.
-func (lc *livenessChecker) unsettled() string {
-	w := lc.w
-	l := w.leaderOf(raftcore.MetadataGroup)
+// pendingReassignment describes an unfinished move, repair or deletion, or returns "".
+func (lc *livenessChecker) pendingReassignment() string {
+	sim := lc.sim
+	l := sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
 		return "no leader of the metadata group"
 	}
-	if left := w.rotting.corruptionLeft(); left != "" {
+	if left := sim.corruptor.corruptionLeft(); left != "" {
 		return left
 	}
 	meta := l.core.Table().Meta
 	if n := len(meta.Deleted()); n > 0 {
 		return fmt.Sprintf("%d deleted topics wait", n)
 	}
-	for _, n := range w.nodes {
+	for _, n := range sim.nodes {
 		id := raftcore.NodeID(n.id)
-		if orders := meta.Removals(id); len(orders) > 0 {
-			return fmt.Sprintf("node %d has not confirmed the deletion of %v", n.id, orders)
+		if removals := meta.Removals(id); len(removals) > 0 {
+			return fmt.Sprintf("node %d has not confirmed the deletion of %v", n.id, removals)
 		}
 		for _, g := range n.core.Table().Groups() {
 			if g == raftcore.MetadataGroup {
@@ -168,32 +170,33 @@ func (lc *livenessChecker) unsettled() string {
 				return fmt.Sprintf("node %d has a replica of group %d still", n.id, g)
 			}
 		}
-		if left := n.leftOver(); left != "" {
+		if left := n.leftoverReplicaData(); left != "" {
 			return left
 		}
 	}
-	for _, g := range w.groups()[1:] {
+	for _, g := range sim.groups()[1:] {
 		if t, open := meta.Target(g); open {
 			return fmt.Sprintf("group %d is on its way to %v", g, t)
 		}
-		if misplaced(meta, g) {
+		if hasWrongReplicaCount(meta, g) {
 			return fmt.Sprintf("group %d has not the number of replicas that its topic is to have", g)
 		}
-		if few := lc.fewer(meta, g); few != "" {
-			return few
+		if missing := lc.missingReplicas(meta, g); missing != "" {
+			return missing
 		}
 	}
 	return ""
 }
 
-// fewer says of which group there are not the copies that the metadata show, or not as many as somebody has asked for.
-func (lc *livenessChecker) fewer(meta *metadata.State, g raftcore.GroupID) string {
-	l, asked := lc.w.leaderOf(g), 0
+// missingReplicas describes how g's voters differ from the metadata or fall short of the requested
+// replication factor, or returns "".
+func (lc *livenessChecker) missingReplicas(meta *metadata.State, g raftcore.GroupID) string {
+	l, requested := lc.sim.leaderOf(g), 0
 	if l == nil {
-		return lc.leaderless(g)
+		return lc.describeLeaderless(g)
 	}
-	if p := lc.w.records.logs[g]; p != nil {
-		asked = p.copies
+	if p := lc.sim.records.logs[g]; p != nil {
+		requested = p.replicasMin
 	}
 	placed, ok := meta.Group(g)
 	var nodes []raftcore.NodeID
@@ -201,20 +204,20 @@ func (lc *livenessChecker) fewer(meta *metadata.State, g raftcore.GroupID) strin
 		nodes = append(nodes, m.Node)
 	}
 	slices.Sort(nodes)
-	if voters := l.status(g).Voters; !ok || !slices.Equal(nodes, voters) || len(voters) < asked {
-		return fmt.Sprintf("group %d has copies on %v, its metadata say %v, asked for were %d", g, voters, nodes, asked)
+	if voters := l.status(g).Voters; !ok || !slices.Equal(nodes, voters) || len(voters) < requested {
+		return fmt.Sprintf("group %d has copies on %v, its metadata say %v, asked for were %d", g, voters, nodes, requested)
 	}
 	return ""
 }
 
-// misplaced says whether a group has another number of replicas than it should have.
-func misplaced(meta *metadata.State, g raftcore.GroupID) bool {
+// hasWrongReplicaCount reports whether a group's replica count differs from its replication factor.
+func hasWrongReplicaCount(meta *metadata.State, g raftcore.GroupID) bool {
 	p, ok := meta.Group(g)
 	return ok && p.Copies() != len(p.Current)
 }
 
-// leftOver says of which deleted replica there are data on the disk.
-func (n *node) leftOver() (left string) {
+// leftoverReplicaData describes a deleted replica that still has data on the disk, or returns "".
+func (n *node) leftoverReplicaData() (left string) {
 	v, err := n.mem.View()
 	if err != nil {
 		return err.Error()
@@ -229,7 +232,7 @@ func (n *node) leftOver() (left string) {
 			continue
 		}
 		lo, hi := store.MachinePrefix(g.Group, 0), store.MachinePrefix(g.Group+1, 0)
-		prefix := len(lo) - 9 // without generation and kind
+		prefix := len(lo) - 9 // strip the generation and the key kind
 		err = v.Scan(lo[:prefix], hi[:prefix], false, func(_, _ []byte) bool {
 			left = fmt.Sprintf("node %d has data of the deleted replica %d of group %d", n.id, g.Replica, g.Group)
 			return false
@@ -241,83 +244,85 @@ func (n *node) leftOver() (left string) {
 	return left
 }
 
-// settleMax is how long the group that takes longest may need to reach its target, after everybody has healed.
-const settleMax = 120 * time.Second
+// reassignTimeout is how long the slowest group may take to reach its target once all nodes are up.
+const reassignTimeout = 120 * time.Second
 
-// quietWithout says that the leaders of all partitions are quiet, though a member may be away.
-func (lc *livenessChecker) quietWithout() bool {
-	return !slices.ContainsFunc(lc.w.groups()[1:], func(g raftcore.GroupID) bool {
-		l := lc.w.leaderOf(g)
+// leadersQuiesced reports whether all partition leaders are quiesced. It ignores followers, since
+// one may be absent.
+func (lc *livenessChecker) leadersQuiesced() bool {
+	return !slices.ContainsFunc(lc.sim.groups()[1:], func(g raftcore.GroupID) bool {
+		l := lc.sim.leaderOf(g)
 		return l == nil || !l.status(g).Quiet
 	})
 }
 
-// awake says which replica of a partition is not quiet.
-func (lc *livenessChecker) awake() string {
-	for _, g := range lc.w.groups() {
+// unquiescedReplica describes a partition replica that is not quiesced, or returns "".
+func (lc *livenessChecker) unquiescedReplica() string {
+	for _, g := range lc.sim.groups() {
 		if g == raftcore.MetadataGroup {
 			continue
 		}
-		l := lc.w.leaderOf(g)
+		l := lc.sim.leaderOf(g)
 		if l == nil {
-			return lc.leaderless(g)
+			return lc.describeLeaderless(g)
 		}
 		for _, id := range l.status(g).Voters {
-			if s := lc.w.node(id).status(g); s == nil || !s.Quiet {
+			if s := lc.sim.node(id).status(g); s == nil || !s.Quiet {
 				return fmt.Sprintf("group %d, led by node %d: node %d shows %+v", g, l.id, id, s)
 			}
 		}
-		if s := l.status(g); s.UnderReplicated() { // what it shows stays, for as long as it is quiet
+		if s := l.status(g); s.UnderReplicated() { // a quiesced leader would keep reporting this
 			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v", g, l.id, s.Progress)
 		}
 	}
 	return ""
 }
 
-// settles waits for the end of all that is pending, for calmMax. The time does not count in which a quorum is none yet: its members are
-// there, and one of them still gets a copy of the log, in small chunks, without which the others are no majority.
-func (lc *livenessChecker) settles() bool {
-	w := lc.w
-	end := w.loop.now + healingMax
-	for left := calmMax; left > 0 && w.loop.now < end && w.broken == nil; {
-		if w.loop.await(awaitStep, lc.idle) {
+// awaitIdle waits up to progressTimeout for all pending work to finish. Time does not count while a
+// group cannot commit until a snapshot, sent in small chunks, has arrived.
+func (lc *livenessChecker) awaitIdle() bool {
+	sim := lc.sim
+	end := sim.loop.now + convergeTimeout
+	for left := progressTimeout; left > 0 && sim.loop.now < end && sim.violation == nil; {
+		if sim.loop.await(awaitStep, lc.idle) {
 			return true
 		}
-		if !slices.ContainsFunc(w.groups(), lc.copying) {
+		if !slices.ContainsFunc(sim.groups(), lc.blockedOnSnapshot) {
 			left -= awaitStep
 		}
 	}
 	return false
 }
 
-// copying says that a group's leader can commit nothing before a snapshot has arrived.
-func (lc *livenessChecker) copying(g raftcore.GroupID) bool {
-	l := lc.w.leaderOf(g)
+// blockedOnSnapshot reports whether g's leader cannot commit until a follower has received a
+// snapshot.
+func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
+	l := lc.sim.leaderOf(g)
 	if l == nil {
 		return false
 	}
-	leads, follow, need := l.status(g), 0, 0
-	for _, v := range leads.Voters {
-		n := lc.w.node(v)
-		if n == nil || n == lc.w.away || n.status(g) == nil {
+	status, caughtUp, needSnapshot := l.status(g), 0, 0
+	for _, v := range status.Voters {
+		n := lc.sim.node(v)
+		if n == nil || n == lc.sim.absentNode || n.status(g) == nil {
 			continue
 		}
-		if min(n.status(g).Last, known(leads, v))+1 < leads.FirstIndex {
-			need++
+		if min(n.status(g).Last, matchIndex(status, v))+1 < status.FirstIndex {
+			needSnapshot++
 		} else {
-			follow++
+			caughtUp++
 		}
 	}
-	most := len(leads.Voters)/2 + 1
-	return follow < most && follow+need >= most
+	quorum := len(status.Voters)/2 + 1
+	return caughtUp < quorum && caughtUp+needSnapshot >= quorum
 }
 
-// known is how much of the log a leader knows to be on a node. Acknowledgements that were lost may have said more: it sends a copy all the
-// same when its own log begins after that.
-func known(leads *actors.Status, id raftcore.NodeID) raftcore.Index {
-	i := slices.IndexFunc(leads.Progress, func(p raftcore.Progress) bool { return p.Node == id })
+// matchIndex returns the leader's match index for a node. After lost acknowledgements it can be
+// lower than the node's last index, and the leader may then send a snapshot regardless.
+func matchIndex(status *actors.Status, id raftcore.NodeID) raftcore.Index {
+	i := slices.IndexFunc(status.Progress, func(p raftcore.Progress) bool { return p.Node == id })
 	if i < 0 {
-		return leads.Last
+		return status.Last
 	}
-	return leads.Progress[i].Match
+	return status.Progress[i].Match
 }

@@ -19,20 +19,20 @@ import (
 
 // Exit codes.
 const (
-	exitFound = 1 // a seed shows what may not be
-	exitUsage = 2
+	exitViolation = 1 // a seed violated an invariant, or the run failed
+	exitUsage     = 2
 )
 
 type options struct {
-	sweep            sweep.Options
-	seed             uint64
-	verbose          bool
-	worker, selftest bool
-	crowd            int // partitions of a crowd to run instead; 0 = none
+	sweep              sweep.Options
+	seed               uint64
+	verbose            bool
+	worker, selftest   bool
+	overloadPartitions int // partitions of the overload scenario; 0 runs the standard one
 }
 
 func main() {
-	o, err := parse(os.Args[1:], os.Stderr)
+	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if err != nil {
 		os.Exit(exitUsage)
 	}
@@ -44,24 +44,25 @@ func main() {
 	}
 	switch {
 	case o.worker:
-		signal.Ignore(os.Interrupt) // of a terminal, for all processes: a worker ends with its input
-		err = sweep.ServeSeeds(os.Stdin, os.Stdout, func(seed uint64) sweep.Result { return run(seed, nil) })
+		// Ctrl-C reaches every process of the terminal. A worker exits when its input is closed.
+		signal.Ignore(os.Interrupt)
+		err = sweep.ServeSeeds(os.Stdin, os.Stdout, func(seed uint64) sweep.Result { return runSeed(seed, nil) })
 	case o.selftest:
 		err = sweep.Selftest(o.sweep, os.Stdout)
 	case o.seed != 0:
-		err = replay(o, os.Stdout)
+		err = replaySeed(o, os.Stdout)
 	default:
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		err = sweep.Run(ctx, o.sweep, os.Stdout, os.Stderr)
 		stop()
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stdout, err) // the last line of a failed run: what the caller greps for
-		os.Exit(exitFound)
+		fmt.Fprintln(os.Stdout, err) // scripts grep for this last line of a failed run
+		os.Exit(exitViolation)
 	}
 }
 
-func parse(args []string, errOut io.Writer) (options, error) {
+func parseFlags(args []string, errOut io.Writer) (options, error) {
 	o := options{sweep: sweep.Options{FaultNames: faultNames[:]}}
 	fs := flag.NewFlagSet("mrsim", flag.ContinueOnError)
 	fs.SetOutput(errOut)
@@ -73,43 +74,43 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.selftest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
 	fs.StringVar(&o.sweep.Bug, "bug", "", "this planted bug alone")
-	fs.IntVar(&o.crowd, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
+	fs.IntVar(&o.overloadPartitions, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
 	fs.BoolVar(&o.worker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	var fault error
+	var invalid error
 	switch {
 	case fs.NArg() > 0:
-		fault = fmt.Errorf("mrsim: unexpected argument %q", fs.Arg(0))
+		invalid = fmt.Errorf("mrsim: unexpected argument %q", fs.Arg(0))
 	case o.sweep.Jobs < 1:
-		fault = fmt.Errorf("mrsim: -jobs %d: at least 1", o.sweep.Jobs)
+		invalid = fmt.Errorf("mrsim: -jobs %d: at least 1", o.sweep.Jobs)
 	case o.sweep.Seeds == 0:
-		fault = errors.New("mrsim: -seeds 0: at least 1")
-	case o.crowd < 0 || o.crowd > 0 && o.seed == 0:
-		fault = errors.New("mrsim: -crowd needs -seed, and at least one partition")
+		invalid = errors.New("mrsim: -seeds 0: at least 1")
+	case o.overloadPartitions < 0 || o.overloadPartitions > 0 && o.seed == 0:
+		invalid = errors.New("mrsim: -crowd needs -seed, and at least one partition")
 	case o.verbose && o.seed == 0:
-		fault = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
+		invalid = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
 	}
-	if fault != nil {
-		fmt.Fprintln(errOut, fault)
+	if invalid != nil {
+		fmt.Fprintln(errOut, invalid)
 	}
-	return o, fault
+	return o, invalid
 }
 
-// replay runs one seed, and says what happens if asked to.
-func replay(o options, out io.Writer) error {
+// replaySeed runs one seed in this process and, with -v, prints its event log.
+func replaySeed(o options, out io.Writer) error {
 	buffered := bufio.NewWriter(out)
-	var say func(string)
+	var logLine func(string)
 	if o.verbose {
-		say = func(line string) { fmt.Fprintln(buffered, line) }
+		logLine = func(line string) { fmt.Fprintln(buffered, line) }
 	}
 	began := time.Now()
 	var r sweep.Result
-	if o.crowd > 0 {
-		r = runCrowd(o.seed, o.crowd, say)
+	if o.overloadPartitions > 0 {
+		r = runOverload(o.seed, o.overloadPartitions, logLine)
 	} else {
-		r = run(o.seed, say)
+		r = runSeed(o.seed, logLine)
 	}
 	t := sweep.NewTotal(sweep.Options{From: o.seed, FaultNames: faultNames[:]})
 	t.Add(r)

@@ -18,15 +18,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestMain lets the test binary be a worker of its own sweeps.
+// TestMain lets the test binary act as a worker process for its own sweeps.
 func TestMain(m *testing.M) {
 	if os.Getenv(sweep.WorkerEnv) != "" {
 		main()
 		return
 	}
 	code := m.Run()
-	if dir != "" {
-		if err := os.RemoveAll(dir); err != nil {
+	if mutatedBuildDir != "" {
+		if err := os.RemoveAll(mutatedBuildDir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1
 		}
@@ -34,23 +34,25 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sweepSeeds is how many seeds the sweep runs, and sameSeeds how many run three times. Both are lower
-// under the race detector, which makes a seed five times slower and has little to find in one goroutine.
-var sweepSeeds, sameSeeds = testkit.Size[uint64](12, 200), testkit.Size[uint64](2, 5)
+// sweepSeeds is the number of seeds in the sweep, and determinismSeeds the number that run three
+// times. Both are lower under the race detector, which makes a seed five times slower and has
+// little to find in one goroutine.
+var sweepSeeds, determinismSeeds = testkit.Size[uint64](12, 200), testkit.Size[uint64](2, 5)
 
-// dir is where withBugs is built; empty before.
-var dir string
+// mutatedBuildDir holds the output of buildMutated. It is empty until that has run.
+var mutatedBuildDir string
 
-// withBugs is the simulator with all planted bugs, none of which is on, and without the race detector.
-var withBugs = sync.OnceValues(func() (binary string, err error) {
+// buildMutated builds the simulator once with all mutations compiled in but inactive, and without
+// the race detector.
+var buildMutated = sync.OnceValues(func() (binary string, err error) {
 	bugs, err := planted.Bugs()
 	if err != nil {
 		return "", err
 	}
-	if dir, err = os.MkdirTemp("", "mrsim-test-"); err != nil {
+	if mutatedBuildDir, err = os.MkdirTemp("", "mrsim-test-"); err != nil {
 		return "", err
 	}
-	return sweep.BuildPlanted(dir, bugs)
+	return sweep.BuildPlanted(mutatedBuildDir, bugs)
 })
 
 func TestSweepFindsNoViolation(t *testing.T) {
@@ -63,14 +65,14 @@ func TestSweepFindsNoViolation(t *testing.T) {
 	t.Logf("%s", &out)
 }
 
-func TestACrowdHasALeaderEverywhereSoonAfterAnOverload(t *testing.T) {
-	r := runCrowd(1, 200, func(string) {})
+func TestOverloadRecoversAllLeaders(t *testing.T) {
+	r := runOverload(1, 200, func(string) {})
 	if r.Violation != "" || r.Fired[crash] != 1 || r.Acked == 0 {
 		t.Errorf("%s; %d crashes, %d records acknowledged", r.Violation, r.Fired[crash], r.Acked)
 	}
 }
 
-func TestASweepThatIsInterruptedSaysWhatItHasDone(t *testing.T) {
+func TestSweepPrintsSummaryWhenInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
@@ -80,7 +82,7 @@ func TestASweepThatIsInterruptedSaysWhatItHasDone(t *testing.T) {
 	}
 }
 
-func TestASweepEndsWhenItsWorkersDie(t *testing.T) {
+func TestSweepEndsWhenWorkersDie(t *testing.T) {
 	var out bytes.Buffer
 	err := sweep.Run(t.Context(), sweep.Options{From: 1, Seeds: 100, Jobs: 2, Binary: "false", FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
@@ -97,9 +99,9 @@ func TestSweepFailsHangingSeed(t *testing.T) {
 	}
 }
 
-// past are seeds that once failed, with what was wrong. What a seed does changes with the code and the
-// simulator, so each fault that was found has a test of its own as well.
-var past = map[uint64]string{
+// regressionSeeds maps seeds that once failed to the cause. A seed's behavior changes with the code
+// and the simulator, so each bug also has its own regression test.
+var regressionSeeds = map[uint64]string{
 	6:    "actors: a receipt said that no replica had fsynced the entry",
 	177:  "actors: a leader whose handover had failed went quiet without a look at the target that had come meanwhile",
 	216:  "actors: a leader with a stalled disk kept its followers quiet with appends",
@@ -146,36 +148,36 @@ var past = map[uint64]string{
 	4026123404: "store: a log whose first entry was corrupt did not open on a view that reads values while scanning",
 }
 
-func TestSeedsThatOnceFailedPass(t *testing.T) {
+func TestRegressionSeedsPass(t *testing.T) {
 	testkit.Long(t, "builds the simulator again and runs about 50 seeds")
-	binary, err := withBugs()
+	binary, err := buildMutated()
 	if err != nil {
 		t.Fatal(err)
 	}
-	seeds, results := make(chan uint64, len(past)), make(chan sweep.Result, len(past))
-	for seed := range past {
+	seeds, results := make(chan uint64, len(regressionSeeds)), make(chan sweep.Result, len(regressionSeeds))
+	for seed := range regressionSeeds {
 		seeds <- seed
 	}
 	close(seeds)
 	if err := sweep.RunWorker(sweep.Options{Binary: binary}, seeds, results); err != nil {
 		t.Error(err)
 	}
-	if len(results) != len(past) {
-		t.Errorf("%d of %d seeds have run", len(results), len(past))
+	if len(results) != len(regressionSeeds) {
+		t.Errorf("%d of %d seeds have run", len(results), len(regressionSeeds))
 	}
 	close(results)
 	for r := range results {
 		if r.Violation != "" {
-			t.Errorf("seed %d (once: %s): %s", r.Seed, past[r.Seed], r.Violation)
+			t.Errorf("seed %d (once: %s): %s", r.Seed, regressionSeeds[r.Seed], r.Violation)
 		}
 	}
 }
 
-func TestASeedGivesTheSameTraceTwiceAndOnOneProcessor(t *testing.T) {
-	for seed := uint64(1); seed <= sameSeeds; seed++ {
-		first, second := run(seed, nil), run(seed, nil)
+func TestSeedTraceIsDeterministic(t *testing.T) {
+	for seed := uint64(1); seed <= determinismSeeds; seed++ {
+		first, second := runSeed(seed, nil), runSeed(seed, nil)
 		before := runtime.GOMAXPROCS(1)
-		third := run(seed, nil)
+		third := runSeed(seed, nil)
 		runtime.GOMAXPROCS(before)
 		if first.Trace != second.Trace || first.Trace != third.Trace {
 			t.Errorf("seed %d: traces %x, %x, and on one processor %x", seed, first.Trace, second.Trace, third.Trace)
@@ -184,23 +186,23 @@ func TestASeedGivesTheSameTraceTwiceAndOnOneProcessor(t *testing.T) {
 			t.Errorf("seed %d: %d records acknowledged: this compared nothing", seed, first.Acked)
 		}
 	}
-	if a, b := run(1, nil), run(2, nil); a.Trace == b.Trace {
+	if a, b := runSeed(1, nil), runSeed(2, nil); a.Trace == b.Trace {
 		t.Error("seeds 1 and 2 have the same trace")
 	}
 }
 
-func TestSayingWhatHappensChangesNothing(t *testing.T) {
+func TestVerboseLoggingKeepsTrace(t *testing.T) {
 	lines := 0
-	loud, quiet := run(3, func(string) { lines++ }), run(3, nil)
-	if loud.Trace != quiet.Trace || lines == 0 {
-		t.Fatalf("traces %x and %x, %d lines", loud.Trace, quiet.Trace, lines)
+	verbose, quiet := runSeed(3, func(string) { lines++ }), runSeed(3, nil)
+	if verbose.Trace != quiet.Trace || lines == 0 {
+		t.Fatalf("traces %x and %x, %d lines", verbose.Trace, quiet.Trace, lines)
 	}
 }
 
-// TestPlantedBugsAreFound takes a few that need few seeds; make sim-selftest takes all.
-func TestPlantedBugsAreFound(t *testing.T) {
+// TestMutationsAreDetected runs a few mutations that need few seeds. make sim-selftest runs all.
+func TestMutationsAreDetected(t *testing.T) {
 	testkit.Long(t, "builds the simulator with all mutations")
-	binary, err := withBugs()
+	binary, err := buildMutated()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,7 +234,7 @@ func TestMutationsMatchSource(t *testing.T) {
 	}
 }
 
-func TestABugThatDoesNotFitTheSourceIsAnError(t *testing.T) {
+func TestOverlayRejectsStaleMutation(t *testing.T) {
 	root, err := sweep.ProjectRoot()
 	if err != nil {
 		t.Fatal(err)
@@ -241,28 +243,29 @@ func TestABugThatDoesNotFitTheSourceIsAnError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	twice := append(bugs[:1:1], bugs[0], bugs[0]) // ack-before-fsync: gone after the first time
+	// The first copy removes the text that the next must match.
+	twice := append(bugs[:1:1], bugs[0], bugs[0])
 	if _, err := planted.Overlay(root, t.TempDir(), twice); err == nil || !strings.Contains(err.Error(), bugs[0].Name) {
 		t.Fatalf("%v", err)
 	}
 }
 
-func TestAnOrdinaryBinaryHasNoBugs(t *testing.T) {
+func TestActivateFailsWithoutOverlay(t *testing.T) {
 	if err := planted.Activate("ack-before-fsync"); err == nil {
 		t.Fatal("a bug is on")
 	}
 }
 
-func TestArgumentsThatMakeNoSenseAreRefused(t *testing.T) {
+func TestParseFlagsRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{"-nonsense"}, {"17"}, {"-seeds", "0"}, {"-jobs", "0"}, {"-v"}, {"-seeds", "x"}} {
 		var out bytes.Buffer
-		if _, err := parse(args, &out); err == nil || out.Len() == 0 {
+		if _, err := parseFlags(args, &out); err == nil || out.Len() == 0 {
 			t.Errorf("%v: %v, %q", args, err, &out)
 		}
 	}
 }
 
-func TestAFailedRunNamesItsSeedInTheLastLine(t *testing.T) {
+func TestTotalErrNamesFailedSeed(t *testing.T) {
 	tot := sweep.NewTotal(sweep.Options{})
 	tot.Add(sweep.Result{Seed: 17, Violation: "at 1s: rule: text"})
 	tot.Add(sweep.Result{Seed: 18, Acked: 5})
@@ -275,7 +278,7 @@ func TestAFailedRunNamesItsSeedInTheLastLine(t *testing.T) {
 		t.Fatal("a run in which nothing was acknowledged counts as success")
 	}
 	var names []string
-	for k := range faultKinds {
+	for k := range numFaultKinds {
 		names = append(names, fmt.Sprint(k))
 	}
 	if strings.Contains(strings.Join(names, ";"), ";;") {

@@ -13,48 +13,47 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// member is a consumer that follows the rules of Kafka's classic client: it joins, hears what it is to read and how far its group has
-// come there, commits, and says that it is alive. When it hears of a rebalance it joins anew.
+// member is a consumer. This file implements Kafka's classic protocol: the member joins, syncs,
+// fetches its offsets, then commits and heartbeats, and rejoins on a rebalance.
 type member struct {
-	c          *consuming
-	id         int
-	name       string // as the coordinator calls it
-	generation int32
-	owns       []int
-	stable     bool
-	dead       bool
-	heard      time.Duration // when it was last told that all is well
-	commits    int
-	at         *node // that leads the coordinator, as far as it knows
-	slow       bool  // what it sends next arrives late
+	c                *consumerGroup
+	id               int
+	memberID         string
+	generation       int32
+	assignment       []int
+	stable           bool
+	dead             bool
+	lastSuccess      time.Duration // time of the last successful response
+	commits          int
+	coordinatorNode  *node // last known leader of the coordinator group
+	delayNextRequest bool
 
-	shares // where the coordinator assigns
+	assignmentState // used when the coordinator assigns partitions
 }
 
-// begin has m join, by the protocol of its group.
-func (m *member) begin() {
-	if m.c.balanced {
+// start joins the group, using the group's protocol.
+func (m *member) start() {
+	if m.c.serverAssigns {
 		m.generation, m.classic = -1, m.c.rnd.IntN(3) == 0
-		m.share()
+		m.heartbeatStep()
 		return
 	}
 	m.join()
 }
 
 const (
-	consumerSession   = 6 * time.Second
-	consumerRebalance = 8 * time.Second
-	consumerBeat      = time.Second
-	consumerPatience  = 30 * time.Second // for others who join
-	consumerLate      = 3 * time.Second  // the latest that a request arrives
+	sessionTimeout    = 6 * time.Second
+	rebalanceTimeout  = 8 * time.Second
+	heartbeatInterval = time.Second
+	joinTimeout       = 30 * time.Second // long enough for other members to join
+	requestDelayMax   = 3 * time.Second
 )
 
-// errGone: there was no answer.
-var errGone = errors.New("no answer")
+var errNoResponse = errors.New("no answer")
 
-// ask sends a request, and calls then once.
-func (m *member) ask(patience time.Duration, request func(reply func(error)) coordinator.Request, then func(error)) {
-	w, done := m.c.w, false
+// call sends a request to the coordinator and calls then once, with the result or errNoResponse.
+func (m *member) call(timeout time.Duration, request func(reply func(error)) coordinator.Request, then func(error)) {
+	sim, done := m.c.sim, false
 	end := func(err error) {
 		if !done && !m.dead {
 			done = true
@@ -62,59 +61,60 @@ func (m *member) ask(patience time.Duration, request func(reply func(error)) coo
 		}
 	}
 	to := m.coordinator()
-	life := to.life
-	var hold func()
-	hold = func() { // the connection
-		if patience -= electionTimeout; patience <= 0 || !to.alive(life) {
-			end(errGone)
+	incarnation := to.incarnation
+	var poll func()
+	poll = func() { // polls for a timeout or a broken connection
+		if timeout -= electionTimeout; timeout <= 0 || !to.alive(incarnation) {
+			end(errNoResponse)
 		} else if !done {
-			w.loop.after(electionTimeout, hold)
+			sim.loop.after(electionTimeout, poll)
 		}
 	}
-	w.loop.after(electionTimeout, hold)
-	if w.faults.faulty && w.chance(clientLossMille) {
-		w.fire(requestLost, "")
+	sim.loop.after(electionTimeout, poll)
+	if sim.faults.enabled && sim.chance(clientLossPerMille) {
+		sim.recordFault(requestLost, "")
 		return
 	}
-	delay := w.between(time.Millisecond/10, clientDelayMax)
-	if m.slow || w.faults.faulty && w.chance(clientSlowMille) { // others may agree on a generation meanwhile
-		delay, m.slow = w.between(clientDelayMax, consumerLate), false
+	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
+	// The group may reach a new generation during this delay.
+	if m.delayNextRequest || sim.faults.enabled && sim.chance(clientSlowPerMille) {
+		delay, m.delayNextRequest = sim.randomDuration(clientDelayMax, requestDelayMax), false
 	}
-	w.loop.after(delay, func() {
-		if !to.alive(life) {
+	sim.loop.after(delay, func() {
+		if !to.alive(incarnation) {
 			return
 		}
 		r := request(func(err error) {
-			if !to.alive(life) {
+			if !to.alive(incarnation) {
 				return
 			}
-			if w.faults.faulty && w.chance(clientLossMille) {
-				w.fire(answerLost, "")
+			if sim.faults.enabled && sim.chance(clientLossPerMille) {
+				sim.recordFault(responseLost, "")
 				return
 			}
-			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { end(err) })
+			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { end(err) })
 		})
 		to.core.Dispatch(dispatch.Routed{Group: m.c.group, Msg: &actors.Coordinate{Request: r}})
 	})
 }
 
-// coordinator is who leads, as any node says.
+// coordinator returns the cached coordinator node, or asks a random node for the leader.
 func (m *member) coordinator() *node {
-	w := m.c.w
-	if m.at != nil && m.at.up {
-		return m.at
+	sim := m.c.sim
+	if m.coordinatorNode != nil && m.coordinatorNode.up {
+		return m.coordinatorNode
 	}
-	n := w.nodes[m.c.rnd.IntN(len(w.nodes))]
-	if s := n.status(m.c.group); s != nil && w.node(s.Leader) != nil {
-		n = w.node(s.Leader)
+	n := sim.nodes[m.c.rnd.IntN(len(sim.nodes))]
+	if s := n.status(m.c.group); s != nil && sim.node(s.Leader) != nil {
+		n = sim.node(s.Leader)
 	}
-	m.at = n
+	m.coordinatorNode = n
 	return n
 }
 
-// soon does something after a short while.
-func (m *member) soon(f func()) {
-	m.c.w.loop.after(m.c.w.between(10*time.Millisecond, 200*time.Millisecond), func() {
+// afterBackoff calls f after a short random delay, unless the member has died.
+func (m *member) afterBackoff(f func()) {
+	m.c.sim.loop.after(m.c.sim.randomDuration(10*time.Millisecond, 200*time.Millisecond), func() {
 		if !m.dead {
 			f()
 		}
@@ -128,40 +128,40 @@ func (m *member) join() {
 	}
 	m.stable = false
 	var got coordinator.Joined
-	m.ask(consumerPatience, func(reply func(error)) coordinator.Request {
-		return &coordinator.Join{Group: "readers", Member: m.name, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.w.loop.now), AsksTwice: m.id%2 == 0,
-			SessionMillis: consumerSession.Milliseconds(), RebalanceMillis: consumerRebalance.Milliseconds(), ProtocolType: "consumer",
+	m.call(joinTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Join{Group: "readers", Member: m.memberID, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.sim.loop.now), AsksTwice: m.id%2 == 0,
+			SessionMillis: sessionTimeout.Milliseconds(), RebalanceMillis: rebalanceTimeout.Milliseconds(), ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.id))}},
 			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
 	}, func(err error) {
 		switch {
 		case err == nil:
-			m.name, m.generation = got.Member, got.Generation
-			m.c.joined(m, got.Generation, got.Leader)
+			m.memberID, m.generation = got.Member, got.Generation
+			m.c.checkJoin(m, got.Generation, got.Leader)
 			m.sync(got)
 		case errors.Is(err, coordinator.ErrMemberIDRequired):
-			m.name = got.Member
+			m.memberID = got.Member
 			m.join()
 		default:
-			m.again(err)
+			m.rejoinAfterError(err)
 		}
 	})
 }
 
-// again joins anew, after what it was told. A last commit may be on its way.
-func (m *member) again(err error) {
-	if m.stable && m.c.w.faults.faulty && m.c.rnd.IntN(2) == 0 {
-		m.slow = true
-		m.send(m.generation, func(error) {})
+// rejoinAfterError rejoins the group, sometimes leaving one last commit in flight.
+func (m *member) rejoinAfterError(err error) {
+	if m.stable && m.c.sim.faults.enabled && m.c.rnd.IntN(2) == 0 {
+		m.delayNextRequest = true
+		m.sendCommit(m.generation, func(error) {})
 	}
 	m.stable = false
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember):
-		m.name = ""
+		m.memberID = ""
 	case !errors.Is(err, coordinator.ErrRebalancing) && !errors.Is(err, coordinator.ErrOldGeneration):
-		m.at = nil
+		m.coordinatorNode = nil
 	}
-	m.soon(m.join)
+	m.afterBackoff(m.join)
 }
 
 func (m *member) sync(j coordinator.Joined) {
@@ -170,157 +170,157 @@ func (m *member) sync(j coordinator.Joined) {
 		assignments = m.assign(j)
 	}
 	var got coordinator.Synced
-	m.ask(consumerPatience, func(reply func(error)) coordinator.Request {
-		return &coordinator.Sync{Group: "readers", Generation: m.generation, Member: m.name, Assignments: assignments,
+	m.call(joinTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Sync{Group: "readers", Generation: m.generation, Member: m.memberID, Assignments: assignments,
 			Reply: func(s coordinator.Synced, err error) { got = s; reply(err) }}
 	}, func(err error) {
 		if err != nil {
-			m.again(err)
+			m.rejoinAfterError(err)
 			return
 		}
-		m.c.synced(m, string(got.Assignment))
-		m.owns, m.heard = nil, m.c.w.loop.now
-		for p := range sharedPartitions {
+		m.c.checkSync(m, string(got.Assignment))
+		m.assignment, m.lastSuccess = nil, m.c.sim.loop.now
+		for p := range consumedPartitions {
 			if strings.Contains(string(got.Assignment), fmt.Sprint(p)) {
-				m.owns = append(m.owns, p)
+				m.assignment = append(m.assignment, p)
 			}
 		}
-		m.fetch()
+		m.startConsuming()
 	})
 }
 
 // assign spreads the partitions over all members.
 func (m *member) assign(j coordinator.Joined) map[string][]byte {
-	all, said := map[string][]byte{}, map[string]string{}
-	for p := range sharedPartitions {
+	all, assignments := map[string][]byte{}, map[string]string{}
+	for p := range consumedPartitions {
 		id := j.Members[p%len(j.Members)].GetId()
 		all[id] = fmt.Append(all[id], p)
-		said[id] = string(all[id])
+		assignments[id] = string(all[id])
 	}
-	m.c.assigned[j.Generation] = said
+	m.c.assigned[j.Generation] = assignments
 	return all
 }
 
-// fetch asks how far the group has come in what it is to read, and begins there. Who is no member is told that as well: it is no sign that
-// all is well.
-func (m *member) fetch() {
-	m.read(m.owns, func(err error) {
+// startConsuming fetches the committed offsets and starts the heartbeat and commit loops. It does
+// not update lastSuccess, because non-members can fetch offsets too.
+func (m *member) startConsuming() {
+	m.fetchOffsets(m.assignment, func(err error) {
 		if err != nil {
-			m.at = nil
-			m.soon(m.fetch)
+			m.coordinatorNode = nil
+			m.afterBackoff(m.startConsuming)
 			return
 		}
 		m.stable = true
-		m.beat(m.generation)
-		m.commit(m.generation)
+		m.heartbeatLoop(m.generation)
+		m.commitLoop(m.generation)
 	})
 }
 
-// read asks how far the group has come, and holds the answer against what it has committed.
-func (m *member) read(partitions []int, then func(error)) {
-	begun := m.c.w.loop.now
+// fetchOffsets fetches committed offsets and checks them against the recorded commits.
+func (m *member) fetchOffsets(partitions []int, then func(error)) {
+	sentAt := m.c.sim.loop.now
 	var got []*coordinatorv1.Committed
 	r := &coordinator.Fetch{Group: "readers"}
-	if m.c.balanced {
-		r.Member, r.Epoch = m.name, m.generation
+	if m.c.serverAssigns {
+		r.Member, r.Epoch = m.memberID, m.generation
 	}
 	for _, p := range partitions {
-		r.Partitions = append(r.Partitions, coordinator.Partition{Topic: sharedTopic, Number: uint32(p)})
+		r.Partitions = append(r.Partitions, coordinator.Partition{Topic: consumedTopicID, Number: uint32(p)})
 	}
-	m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
+	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(all []*coordinatorv1.Committed, err error) { got = all; reply(err) }
 		return r
 	}, func(err error) {
 		for _, p := range partitions {
-			note := ""
+			tag := ""
 			if i := slices.IndexFunc(got, func(o *coordinatorv1.Committed) bool { return int(o.GetPartition()) == p }); i >= 0 {
-				note = got[i].GetMetadata()
+				tag = got[i].GetMetadata()
 			}
-			if wrong := m.c.offsets[p].read(note, begun); err == nil && wrong != "" {
-				m.c.w.violate("a commit is lost", "partition %d: consumer %d is told %s", p, m.id, wrong)
+			if problem := m.c.offsets[p].checkFetched(tag, sentAt); err == nil && problem != "" {
+				m.c.sim.failf("a commit is lost", "partition %d: consumer %d is told %s", p, m.id, problem)
 			}
 		}
 		then(err)
 	})
 }
 
-// beat says that it is alive, for as long as it belongs to a generation.
-func (m *member) beat(generation int32) {
-	m.c.w.loop.after(consumerBeat, func() {
+// heartbeatLoop sends heartbeats while the member is stable in the given generation.
+func (m *member) heartbeatLoop(generation int32) {
+	m.c.sim.loop.after(heartbeatInterval, func() {
 		if m.dead || !m.stable || m.generation != generation {
 			return
 		}
-		m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
-			return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.name, Reply: reply}
-		}, func(err error) { m.told(generation, err) })
-		m.beat(generation)
+		m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
+			return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
+		}, func(err error) { m.handleResponse(generation, err) })
+		m.heartbeatLoop(generation)
 	})
 }
 
-// told takes what the coordinator says to a member that reads. Who was heard of lately is not dropped, and there is no later generation
-// without it.
-func (m *member) told(generation int32, err error) {
+// handleResponse handles a heartbeat or commit response. A member with a recent successful response
+// must not be evicted or left out of a later generation.
+func (m *member) handleResponse(generation int32, err error) {
 	if !m.stable || m.generation != generation {
 		return
 	}
-	w := m.c.w
+	sim := m.c.sim
 	switch {
 	case err == nil:
-		m.heard = w.loop.now
-	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && w.loop.now-m.heard < consumerSession/2:
-		w.violate("a consumer is dropped that was heard of", "consumer %d of generation %d, %v after it was told that all is well: %v", m.id, generation, w.loop.now-m.heard, err)
+		m.lastSuccess = sim.loop.now
+	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && sim.loop.now-m.lastSuccess < sessionTimeout/2:
+		sim.failf("a consumer is dropped that was heard of", "consumer %d of generation %d, %v after it was told that all is well: %v", m.id, generation, sim.loop.now-m.lastSuccess, err)
 	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration), errors.Is(err, coordinator.ErrUnknownMember):
-		m.again(err)
+		m.rejoinAfterError(err)
 	default:
-		var elsewhere *actors.NotLeaderError
-		if m.at = nil; errors.As(err, &elsewhere) {
-			m.at = w.node(elsewhere.Leader)
+		var notLeader *actors.NotLeaderError
+		if m.coordinatorNode = nil; errors.As(err, &notLeader) {
+			m.coordinatorNode = sim.node(notLeader.Leader)
 		}
 	}
 }
 
-// commit says how far it has come, again and again, as long as there are faults.
-func (m *member) commit(generation int32) {
-	w := m.c.w
-	w.clients.busy(w.between(10*time.Millisecond, 300*time.Millisecond), func() {
-		if m.dead || !m.stable || m.generation != generation || w.still {
+// commitLoop commits offsets at random intervals until the generation or the fault phase ends.
+func (m *member) commitLoop(generation int32) {
+	sim := m.c.sim
+	sim.clients.afterThinkTime(sim.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() {
+		if m.dead || !m.stable || m.generation != generation || sim.faultPhaseOver {
 			return
 		}
-		m.send(generation, func(err error) {
-			m.told(generation, err)
-			m.commit(generation)
+		m.sendCommit(generation, func(err error) {
+			m.handleResponse(generation, err)
+			m.commitLoop(generation)
 		})
 	})
 }
 
-// send commits how far it has come.
-func (m *member) send(generation int32, then func(error)) {
-	w := m.c.w
+// sendCommit commits an offset for each assigned partition.
+func (m *member) sendCommit(generation int32, then func(error)) {
+	sim := m.c.sim
 	m.commits++
-	var all []*committed
-	r := &coordinator.Commit{Group: "readers", Generation: generation, Member: m.name}
-	for _, p := range m.owns {
-		one := &committed{generation: generation, note: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commits), begun: w.loop.now}
+	var all []*offsetCommit
+	r := &coordinator.Commit{Group: "readers", Generation: generation, Member: m.memberID}
+	for _, p := range m.assignment {
+		one := &offsetCommit{generation: generation, tag: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commits), sentAt: sim.loop.now}
 		m.c.offsets[p].commits, all = append(m.c.offsets[p].commits, one), append(all, one)
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: sharedTopic, Partition: uint32(p), Offset: int64(m.commits), Metadata: one.note})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commits), Metadata: one.tag})
 	}
-	late := generation < m.c.latest
-	m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
+	late := generation < m.c.latestGeneration
+	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = reply
 		return r
 	}, func(err error) {
-		m.committed(all, generation, late, err)
+		m.recordCommitResult(all, generation, late, err)
 		then(err)
 	})
 }
 
-func (m *member) committed(all []*committed, generation int32, late bool, err error) {
-	refused := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
+func (m *member) recordCommitResult(all []*offsetCommit, generation int32, late bool, err error) {
+	rejected := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
 	for _, c := range all {
-		c.ended, c.acked, c.refused = m.c.w.loop.now, err == nil, refused
+		c.endedAt, c.acked, c.rejected = m.c.sim.loop.now, err == nil, rejected
 	}
 	if late && err == nil {
-		m.c.w.violate("an earlier generation commits", "consumer %d of generation %d, after others have heard what they read in generation %d", m.id, generation, m.c.latest)
+		m.c.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others have heard what they read in generation %d", m.id, generation, m.c.latestGeneration)
 	}
 }
 
@@ -329,17 +329,17 @@ func (m *member) leave() {
 		return
 	}
 	m.stable = false
-	m.ask(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		if m.c.balanced && !m.classic {
-			return &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.name, Epoch: coordinator.EpochLeaves, Reply: func(_ coordinator.Assigned, err error) { reply(err) }}
+	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
+		if m.c.serverAssigns && !m.classic {
+			return &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.memberID, Epoch: coordinator.EpochLeaves, Reply: func(_ coordinator.Assigned, err error) { reply(err) }}
 		}
-		return &coordinator.Leave{Group: "readers", Members: []coordinator.Identity{{Member: m.name}}, Reply: func(_ []error, err error) { reply(err) }}
+		return &coordinator.Leave{Group: "readers", Members: []coordinator.Identity{{Member: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
 	}, func(err error) {
 		if err == nil || errors.Is(err, coordinator.ErrUnknownMember) {
 			m.dead = true
 			return
 		}
-		m.at = nil
-		m.soon(m.leave)
+		m.coordinatorNode = nil
+		m.afterBackoff(m.leave)
 	})
 }

@@ -9,94 +9,94 @@ import (
 
 // network connects the nodes and tracks which directions are cut.
 type network struct {
-	w       *world
-	net     *transport.Inproc
-	cuts    map[[2]uint64]int // how many faults cut a direction now
-	cutEras map[[2]uint64]int // how often all of them were healed at once
-	era     int               // counts the times that all cuts were healed at once
-	lossy   bool              // the network loses messages, or delivers them very late
-	// connected is since when nothing has been cut.
-	connected time.Duration
+	sim        *simulation
+	net        *transport.Inproc
+	cuts       map[[2]uint64]int // number of active faults that cut each direction
+	linkEpochs map[[2]uint64]int // per direction, the number of calls to reconnect
+	healEpoch  int               // number of times that all cuts were healed together
+	lossy      bool              // messages are being lost or delivered very late
+	// connectedSince is the last time that a cut ended.
+	connectedSince time.Duration
 }
 
-func newNetwork(w *world) network {
+func newNetwork(sim *simulation) network {
 	return network{
-		w: w, cuts: map[[2]uint64]int{}, cutEras: map[[2]uint64]int{},
-		net: transport.NewInproc(w.loop.after, func(n uint64) uint64 { return w.rnd.Uint64N(n) }),
+		sim: sim, cuts: map[[2]uint64]int{}, linkEpochs: map[[2]uint64]int{},
+		net: transport.NewInproc(sim.loop.after, func(n uint64) uint64 { return sim.rnd.Uint64N(n) }),
 	}
 }
 
 func (nw *network) partition(k faultKind, n *node) {
-	w := nw.w
-	heal := w.between(50*time.Millisecond, 4*time.Second)
+	sim := nw.sim
+	length := sim.randomDuration(50*time.Millisecond, 4*time.Second)
 	switch k {
 	case cutOneWay:
-		m := w.other(n)
-		w.fire(k, "nothing goes from node %d to node %d for %v", n.id, m.id, heal)
-		nw.cut(n.id, m.id, heal)
-	case cutOff:
-		w.fire(k, "node %d is cut off for %v", n.id, heal)
-		for _, m := range w.nodes {
+		m := sim.randomOtherNode(n)
+		sim.recordFault(k, "nothing goes from node %d to node %d for %v", n.id, m.id, length)
+		nw.cut(n.id, m.id, length)
+	case nodeIsolated:
+		sim.recordFault(k, "node %d is cut off for %v", n.id, length)
+		for _, m := range sim.nodes {
 			if m != n {
-				nw.cut(n.id, m.id, heal)
-				nw.cut(m.id, n.id, heal)
+				nw.cut(n.id, m.id, length)
+				nw.cut(m.id, n.id, length)
 			}
 		}
-	case muted:
-		w.fire(k, "nobody hears node %d for %v", n.id, heal)
-		for _, m := range w.nodes {
+	case outboundCut:
+		sim.recordFault(k, "nobody hears node %d for %v", n.id, length)
+		for _, m := range sim.nodes {
 			if m == n {
 				continue
 			}
-			nw.cut(n.id, m.id, heal)
-			if w.chance(500) { // it hears some of them
-				nw.cut(m.id, n.id, heal)
+			nw.cut(n.id, m.id, length)
+			if sim.chance(500) { // also cut some inbound links
+				nw.cut(m.id, n.id, length)
 			}
 		}
-	case split:
-		side := w.rnd.IntN(1 << len(w.nodes))
-		w.fire(k, "the network splits for %v, sides %0*b", heal, len(w.nodes), side)
-		for i, a := range w.nodes {
-			for j, b := range w.nodes {
+	case networkSplit:
+		side := sim.rnd.IntN(1 << len(sim.nodes))
+		sim.recordFault(k, "the network splits for %v, sides %0*b", length, len(sim.nodes), side)
+		for i, a := range sim.nodes {
+			for j, b := range sim.nodes {
 				if side>>i&1 != side>>j&1 {
-					nw.cut(a.id, b.id, heal)
+					nw.cut(a.id, b.id, length)
 				}
 			}
 		}
 	}
 }
 
-// cut closes one direction for a while. Several faults may hold it closed.
+// cut blocks one direction of a link for d. Cuts of the same direction can overlap.
 func (nw *network) cut(from, to uint64, d time.Duration) {
 	at := [2]uint64{from, to}
 	if nw.cuts[at]++; nw.cuts[at] == 1 {
 		nw.net.Cut(from, to)
 	}
-	era, cutEra := nw.era, nw.cutEras[at]
-	nw.w.loop.after(d, func() {
-		if era != nw.era || cutEra != nw.cutEras[at] { // all were healed at once
+	epoch, linkEpoch := nw.healEpoch, nw.linkEpochs[at]
+	nw.sim.loop.after(d, func() {
+		if epoch != nw.healEpoch || linkEpoch != nw.linkEpochs[at] { // already healed
 			return
 		}
 		if nw.cuts[at]--; nw.cuts[at] == 0 {
 			nw.net.Heal(from, to)
 		}
-		nw.connected = nw.w.loop.now
+		nw.connectedSince = nw.sim.loop.now
 	})
 }
 
-func (nw *network) networkShape() transport.Faults {
-	w := nw.w
+func (nw *network) configuredFaults() transport.Faults {
+	sim := nw.sim
 	return transport.Faults{
-		Pause:        time.Duration(w.limits.pauseMillis) * time.Millisecond,
-		LossPerMille: w.shape.lossPerMille, DuplicatePerMille: w.shape.dupPerMille, Reorder: w.shape.reorder,
-		DelayMin: time.Millisecond, DelayMax: w.shape.delayMax, LatePerMille: w.shape.latePerMille, LateCopyPerMille: w.shape.lateCopyPerMille, LateMax: lateMax,
-		ChunkLossPerMille: max(w.shape.lossPerMille, w.shape.snapshots.lossPerMille), ChunkSpoilPerMille: w.shape.snapshots.spoilPerMille,
+		Pause:        time.Duration(sim.limits.pauseMillis) * time.Millisecond,
+		LossPerMille: sim.config.lossPerMille, DuplicatePerMille: sim.config.dupPerMille, Reorder: sim.config.reorder,
+		DelayMin: time.Millisecond, DelayMax: sim.config.delayMax, LatePerMille: sim.config.latePerMille, LateCopyPerMille: sim.config.lateCopyPerMille, LateMax: lateFrameDelayMax,
+		ChunkLossPerMille: max(sim.config.lossPerMille, sim.config.snapshots.lossPerMille), ChunkSpoilPerMille: sim.config.snapshots.corruptPerMille,
 	}
 }
 
-// isolate closes both directions between a node and all others, for good.
+// isolate cuts a node off from all others, in both directions and without a time limit.
 func (nw *network) isolate(n *node) {
-	for _, m := range nw.w.nodes {
+	for _, m := range nw.sim.nodes {
 		if m != n {
 			nw.cut(n.id, m.id, forever)
 			nw.cut(m.id, n.id, forever)
@@ -104,34 +104,34 @@ func (nw *network) isolate(n *node) {
 	}
 }
 
-// networkFaults takes over what the network has counted.
-func (nw *network) networkFaults() {
-	w := nw.w
+// collectFaultCounts copies the transport's counters into the simulation's fault counts.
+func (nw *network) collectFaultCounts() {
+	sim := nw.sim
 	c := nw.net.Counters()
-	w.fired[lost], w.fired[doubled], w.fired[overtaken], w.fired[late] = c.FramesLost.Load(), c.FramesDoubled.Load(), c.FramesOvertaken.Load(), c.FramesLate.Load()
-	w.fired[chunkLost], w.fired[chunkSpoilt] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
-	w.fired[logReplaced] = w.counters.SnapshotsInstalled.Load()
-	if w.shape.delayMax > 2*time.Millisecond {
-		w.fired[delayed] = c.FramesSent.Load()
+	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDoubled.Load(), c.FramesOvertaken.Load(), c.FramesLate.Load()
+	sim.faultCounts[chunkLost], sim.faultCounts[chunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
+	sim.faultCounts[snapshotInstalled] = sim.counters.SnapshotsInstalled.Load()
+	if sim.config.delayMax > 2*time.Millisecond {
+		sim.faultCounts[frameDelayed] = c.FramesSent.Load()
 	}
 }
 
-// unsettle makes the network lose a third of what is sent.
-func (nw *network) unsettle() {
-	f := nw.networkShape()
+// makeLossy makes the network drop a third of all frames.
+func (nw *network) makeLossy() {
+	f := nw.configuredFaults()
 	f.LossPerMille = 333
 	nw.net.SetFaults(f)
 	nw.lossy = true
 }
 
-// alone says that nobody hears a node, for good.
-func (nw *network) alone(n *node) bool {
-	return !slices.ContainsFunc(nw.w.nodes, func(m *node) bool { return m != n && nw.cuts[[2]uint64{n.id, m.id}] == 0 })
+// isIsolated reports whether all of a node's outbound links are cut.
+func (nw *network) isIsolated(n *node) bool {
+	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool { return m != n && nw.cuts[[2]uint64{n.id, m.id}] == 0 })
 }
 
-// cutNow says whether any direction is cut.
-func (nw *network) cutNow() bool {
-	for _, count := range nw.cuts { // any of them, in any order
+// hasCuts reports whether any direction of any link is cut.
+func (nw *network) hasCuts() bool {
+	for _, count := range nw.cuts { // any match will do: the order does not matter
 		if count > 0 {
 			return true
 		}
@@ -139,15 +139,15 @@ func (nw *network) cutNow() bool {
 	return false
 }
 
-// reconnect ends whatever holds a direction closed.
+// reconnect ends all cuts of one direction.
 func (nw *network) reconnect(from, to uint64) {
 	at := [2]uint64{from, to}
 	if nw.cuts[at] > 0 {
 		nw.net.Heal(from, to)
-		nw.connected = nw.w.loop.now
+		nw.connectedSince = nw.sim.loop.now
 	}
 	nw.cuts[at] = 0
-	nw.cutEras[at]++
+	nw.linkEpochs[at]++
 }
 
 func (nw *network) reaches(from, to *node) bool {

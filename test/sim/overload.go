@@ -1,175 +1,187 @@
 package main
 
 import (
-	"slices"
+	"fmt"
 	"time"
 
-	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/asynkron/protoactor-go/actor"
+
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
-// What a busy node does for elections is a rule: else the elections keep it busy. Its log takes all that waits, votes first;
-// what has nothing to store does not wait for it; and nobody stands for election while it is behind.
+// The overload scenario (-crowd) runs three nodes with thousands of partitions, and replica work
+// takes simulated time. One node loses power while the CPUs and disks of the others are busy. When
+// the load ends, every partition must soon have a leader again without a restart, however large the
+// backlog.
 
-// behindMax is an election timeout by the slowest clock, with the tick in which it ends and the one before it began.
-const behindMax = 3 * electionTimeout / 2
-
-// writing is what the log writer of a node does.
-type writing struct {
-	given time.Duration // since when it has something to do, while waits
-	waits bool
-	runs  bool
-	wrote []touched          // in this run
-	pre   []raftcore.GroupID // that have answered a request for a pre-vote in it
-	loose []raftcore.GroupID // whose hard states have been written and not synced
-	count int                // commits in this run
-	last  int                // bytes in the latest of them
+// processingCosts is the simulated time that a node's work takes.
+type processingCosts struct {
+	mailboxRun time.Duration // for a replica to process its mailbox once
+	commit     time.Duration // for one log commit, at most
 }
 
-// touched is a group in a commit.
-type touched struct {
-	group  raftcore.GroupID
-	commit int
-	hard   bool // only its hard state
-}
+// Costs observed on real nodes with two CPUs, idle and busy.
+var (
+	idleCosts = processingCosts{mailboxRun: 20 * time.Microsecond, commit: 10 * time.Millisecond}
+	busyCosts = processingCosts{mailboxRun: 400 * time.Microsecond, commit: 600 * time.Millisecond}
+)
 
-// write lets the log writer run, as late as the disk is slow.
-func (d *disk) write(f func()) {
-	d.writing.given, d.writing.waits = d.n.w.loop.now, true
-	d.run(func() {
-		wr := &d.writing
-		wr.waits, wr.runs, wr.wrote, wr.pre, wr.count = false, true, wr.wrote[:0], wr.pre[:0], 0
-		f()
-		wr.runs = false
-		d.watchPreVotes()
-	})
-}
+const (
+	overloadBootstrapTimeout = 2 * time.Minute
+	overloadLength           = 30 * electionTimeout
+	overloadRecoveryTimeout  = 15 * electionTimeout // for every partition to have a leader again
+	overloadCheckInterval    = electionTimeout / 4
+	overloadProducers        = 3
+)
 
-// watchPreVotes wants answers to pre-votes, which store nothing, to have had something of their own group to wait for.
-func (d *disk) watchPreVotes() {
-	for _, g := range d.writing.pre {
-		if !slices.ContainsFunc(d.writing.wrote, func(t touched) bool { return t.group == g }) {
-			d.n.w.violate("an answer waits for other groups", "node %d, group %d answers a request for a pre-vote with a commit in which it has nothing", d.n.id, g)
-		}
+// runOverload runs the overload scenario for one seed.
+func runOverload(seed uint64, partitions int, logLine func(string)) sweep.Result {
+	sim := emptySimulation(seed, logLine)
+	sim.costs = &processingCosts{}
+	*sim.costs = idleCosts
+	sim.config = simConfig{nodes: 3, partitions: partitions, replicas: 3, drift: []float64{1, 1.01, 0.99}, skew: make([]time.Duration, 3), commitLatencyMax: make([]time.Duration, 3)}
+	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.VersionKnown}
+	sim.lifecycle, sim.wrongClock.rnd = newNodeLifecycle(sim), sim.rnd
+	sim.faults.stop()
+	sim.startNodes()
+	cs := &overloadScenario{sim}
+	cs.bootstrap()
+	recoveryTime := cs.overload()
+	r := sweep.Result{Seed: seed, Trace: sim.trace, Acked: sim.clients.acked, Simulated: sim.loop.now, Fired: sim.faultCounts[:], Calm: recoveryTime, Quiet: sim.counters.QuietStarts.Load()}
+	if sim.violation != nil {
+		r.Violation = sim.violation.String()
 	}
+	return r
 }
 
-// watchCommit takes note of what is written, and looks whether the log writer has taken all that was there.
-func (d *disk) watchCommit(b *store.Batch, sync bool) {
-	wr, l := &d.writing, &d.n.w.limits
-	if !wr.runs {
+// overloadScenario runs the phases of the overload scenario.
+type overloadScenario struct{ sim *simulation }
+
+func (cs *overloadScenario) bootstrap() {
+	sim := cs.sim
+	if !cs.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allRegistered() }) {
+		sim.failf("liveness", "the cluster does not come up")
+	}
+	for left := sim.config.partitions; left > 0; left -= metadata.PartitionsMax {
+		sim.topics.requestNamed(fmt.Sprintf("crowd-%d", len(sim.topics.requests)), min(left, metadata.PartitionsMax), sim.config.replicas, nil)
+	}
+	if !cs.await(overloadBootstrapTimeout, func() bool { return len(sim.records.logs) == sim.config.partitions && cs.countLeaderless() == 0 }) {
+		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.records.logs), sim.config.partitions, cs.countLeaderless())
 		return
 	}
-	if wr.count++; wr.count > 1 && l.turnMessagesMax == 0 && wr.last+b.Bytes() <= d.commitBytesMax() && !onlyVotes(b) {
-		d.n.w.violate("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.n.id, b.Bytes(), wr.last)
-	}
-	wr.last = b.Bytes()
-	for _, op := range b.Ops() {
-		g, hard, ok := store.KeyGroup(op.Key)
-		if !ok {
-			continue
-		}
-		if n := len(wr.wrote); n == 0 || wr.wrote[n-1] != (touched{g, wr.count, hard}) {
-			wr.wrote = append(wr.wrote, touched{g, wr.count, hard})
-		}
-		if hard && !sync {
-			wr.loose = append(wr.loose, g)
-		}
-	}
-	if sync {
-		for _, g := range wr.loose {
-			wr.wrote = append(wr.wrote, touched{g, wr.count, true})
-		}
-		wr.loose = wr.loose[:0]
+	for i := range overloadProducers {
+		p := &producer{sim: sim, id: i + 1, log: sim.topics.requests[0].partitions[i%len(sim.topics.requests[0].partitions)]}
+		sim.clients.producers = append(sim.clients.producers, p)
+		p.produceLoop()
 	}
 }
 
-// onlyVotes says that there are only hard states in a commit. They go first as soon as what their groups had before them is
-// written, and may then stand alone before a write that is large.
-func onlyVotes(b *store.Batch) bool {
-	return !slices.ContainsFunc(b.Ops(), func(op store.Op) bool {
-		_, hard, ok := store.KeyGroup(op.Key)
-		return !ok || !hard
-	})
-}
-
-// commitBytesMax is that of actors.LogWriterConfig.
-func (d *disk) commitBytesMax() int {
-	if l := d.n.w.limits.commitBytesMax; l > 0 {
-		return l
-	}
-	return 16 << 20
-}
-
-// watchVotes looks at what a node says in an election.
-func (d *disk) watchVotes(env *raftv1.Envelope) {
-	n := d.n
-	w, wr, g := n.w, &d.writing, raftcore.GroupID(env.GetGroupId())
-	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
-	switch env.GetType() {
-	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		wr.answered(g)
-	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
-		if wr.waits && w.loop.now-wr.given > behindMax && n.quiet <= wr.given { // a node that was paused does not know
-			w.violate("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, w.loop.now-wr.given)
-		}
-	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
-		switch {
-		case !wr.runs:
-		case pre:
-			wr.pre = append(wr.pre, g)
-		case !pre && w.limits.turnMessagesMax == 0 && wr.behindRecords(g):
-			w.violate("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.count)
-		}
-		if !pre {
-			wr.answered(g)
+// overload crashes one node while the others are busy. It returns how long the cluster takes to
+// recover after the load ends.
+func (cs *overloadScenario) overload() time.Duration {
+	sim := cs.sim
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	*sim.costs = busyCosts
+	n.crash()
+	sim.recordFault(crash, "node %d loses power, and the others are busy", n.id)
+	for _, m := range sim.nodes {
+		if m != n {
+			m.core.Gone(n.id)
 		}
 	}
+	for end := sim.loop.now + overloadLength; sim.loop.now < end && sim.violation == nil; {
+		cs.await(5*electionTimeout, func() bool { return false })
+		cs.logProgress()
+	}
+	*sim.costs = idleCosts
+	sim.logf("the others are busy no more")
+	began := sim.loop.now
+	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderless() == 0 })
+	cs.logProgress()
+	if !allLed {
+		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderless(), len(sim.records.logs), overloadRecoveryTimeout)
+	}
+	for _, p := range sim.clients.producers {
+		p.stopped = true
+	}
+	if !cs.await(progressTimeout, sim.liveness.idle) {
+		sim.failf("liveness", "not over %v after all partitions have a leader: %s", progressTimeout, sim.liveness.pendingWork())
+	}
+	return sim.loop.now - began
 }
 
-// answered takes note of an answer that had to wait for a commit though there may be nothing of its group in it: the first
-// one of a process syncs what the process before it has written. Answers to pre-votes may wait for that one, and go with it.
-func (wr *writing) answered(g raftcore.GroupID) {
-	if wr.runs {
-		wr.wrote = append(wr.wrote, touched{g, wr.count, true})
+func (cs *overloadScenario) logProgress() {
+	c := &cs.sim.counters
+	cs.sim.logf("%d partitions have no leader; %d elections, %d terms, %d writes wait", cs.countLeaderless(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
+}
+
+// countLeaderless counts the partitions without a leader.
+func (cs *overloadScenario) countLeaderless() (n int) {
+	for g := range cs.sim.records.logs { // only counts: the order does not matter
+		if cs.sim.leaderOf(g) == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// await is like eventLoop.await, but checks the replicas only once per overloadCheckInterval. There
+// are too many to check after every mailbox run.
+func (cs *overloadScenario) await(limit time.Duration, cond func() bool) bool {
+	sim := cs.sim
+	for end := sim.loop.now + limit; sim.violation == nil && sim.loop.now < end; {
+		sim.loop.runUntil(sim.loop.now + overloadCheckInterval)
+		for _, n := range sim.nodes {
+			sim.raft.checkNode(n)
+		}
+		if cond() {
+			return true
+		}
+	}
+	return false
+}
+
+// cpuQueue runs a node's partition replicas and log writer in FIFO order, and charges simulated
+// time for each run.
+type cpuQueue struct {
+	n           *node
+	incarnation int
+	queue       []func()
+	busy        bool
+}
+
+// newActorDispatcher returns the dispatcher for a new incarnation. Outside the overload scenario,
+// actors take no time and run in random order.
+func (n *node) newActorDispatcher() actor.Dispatcher {
+	if n.sim.costs == nil {
+		return dispatcher{n, n.incarnation}
+	}
+	return &cpuQueue{n: n, incarnation: n.incarnation}
+}
+
+// Schedule is part of actor.Dispatcher.
+func (p *cpuQueue) Schedule(f func()) {
+	p.queue = append(p.queue, f)
+	if !p.busy {
+		p.busy = true
+		p.n.sim.loop.after(p.n.sim.costs.mailboxRun, p.runNext)
 	}
 }
 
-// behindRecords says that commits before the present one had more than votes in them, and that the group has written nothing
-// in this run that its vote had to wait for.
-func (wr *writing) behindRecords(g raftcore.GroupID) bool {
-	return slices.ContainsFunc(wr.wrote, func(t touched) bool { return t.commit < wr.count && !t.hard }) &&
-		!slices.ContainsFunc(wr.wrote, func(t touched) bool { return t.group == g && (t.commit < wr.count || !t.hard) })
-}
-
-// stalledMax is for how long a leader with a stalled disk may speak as one: an election timeout by the slowest clock,
-// and some ticks.
-const stalledMax = 3 * electionTimeout / 2
-
-// watchStall: a leader falls silent when its disk does not take its entries, so that others can be elected.
-func (d *disk) watchStall(env *raftv1.Envelope) {
-	n := d.n
-	if t := env.GetType(); t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalled <= n.w.loop.now {
+func (p *cpuQueue) runNext() {
+	if !p.n.alive(p.incarnation) {
 		return
 	}
-	if n.w.loop.now-n.quiet < stalledMax { // a pause is no time that passes: its ticks are not caught up on
-		clear(d.waiting)
-	}
-	g := raftcore.GroupID(env.GetGroupId())
-	s := n.status(g)
-	if synced, err := store.Inspect(n.mem.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
-		delete(d.waiting, g) // a commit that was under way when the disk stalled has been its last
-		return
-	}
-	since, known := d.waiting[g]
-	switch {
-	case !known && d.waiting == nil:
-		d.waiting = map[raftcore.GroupID]time.Duration{g: n.w.loop.now}
-	case !known:
-		d.waiting[g] = n.w.loop.now
-	case n.w.loop.now-since > stalledMax:
-		n.w.violate("a leader whose disk has stalled goes on", "node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
-			n.id, g, s.Term, n.w.loop.now-since, env.GetType())
+	f := p.queue[0]
+	p.queue[0] = nil
+	p.queue = p.queue[1:]
+	f()
+	if p.busy = len(p.queue) > 0; p.busy {
+		p.n.sim.loop.after(p.n.sim.costs.mailboxRun, p.runNext)
 	}
 }
+
+// Throughput is part of actor.Dispatcher.
+func (p *cpuQueue) Throughput() int { return 1 << 30 }

@@ -15,106 +15,109 @@ import (
 
 // Limits of a simulated client.
 const (
-	inFlightMax     = 5 // as the real client: what a partition remembers of a producer
-	recordsMax      = 4
-	requestTimeout  = 2 * time.Second
-	clientDelayMax  = 15 * time.Millisecond
-	clientLossMille = 20
-	clientSlowMille = 20
-	clientSlowMax   = time.Second
+	inFlightMax        = 5 // as in the real client: the partition's deduplication window
+	batchRecordsMax    = 4
+	requestTimeout     = 2 * time.Second
+	clientDelayMax     = 15 * time.Millisecond
+	clientLossPerMille = 20
+	clientSlowPerMille = 20
+	clientSlowMax      = time.Second
 )
 
-// producer appends to one partition. An idempotent one follows the rules of the real client (client/lane.go):
-// batches are frozen with their sequence, at most inFlightMax are out, and after anything but an
-// acknowledgement nothing goes out until all that is out is answered or given up; then it goes again, in order.
+// producer appends to one partition. An idempotent producer behaves like the real client
+// (package client): a batch keeps its sequence number, and at most inFlightMax batches
+// are in flight. After any failure it sends nothing until all in-flight batches have a response or
+// time out, and then resends them in order.
 type producer struct {
-	w   *world
+	sim *simulation
 	id  int
-	log *ledger
+	log *partitionLog
 
-	pid   int64 // 0 = a plain producer
-	epoch int16
-	seq   int32
-	// restarted: the only batch in the queue has restarted the sequence; see responses.go.
+	producerID int64 // 0 for a non-idempotent producer
+	epoch      int16
+	seq        int32
+	// restarted is set while the only queued batch has restarted the sequence; see responses.go.
 	restarted bool
 
-	queue   []*batch // unacknowledged, oldest first
-	stalled bool
-	leader  raftcore.NodeID // as far as it knows; 0 = not
-	tried   int
-	line    line
-	stopped bool // makes no new batches
-	next    uint64
-	batches int           // made so far
-	stored  time.Duration // when a batch was stored last, at the earliest
-	guest   *guest        // as whom it calls; nil = where no rules are asked
+	queue        []*batch // unacknowledged, oldest first
+	stalled      bool
+	leader       raftcore.NodeID // last known leader; 0 if unknown
+	lastTried    int
+	conn         clientConn
+	stopped      bool // creates no new batches
+	lastValue    uint64
+	batchCount   int           // batches created so far
+	lastStoredAt time.Duration // lower bound on when a batch was last stored
+	authClient   *authClient   // the user that it acts as; nil skips authorization
 }
 
-// batch is a batch of an idempotent producer until it is acknowledged, or of a plain one until it has ended.
+// batch is a queued record batch. An idempotent producer keeps it until it is acknowledged, and a
+// non-idempotent one for a single attempt.
 type batch struct {
-	values   []uint64
-	payload  []byte
-	number   int // among the batches of its producer
-	seq      int32
-	epoch    int16
-	attempt  int  // counts attempts; an answer to an earlier one is late
-	out      bool // the latest attempt is not answered yet
-	followed bool // sent while an older one was open: a gap may come of that one
-	ref      history.Ref
+	values    []uint64
+	payload   []byte
+	number    int // position among the producer's batches
+	seq       int32
+	epoch     int16
+	attempt   int  // number of the latest attempt; responses to earlier ones are stale
+	inFlight  bool // the latest attempt has no response yet
+	pipelined bool // sent behind an unacknowledged batch, so a sequence gap is legitimate
+	ref       history.Ref
 
 	firstSent time.Duration
 }
 
-// line is the connection to a node: what is sent on it arrives in order, or not at all.
-type line struct{ last time.Duration }
+// clientConn models a client's connection: requests arrive in order or not at all.
+type clientConn struct{ lastArrival time.Duration }
 
-// arrival returns when something sent now arrives.
-func (l *line) arrival(w *world) time.Duration {
-	delay := w.between(time.Millisecond/10, clientDelayMax)
-	if w.faults.faulty && w.chance(clientSlowMille) {
-		delay = w.between(clientDelayMax, clientSlowMax)
+// nextArrival returns the arrival time of a request that is sent now.
+func (l *clientConn) nextArrival(sim *simulation) time.Duration {
+	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
+	if sim.faults.enabled && sim.chance(clientSlowPerMille) {
+		delay = sim.randomDuration(clientDelayMax, clientSlowMax)
 	}
-	l.last = max(l.last, w.loop.now+delay)
-	return l.last
+	l.lastArrival = max(l.lastArrival, sim.loop.now+delay)
+	return l.lastArrival
 }
 
-func (p *producer) idempotent() bool { return p.pid != 0 }
+func (p *producer) idempotent() bool { return p.producerID != 0 }
 
-// work makes a batch now and then, and goes on.
-func (p *producer) work() {
+// produceLoop creates batches at random intervals until the producer is stopped.
+func (p *producer) produceLoop() {
 	if p.stopped {
 		return
 	}
-	if p.hasRoom() && !p.restarted {
+	if p.windowHasSpace() && !p.restarted {
 		p.restartSequence()
-		p.add()
+		p.addBatch()
 	}
-	p.w.clients.busy(p.w.between(time.Millisecond, 30*time.Millisecond), p.work)
+	p.sim.clients.afterThinkTime(p.sim.randomDuration(time.Millisecond, 30*time.Millisecond), p.produceLoop)
 }
 
-// hasRoom reports whether another batch fits the window, which starts at the oldest unacknowledged batch.
-func (p *producer) hasRoom() bool {
+// windowHasSpace reports whether another batch fits the window, which starts at the oldest
+// unacknowledged batch.
+func (p *producer) windowHasSpace() bool {
 	if !p.idempotent() || len(p.queue) == 0 {
 		return len(p.queue) < inFlightMax
 	}
-	return p.batches-p.queue[0].number < inFlightMax
+	return p.batchCount-p.queue[0].number < inFlightMax
 }
 
-func (p *producer) add() {
-	b := &batch{seq: p.seq, epoch: p.epoch, number: p.batches}
-	p.batches++
-	for range 1 + p.w.rnd.IntN(recordsMax) {
-		p.next++
-		b.values = append(b.values, uint64(p.id)<<32|p.next)
+func (p *producer) addBatch() {
+	b := &batch{seq: p.seq, epoch: p.epoch, number: p.batchCount}
+	p.batchCount++
+	for range 1 + p.sim.rnd.IntN(batchRecordsMax) {
+		p.lastValue++
+		b.values = append(b.values, uint64(p.id)<<32|p.lastValue)
 	}
 	session := recordbatch.None
 	if p.idempotent() {
-		session = recordbatch.Producer{ID: p.pid, Epoch: p.epoch, Sequence: p.seq}
+		session = recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.seq}
 		p.seq += int32(len(b.values))
 	}
 	var records []recordbatch.Record
 	for _, v := range b.values {
-		records = append(records, recordbatch.Record{Value: valueOf(v), TimestampMillis: 1})
+		records = append(records, recordbatch.Record{Value: encodeValue(v), TimestampMillis: 1})
 	}
 	payload, err := recordbatch.Encode(nil, session, records)
 	if err != nil {
@@ -122,54 +125,54 @@ func (p *producer) add() {
 	}
 	b.payload = payload
 	p.queue = append(p.queue, b)
-	p.pump()
+	p.sendNewBatches()
 }
 
-// pump sends what may go out.
-func (p *producer) pump() {
+// sendNewBatches sends the batches that have never been sent, unless the producer is stalled.
+func (p *producer) sendNewBatches() {
 	if p.stalled {
 		return
 	}
 	for i, b := range p.queue {
-		if !b.out && b.attempt == 0 {
+		if !b.inFlight && b.attempt == 0 {
 			p.send(b, i > 0)
 		}
 	}
 }
 
-func (p *producer) send(b *batch, followed bool) {
-	w := p.w
+func (p *producer) send(b *batch, pipelined bool) {
+	sim := p.sim
 	if b.attempt++; b.attempt > 1 {
-		w.fire(retry, "")
+		sim.recordFault(batchRetried, "")
 	} else {
-		b.firstSent = w.loop.now
+		b.firstSent = sim.loop.now
 	}
-	ago := b.firstSentAgo(w.loop.now)
-	b.out, b.followed = true, followed
-	b.ref = p.log.past.Append(int64(w.loop.now), p.id, p.session(b), b.values)
+	ago := b.firstSentAgo(sim.loop.now)
+	b.inFlight, b.pipelined = true, pipelined
+	b.ref = p.log.history.Append(int64(sim.loop.now), p.id, p.session(b), b.values)
 	call := &appendCall{p: p, b: b, attempt: b.attempt, ref: b.ref}
-	w.loop.after(requestTimeout, func() { call.end(nil) })
+	sim.loop.after(requestTimeout, func() { call.finish(nil) })
 	to := p.target()
-	life := to.life
-	if w.chance(p.lossMille()) {
-		w.fire(requestLost, "")
+	incarnation := to.incarnation
+	if sim.chance(p.lossPerMille()) {
+		sim.recordFault(requestLost, "")
 		return
 	}
-	w.loop.after(p.line.arrival(w)-w.loop.now, func() {
-		if !to.alive(life) { // connection refused, or reset
-			call.end(nil)
+	sim.loop.after(p.conn.nextArrival(sim)-sim.loop.now, func() {
+		if !to.alive(incarnation) { // connection refused, or reset
+			call.finish(nil)
 			return
 		}
-		if p.guest != nil && !p.guest.may(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: w.access.topics[0]}) {
-			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errDenied}) })
+		if p.authClient != nil && !p.authClient.authorize(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: sim.access.topics[0]}) {
+			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDenied}) })
 			return
 		}
-		if w.space.refuses(to, p.log.group) {
-			w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { call.end(&actors.ProposeResult{Err: errFull}) })
+		if sim.space.rejectsAppend(to, p.log.group) {
+			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errFull}) })
 			return
 		}
-		call.node, call.life, call.handed = to, life, w.loop.now
-		to.open[call] = true
+		call.node, call.incarnation, call.arrivedAt = to, incarnation, sim.loop.now
+		to.pendingRequests[call] = true
 		to.core.Dispatch(dispatch.Routed{Group: p.log.group, Msg: &actors.Propose{Payload: b.payload, FirstSentAgo: ago, Reply: call}})
 	})
 }
@@ -178,88 +181,89 @@ func (p *producer) session(b *batch) history.Producer {
 	if !p.idempotent() || p.restarted {
 		return history.Producer{}
 	}
-	return history.Producer{ID: p.pid, Sequence: int64(b.seq), Epoch: b.epoch}
+	return history.Producer{ID: p.producerID, Sequence: int64(b.seq), Epoch: b.epoch}
 }
 
-func (p *producer) lossMille() int {
-	if !p.w.faults.faulty {
+func (p *producer) lossPerMille() int {
+	if !p.sim.faults.enabled {
 		return 0
 	}
-	return clientLossMille
+	return clientLossPerMille
 }
 
-// target is the node that it believes to lead. When it knows none it tries one after the other, and stays with
-// each until an answer tells more.
+// target returns the presumed leader. If none is known, it tries the nodes round-robin and stays
+// with each until a response or timeout indicates otherwise.
 func (p *producer) target() *node {
 	if p.leader == 0 {
-		p.tried = p.tried%len(p.w.nodes) + 1
-		p.leader = raftcore.NodeID(p.tried)
+		p.lastTried = p.lastTried%len(p.sim.nodes) + 1
+		p.leader = raftcore.NodeID(p.lastTried)
 	}
-	return p.w.node(p.leader)
+	return p.sim.node(p.leader)
 }
 
-// appendCall is one attempt on its way.
+// appendCall is one attempt to append a batch.
 type appendCall struct {
-	p       *producer
-	b       *batch
-	attempt int
-	ref     history.Ref
-	node    *node
-	life    int
-	handed  time.Duration // to the node
-	ended   bool
+	p           *producer
+	b           *batch
+	attempt     int
+	ref         history.Ref
+	node        *node
+	incarnation int
+	arrivedAt   time.Duration // at the node
+	finished    bool
 }
 
-// Proposed is part of actors.ProposeReply. It runs in the replica's turn, in the node's process.
+// Proposed is part of actors.ProposeReply. It runs on the node, inside the replica's actor.
 func (c *appendCall) Proposed(res actors.ProposeResult) {
-	w := c.p.w
-	if !c.node.alive(c.life) {
+	sim := c.p.sim
+	if !c.node.alive(c.incarnation) {
 		return
 	}
-	delete(c.node.open, c)
+	delete(c.node.pendingRequests, c)
 	res.Outcome = partition.AppendOutcome(res.Outcome)
-	w.mix(uint64(c.p.id), uint64(c.b.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
+	sim.hashIntoTrace(uint64(c.p.id), uint64(c.b.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-		w.records.acknowledges(c.node, c.p.log, res, c.b.values)
-		c.p.log.ages.begin(res.Outcome.Offset+raftcore.Offset(len(c.b.values))-1, c.handed)
+		sim.records.checkAck(c.node, c.p.log, res, c.b.values)
+		c.p.log.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.b.values))-1, c.arrivedAt)
 	}
-	if w.chance(c.p.lossMille()) {
-		w.fire(answerLost, "")
+	if sim.chance(c.p.lossPerMille()) {
+		sim.recordFault(responseLost, "")
 		return
 	}
-	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() { c.end(&res) })
+	sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { c.finish(&res) })
 }
 
-// end is the answer at the client; nil when it has waited for too long. The first one counts.
-func (c *appendCall) end(res *actors.ProposeResult) {
+// finish handles the response at the client; res is nil after a timeout or connection error. Only
+// the first call has an effect.
+func (c *appendCall) finish(res *actors.ProposeResult) {
 	p, b := c.p, c.b
-	if c.ended {
+	if c.finished {
 		return
 	}
-	c.ended = true
-	now := int64(p.w.loop.now)
+	c.finished = true
+	now := int64(p.sim.loop.now)
 	switch {
 	case res == nil || errors.Is(res.Err, actors.ErrOutcomeUnknown):
 	case res.Err != nil:
-		p.log.past.Failed(c.ref, now)
+		p.log.history.Failed(c.ref, now)
 	case res.Outcome.Verdict == raftcore.Accepted, res.Outcome.Verdict == raftcore.Duplicate && res.Outcome.Offset >= 0:
-		p.log.past.Acked(c.ref, now, p.log.recorded(res.Outcome.Offset))
+		p.log.history.Acked(c.ref, now, p.log.historyOffset(res.Outcome.Offset))
 	case res.Outcome.Verdict == raftcore.Duplicate:
-		p.log.past.Duplicate(c.ref, now)
+		p.log.history.Duplicate(c.ref, now)
 	default:
-		p.log.past.Failed(c.ref, now)
+		p.log.history.Failed(c.ref, now)
 	}
-	if b.attempt != c.attempt || !p.has(b) {
-		return // of a producer that has been reborn since
+	if b.attempt != c.attempt || !p.isQueued(b) {
+		return // stale, for example because the producer has bumped its epoch
 	}
-	b.out = false
+	b.inFlight = false
 	if res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
-		p.w.tell("producer %d, sequence %d, attempt %d: %v", p.id, b.seq, b.attempt, res)
+		p.sim.logf("producer %d, sequence %d, attempt %d: %v", p.id, b.seq, b.attempt, res)
 	}
-	p.answered(b, res)
+	p.handleResponse(b, res)
 }
 
-func (p *producer) has(b *batch) bool {
+func (p *producer) isQueued(b *batch) bool {
 	for _, q := range p.queue {
 		if q == b {
 			return true
@@ -268,27 +272,27 @@ func (p *producer) has(b *batch) bool {
 	return false
 }
 
-func (p *producer) answered(b *batch, res *actors.ProposeResult) {
+func (p *producer) handleResponse(b *batch, res *actors.ProposeResult) {
 	if p.restarted {
-		p.restartEnded(res)
+		p.finishRestartedBatch(res)
 		return
 	}
 	stored := res != nil && res.Err == nil && (res.Outcome.Verdict == raftcore.Accepted || res.Outcome.Verdict == raftcore.Duplicate)
 	switch {
 	case stored:
-		p.settle(b)
-		p.stored = b.firstSent
-		p.w.clients.acked += uint64(len(b.values))
+		p.dequeue(b)
+		p.lastStoredAt = b.firstSent
+		p.sim.clients.acked += uint64(len(b.values))
 	case !p.idempotent():
-		p.settle(b) // a retry might store it twice
+		p.dequeue(b) // a retry might store it twice
 	default:
 		p.stall(b, res)
 	}
-	p.leaderFrom(res)
+	p.updateLeader(res)
 	p.resume()
 }
 
-func (p *producer) settle(b *batch) {
+func (p *producer) dequeue(b *batch) {
 	for i, q := range p.queue {
 		if q == b {
 			p.queue = append(p.queue[:i:i], p.queue[i+1:]...)
@@ -297,8 +301,9 @@ func (p *producer) settle(b *batch) {
 	}
 }
 
-// stall looks at a refusal. A gap that the oldest batch meets, with nothing before it open, means that the
-// partition has forgotten what it acknowledged.
+// stall pauses sending after a failed attempt and checks the rejection. A sequence gap on the
+// oldest batch, sent with nothing unacknowledged before it, means that the partition has lost the
+// producer's state.
 func (p *producer) stall(b *batch, res *actors.ProposeResult) {
 	p.stalled = true
 	if res == nil || res.Err != nil {
@@ -306,51 +311,51 @@ func (p *producer) stall(b *batch, res *actors.ProposeResult) {
 	}
 	switch v := res.Outcome.Verdict; v {
 	case raftcore.SequenceGap, raftcore.UnknownProducer:
-		if p.log.ages.ahead && p.w.builds.rnd != nil {
-			p.rebirth()
+		if p.log.retention.logClockAhead && p.sim.upgrade.rnd != nil {
+			p.bumpEpoch()
 			return
 		}
-		if b == p.queue[0] && !b.followed && !p.forgotten(v) {
-			p.w.violate("a producer's session is lost", "group %d: producer %d, sequence %d: %v", p.log.group, p.pid, b.seq, v)
+		if b == p.queue[0] && !b.pipelined && !p.resetIfExpired(v) {
+			p.sim.failf("a producer's session is lost", "group %d: producer %d, sequence %d: %v", p.log.group, p.producerID, b.seq, v)
 		}
 	default:
-		p.w.violate("a good batch is refused", "group %d: producer %d, sequence %d: %v", p.log.group, p.pid, b.seq, v)
+		p.sim.failf("a good batch is refused", "group %d: producer %d, sequence %d: %v", p.log.group, p.producerID, b.seq, v)
 	}
 }
 
-func (p *producer) leaderFrom(res *actors.ProposeResult) {
+func (p *producer) updateLeader(res *actors.ProposeResult) {
 	if res == nil {
 		p.leader = 0
 		return
 	}
-	var elsewhere *actors.NotLeaderError
-	if errors.As(res.Err, &elsewhere) {
-		p.leader = elsewhere.Leader
+	var notLeader *actors.NotLeaderError
+	if errors.As(res.Err, &notLeader) {
+		p.leader = notLeader.Leader
 	} else if res.Err != nil {
 		p.leader = 0
 	}
 }
 
-// resume sends everything again once nothing is out any more.
+// resume continues sending. A stalled producer schedules a retry once no batch is in flight.
 func (p *producer) resume() {
 	if !p.stalled {
-		p.pump()
+		p.sendNewBatches()
 		return
 	}
 	for _, b := range p.queue {
-		if b.out {
+		if b.inFlight {
 			return
 		}
 	}
-	p.w.loop.after(p.doze(), p.again)
+	p.sim.loop.after(p.retryBackoff(), p.retryAll)
 }
 
-func (p *producer) again() {
+func (p *producer) retryAll() {
 	if !p.stalled {
 		return
 	}
 	for _, b := range p.queue {
-		if b.out {
+		if b.inFlight {
 			return
 		}
 	}
@@ -360,9 +365,9 @@ func (p *producer) again() {
 	}
 }
 
-// rebirth is a client that comes back under its producer id with the next epoch: what was on its way is
-// fenced off or stored, and nobody asks any more.
-func (p *producer) rebirth() {
+// bumpEpoch simulates a client restart with the same producer ID and the next epoch. In-flight
+// batches are either stored or fenced, and are never retried.
+func (p *producer) bumpEpoch() {
 	p.epoch++
-	p.seq, p.queue, p.stalled, p.restarted, p.line = 0, nil, false, false, line{}
+	p.seq, p.queue, p.stalled, p.restarted, p.conn = 0, nil, false, false, clientConn{}
 }

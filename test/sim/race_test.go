@@ -2,4 +2,4 @@
 
 package main
 
-func init() { sweepSeeds, sameSeeds = 10, 1 }
+func init() { sweepSeeds, determinismSeeds = 10, 1 }

@@ -11,129 +11,130 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
 
-// reader reads from any replica, asks leaders for the end, and waits for what is to come.
+// reader is a client that reads from any replica, asks leaders for the end offset, and tails
+// partitions.
 type reader struct {
-	w       *world
-	id      int
-	logs    []*ledger
-	stopped bool
-	waits   uint64
+	sim       *simulation
+	id        int
+	logs      []*partitionLog
+	stopped   bool
+	waitCount uint64
 }
 
-func (r *reader) work() {
+func (r *reader) readLoop() {
 	if r.stopped {
 		return
 	}
-	l := r.logs[r.w.rnd.IntN(len(r.logs))]
-	switch r.w.rnd.IntN(4) {
+	l := r.logs[r.sim.rnd.IntN(len(r.logs))]
+	switch r.sim.rnd.IntN(4) {
 	case 0:
-		r.end(l)
+		r.readEnd(l)
 	case 1:
-		r.follow(l)
+		r.tail(l)
 	default:
 		r.read(l)
 	}
-	r.w.clients.busy(r.w.between(5*time.Millisecond, 60*time.Millisecond), r.work)
+	r.sim.clients.afterThinkTime(r.sim.randomDuration(5*time.Millisecond, 60*time.Millisecond), r.readLoop)
 }
 
-// read looks at a replica as router's Read call does.
-func (r *reader) read(l *ledger) {
-	n := r.w.anyNode()
+// read reads from a random offset on a random replica, like the router's Read call.
+func (r *reader) read(l *partitionLog) {
+	n := r.sim.randomNodeIfUp()
 	if n == nil || n.paused {
 		return
 	}
-	from := l.first
+	from := l.firstOffset
 	if len(l.values) > 0 {
-		from += raftcore.Offset(r.w.rnd.IntN(len(l.values) + 1))
+		from += raftcore.Offset(r.sim.rnd.IntN(len(l.values) + 1))
 	}
 	r.readAt(n, l, from, false)
 }
 
-// readAt reads at a node now. Something must be there if due says so.
-func (r *reader) readAt(n *node, l *ledger, from raftcore.Offset, due bool) {
+// readAt reads from n's store. If mustHaveData is set, an empty result is a violation.
+func (r *reader) readAt(n *node, l *partitionLog, from raftcore.Offset, mustHaveData bool) {
 	v, err := n.core.View()
 	if err != nil {
-		return // an injected fault, or down
+		return // an injected fault, or the node is down
 	}
 	defer v.Close()
-	ref := l.past.Read(int64(r.w.loop.now), r.id, l.recorded(from))
-	p, err := readPiece(v, l.group, from, r.w.room(1+r.w.rnd.IntN(2000)))
+	ref := l.history.Read(int64(r.sim.loop.now), r.id, l.historyOffset(from))
+	p, err := readRecords(v, l.group, from, r.sim.readLimit(1+r.sim.rnd.IntN(2000)))
 	var outside *partition.OutOfRangeError
 	switch {
-	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !due:
-		r.w.records.checkRange(n, l.group, outside)
+	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !mustHaveData:
+		r.sim.records.checkRange(n, l.group, outside)
 		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
-		return // truncated
-	case err != nil && n.doomed, r.w.rotting.heedDamage(n, l.group, err):
+		return // removed by retention or deletion
+	case err != nil && n.hadIOError, r.sim.corruptor.handleReadError(n, l.group, err):
 		return
-	case errors.Is(err, errIO), r.w.unborn(n, l.group):
+	case errors.Is(err, errIO), r.sim.lacksReplica(n, l.group):
 		return
 	case err != nil:
-		r.w.violate("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
+		r.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
 		return
-	case due && len(p.values) == 0:
-		r.w.violate("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.high)
+	case mustHaveData && len(p.values) == 0:
+		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.high)
 		return
 	}
-	l.past.Records(ref, int64(r.w.loop.now), p.values)
-	r.w.records.served(n, l, from, p)
+	l.history.Records(ref, int64(r.sim.loop.now), p.values)
+	r.sim.records.checkRead(n, l, from, p)
 }
 
-// end asks for the linearizable bounds.
-func (r *reader) end(l *ledger) {
-	if n := r.w.anyLeader(l.group); n != nil {
-		r.endAt(n, l)
+// readEnd asks a leader for the linearizable log start and high watermark.
+func (r *reader) readEnd(l *partitionLog) {
+	if n := r.sim.randomLeaderOf(l.group); n != nil {
+		r.readEndAt(n, l)
 	}
 }
 
-func (r *reader) endAt(n *node, l *ledger) {
-	call := &endCall{r: r, l: l, ref: l.past.End(int64(r.w.loop.now), r.id), node: n, life: n.life}
-	r.w.loop.after(r.w.between(time.Millisecond/10, clientDelayMax), func() {
-		if n.alive(call.life) {
-			n.open[call] = true
+func (r *reader) readEndAt(n *node, l *partitionLog) {
+	call := &readEndCall{r: r, l: l, ref: l.history.End(int64(r.sim.loop.now), r.id), node: n, incarnation: n.incarnation}
+	r.sim.loop.after(r.sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+		if n.alive(call.incarnation) {
+			n.pendingRequests[call] = true
 			n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEnd{Reply: call}})
 		}
 	})
 }
 
-type endCall struct {
-	r    *reader
-	l    *ledger
-	ref  history.Ref
-	node *node
-	life int
+type readEndCall struct {
+	r           *reader
+	l           *partitionLog
+	ref         history.Ref
+	node        *node
+	incarnation int
 }
 
 // ReadEnd is part of actors.ReadEndReply.
-func (c *endCall) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
-	w := c.r.w
-	if c.node.alive(c.life) {
-		delete(c.node.open, c)
+func (c *readEndCall) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
+	sim := c.r.sim
+	if c.node.alive(c.incarnation) {
+		delete(c.node.pendingRequests, c)
 	}
-	if err != nil || !c.node.alive(c.life) {
+	if err != nil || !c.node.alive(c.incarnation) {
 		return
 	}
-	w.mix(uint64(start), uint64(high), term)
-	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() {
-		c.l.past.Bounds(c.ref, int64(w.loop.now), c.l.recorded(start), c.l.recorded(high))
+	sim.hashIntoTrace(uint64(start), uint64(high), term)
+	sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+		c.l.history.Bounds(c.ref, int64(sim.loop.now), c.l.historyOffset(start), c.l.historyOffset(high))
 	})
 }
 
-// follow waits for the next record at a replica, then reads it there.
-func (r *reader) follow(l *ledger) {
-	n := r.w.anyNode()
-	if n == nil || r.w.unborn(n, l.group) {
+// tail waits for the next record on a random replica and then reads it there.
+func (r *reader) tail(l *partitionLog) {
+	n := r.sim.randomNodeIfUp()
+	if n == nil || r.sim.lacksReplica(n, l.group) {
 		return
 	}
-	r.waits++
-	next, life, reply := l.first+raftcore.Offset(len(l.values)), n.life, make(chan error, 1)
-	n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waits, Offset: next, Reply: reply}})
-	r.poll(n, life, l, next, reply)
+	r.waitCount++
+	next, incarnation, reply := l.firstOffset+raftcore.Offset(len(l.values)), n.incarnation, make(chan error, 1)
+	n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waitCount, Offset: next, Reply: reply}})
+	r.poll(n, incarnation, l, next, reply)
 }
 
-func (r *reader) poll(n *node, life int, l *ledger, next raftcore.Offset, reply chan error) {
-	if r.stopped || !n.alive(life) {
+func (r *reader) poll(n *node, incarnation int, l *partitionLog, next raftcore.Offset, reply chan error) {
+	if r.stopped || !n.alive(incarnation) {
 		return
 	}
 	select {
@@ -142,6 +143,6 @@ func (r *reader) poll(n *node, life int, l *ledger, next raftcore.Offset, reply 
 			r.readAt(n, l, next, true)
 		}
 	default:
-		r.w.loop.after(10*time.Millisecond, func() { r.poll(n, life, l, next, reply) })
+		r.sim.loop.after(10*time.Millisecond, func() { r.poll(n, incarnation, l, next, reply) })
 	}
 }

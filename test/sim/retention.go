@@ -16,11 +16,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// retentionTicks is how often leaders of a world look at what is to go: often enough for what is appended in it.
+// retentionTicks is the interval of the leaders' retention checks, short enough to matter in a
+// simulation.
 const retentionTicks = 5
 
-// drawRetention is how long records are kept: for good in a third of the worlds, else so short that it matters.
-func drawRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
+// randomRetention returns nil (unlimited) a third of the time, and otherwise limits low enough to
+// be reached.
+func randomRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
 	if rnd.IntN(3) == 0 {
 		return nil
 	}
@@ -34,39 +36,40 @@ func drawRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
 	return c
 }
 
-// retention draws how long a topic's records are kept. In a crowd that is for good: it looks at replicas too rarely to see
-// an entry before it goes.
-func (ta *topicAdmin) retention() *metav1.TopicConfig {
-	if ta.w.crowd != nil {
+// chooseRetention returns the retention for a topic. It is unlimited in the overload scenario,
+// which checks replicas too rarely to see every entry before it is removed.
+func (ta *topicAdmin) chooseRetention() *metav1.TopicConfig {
+	if ta.sim.costs != nil {
 		return nil
 	}
-	return ta.lengthen(drawRetention(ta.w.rnd))
+	return ta.maybeLengthen(randomRetention(ta.sim.rnd))
 }
 
-// lengthen makes half of the times long ones, so that no record should go by its age in this world.
-func (ta *topicAdmin) lengthen(c *metav1.TopicConfig) *metav1.TopicConfig {
-	if c.GetRetentionMs() > 0 && ta.w.wrongClock.rnd.IntN(2) == 0 {
+// maybeLengthen adds an hour to half of the retention times, so that no record should expire by
+// age.
+func (ta *topicAdmin) maybeLengthen(c *metav1.TopicConfig) *metav1.TopicConfig {
+	if c.GetRetentionMs() > 0 && ta.sim.wrongClock.rnd.IntN(2) == 0 {
 		c.RetentionMs += time.Hour.Milliseconds()
 	}
 	return c
 }
 
-// alterTopics changes how long records are kept, now and then while faults are on.
-func (ta *topicAdmin) alterTopics() {
-	w := ta.w
-	if !w.faults.faulty {
+// alterRetentionLoop changes a random topic's retention at random intervals during the fault phase.
+func (ta *topicAdmin) alterRetentionLoop() {
+	sim := ta.sim
+	if !sim.faults.enabled {
 		return
 	}
-	r := ta.requests[w.rnd.IntN(len(ta.requests))]
-	if r.topic != 0 && !r.deleting && !r.away {
-		r.alter(ta.retention())
+	r := ta.requests[sim.rnd.IntN(len(ta.requests))]
+	if r.topic != 0 && !r.deleting && !r.softDeleted {
+		r.alterRetention(ta.chooseRetention())
 	}
-	w.loop.after(w.between(500*time.Millisecond, 5*time.Second), ta.alterTopics)
+	sim.loop.after(sim.randomDuration(500*time.Millisecond, 5*time.Second), ta.alterRetentionLoop)
 }
 
-// watchTruncated holds a replica's disk against itself: what its machine still serves is in its log, and the log
-// is not cut beyond what it has applied.
-func (rc *recordChecker) watchTruncated(n *node, g raftcore.GroupID) {
+// checkTruncation checks a replica's disk after log truncation. The first retained record must be
+// readable, and the log must not be truncated past the applied index.
+func (rc *recordChecker) checkTruncation(n *node, g raftcore.GroupID) {
 	v, err := n.mem.View()
 	if err != nil {
 		return
@@ -74,10 +77,10 @@ func (rc *recordChecker) watchTruncated(n *node, g raftcore.GroupID) {
 	defer v.Close()
 	s, err := store.Inspect(v, g)
 	if err != nil {
-		return // gone, or not there yet
+		return // the replica is deleted or not yet created
 	}
 	if s.Truncated > s.Applied {
-		rc.w.violate("a truncation past what is applied", "node %d, group %d: truncated to %d, applied %d", n.id, g, s.Truncated, s.Applied)
+		rc.sim.failf("a truncation past what is applied", "node %d, group %d: truncated to %d, applied %d", n.id, g, s.Truncated, s.Applied)
 	}
 	generation, err := store.CurrentGeneration(v, g)
 	if err != nil || g == raftcore.MetadataGroup {
@@ -87,255 +90,263 @@ func (rc *recordChecker) watchTruncated(n *node, g raftcore.GroupID) {
 	if err != nil || start == high {
 		return
 	}
-	if p, err := readPiece(v, g, start, rc.w.room(1)); err != nil || len(p.values) == 0 {
-		rc.w.violate("a record is gone that is not truncated", "node %d, group %d: offset %d, which the log starts with: %d records, %v", n.id, g, start, len(p.values), err)
+	if p, err := readRecords(v, g, start, rc.sim.readLimit(1)); err != nil || len(p.values) == 0 {
+		rc.sim.failf("a record is gone that is not truncated", "node %d, group %d: offset %d, which the log starts with: %d records, %v", n.id, g, start, len(p.values), err)
 	}
 }
 
-// What a topic promises is a rule: a record goes only when its retention allows it, by true time, which no node's clock
-// tells. What was altered holds from its acknowledgement on; until then, either may.
+// The retention invariant: a record is removed only when the topic's retention allows it, measured
+// in true simulated time and not on any node's clock. A changed setting applies once it is
+// acknowledged. Until then, either the old or the new one may apply.
 
-// earlyMax is by how much a record may go too early: clocks that are so far apart count as alike.
-const earlyMax = 10 * time.Second
+// retentionSlack is how much too early a record may be removed. Clocks that differ by less count as
+// agreeing.
+const retentionSlack = 10 * time.Second
 
-// promise is how long a topic's records may have to be kept.
-type promise struct {
+// retentionSetting is a retention that may be in effect for a topic.
+type retentionSetting struct {
 	partition.Retention
-	at raftcore.Index // the metadata entry that says so; 0 = there may be one
+	index raftcore.Index // of the metadata entry; 0 while the outcome is unknown
 }
 
 func retentionOf(c *metav1.TopicConfig) partition.Retention {
 	return partition.Retention{Millis: c.GetRetentionMs(), Bytes: c.GetRetentionBytes()}
 }
 
-// allows says whether records may go, the youngest of which has this age, when so many bytes stay.
-func (p *promise) allows(age time.Duration, bytes int64) bool {
-	return p.Millis > 0 && age+earlyMax >= time.Duration(p.Millis)*time.Millisecond || p.Bytes > 0 && bytes >= p.Bytes
+// allowsDeletion reports whether records may be removed, given the age of the newest of them and
+// the bytes that remain.
+func (p *retentionSetting) allowsDeletion(age time.Duration, bytes int64) bool {
+	return p.Millis > 0 && age+retentionSlack >= time.Duration(p.Millis)*time.Millisecond || p.Bytes > 0 && bytes >= p.Bytes
 }
 
-// alter asks for another retention; nil = for good.
-func (r *topicRequest) alter(c *metav1.TopicConfig) {
-	w, p := r.w, &promise{Retention: retentionOf(c)}
-	if w.leaderOf(raftcore.MetadataGroup) == nil {
+// alterRetention requests a new retention; nil means unlimited.
+func (r *topicRequest) alterRetention(c *metav1.TopicConfig) {
+	sim, p := r.sim, &retentionSetting{Retention: retentionOf(c)}
+	if sim.leaderOf(raftcore.MetadataGroup) == nil {
 		return
 	}
-	r.promises = append(r.promises, p)
-	r.keepInTheDark()
-	w.tell("topic %d is to be kept for %d ms, %d bytes", r.topic, p.Millis, p.Bytes)
-	w.command(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
+	r.retentions = append(r.retentions, p)
+	r.maybeCutFromMetadataLeader()
+	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topic, p.Millis, p.Bytes)
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId: r.topic, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}}, func(res actors.ProposeResult) {
 		switch {
 		case errors.Is(res.Err, actors.ErrOutcomeUnknown):
 		case res.Err != nil || res.Outcome.Verdict != raftcore.Accepted:
-			r.promises = slices.DeleteFunc(r.promises, func(q *promise) bool { return q == p })
+			r.retentions = slices.DeleteFunc(r.retentions, func(q *retentionSetting) bool { return q == p })
 		default:
-			p.at = res.At.Index
-			r.renew(p)
+			p.index = res.At.Index
+			r.refreshLeaders(p)
 		}
 	})
 }
 
-// keepInTheDark lets the leader of a partition hear nothing of the metadata group's for a while, in some cases. It leads on,
-// with the others.
-func (r *topicRequest) keepInTheDark() {
-	w, rnd := r.w, r.w.wrongClock.rnd
-	from, to := w.leaderOf(raftcore.MetadataGroup), w.leaderOf(r.ledgers[rnd.IntN(len(r.ledgers))].group)
+// maybeCutFromMetadataLeader sometimes cuts the link from the metadata leader to a partition
+// leader, which then keeps leading with stale settings.
+func (r *topicRequest) maybeCutFromMetadataLeader() {
+	sim, rnd := r.sim, r.sim.wrongClock.rnd
+	from, to := sim.leaderOf(raftcore.MetadataGroup), sim.leaderOf(r.partitions[rnd.IntN(len(r.partitions))].group)
 	if to != nil && to != from && rnd.IntN(3) == 0 {
-		w.network.cut(from.id, to.id, time.Duration(rnd.Int64N(int64(3*electionTimeout))))
+		sim.network.cut(from.id, to.id, time.Duration(rnd.Int64N(int64(3*electionTimeout))))
 	}
 }
 
-// renew does what AlterTopic does before it answers: has the leaders of all partitions ask for the settings anew.
-func (r *topicRequest) renew(p *promise) {
-	left := len(r.ledgers)
-	for _, l := range r.ledgers {
-		call := &renewCall{r: r, l: l, then: func() {
+// refreshLeaders makes all partition leaders reload the topic's settings, as AlterTopic does before
+// it responds.
+func (r *topicRequest) refreshLeaders(p *retentionSetting) {
+	left := len(r.partitions)
+	for _, l := range r.partitions {
+		call := &refreshCall{r: r, l: l, onDone: func() {
 			if left--; left == 0 {
-				r.altered(p)
+				r.retentionAcked(p)
 			}
 		}}
-		call.ask()
+		call.send()
 	}
 }
 
-// renewCall asks the leader of a partition, until one has answered.
-type renewCall struct {
-	r    *topicRequest
-	l    *ledger
-	then func()
-	node *node
-	life int
-	done bool
+// refreshCall sends RenewSettings to a partition's leader until an attempt succeeds.
+type refreshCall struct {
+	r           *topicRequest
+	l           *partitionLog
+	onDone      func()
+	node        *node
+	incarnation int
+	done        bool
 }
 
-func (c *renewCall) ask() {
-	w := c.r.w
-	if c.done || w.still || c.l.deleting {
+func (c *refreshCall) send() {
+	sim := c.r.sim
+	if c.done || sim.faultPhaseOver || c.l.deleting {
 		return
 	}
-	if n := w.anyLeader(c.l.group); n != nil {
-		try := *c
-		try.node, try.life = n, n.life
-		w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() {
-			if n.alive(try.life) {
-				n.open[&try] = true
-				n.core.Dispatch(dispatch.Routed{Group: c.l.group, Msg: &actors.RenewSettings{Reply: renewal{c, &try}}})
+	if n := sim.randomLeaderOf(c.l.group); n != nil {
+		attempt := *c
+		attempt.node, attempt.incarnation = n, n.incarnation
+		sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+			if n.alive(attempt.incarnation) {
+				n.pendingRequests[&attempt] = true
+				n.core.Dispatch(dispatch.Routed{Group: c.l.group, Msg: &actors.RenewSettings{Reply: refreshAttempt{c, &attempt}}})
 			}
 		})
 	}
-	w.loop.after(electionTimeout/2, c.ask)
+	sim.loop.after(electionTimeout/2, c.send)
 }
 
-// renewal is the end of one attempt of a renewCall.
-type renewal struct{ call, try *renewCall }
+// refreshAttempt receives the reply to one attempt of a refreshCall.
+type refreshAttempt struct{ call, attempt *refreshCall }
 
 // ReadEnd is part of actors.ReadEndReply.
-func (r renewal) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
-	if !r.try.node.alive(r.try.life) {
+func (r refreshAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+	if !r.attempt.node.alive(r.attempt.incarnation) {
 		return
 	}
-	delete(r.try.node.open, r.try)
+	delete(r.attempt.node.pendingRequests, r.attempt)
 	if err == nil && !r.call.done {
 		r.call.done = true
-		r.call.then()
+		r.call.onDone()
 	}
 }
 
-// altered is the acknowledgement: nothing from before holds any more.
-func (r *topicRequest) altered(p *promise) {
-	r.w.fire(settingsAltered, "topic %d is kept for %d ms, %d bytes, as its client was told", r.topic, p.Millis, p.Bytes)
-	r.promises = slices.DeleteFunc(r.promises, func(q *promise) bool { return q.at > 0 && q.at < p.at })
+// retentionAcked records that p was acknowledged, so earlier settings no longer apply.
+func (r *topicRequest) retentionAcked(p *retentionSetting) {
+	r.sim.recordFault(settingsAltered, "topic %d is kept for %d ms, %d bytes, as its client was told", r.topic, p.Millis, p.Bytes)
+	r.retentions = slices.DeleteFunc(r.retentions, func(q *retentionSetting) bool { return q.index > 0 && q.index < p.index })
 }
 
-// ages are how long the records of a partition have been there.
-type ages struct {
-	start raftcore.Offset // the furthest that anybody has shown
-	// erased: clients wanted the records before it deleted.
-	erased raftcore.Offset
-	// began is when acknowledged records were handed to who led, by the last offset of each batch.
-	began map[raftcore.Offset]time.Duration
-	// alone: an only voter had the clock that is wrong, which is all that there is to go by.
-	alone bool
-	// ahead: the log's clock was years ahead. With two voters, or two that a leader has heard since it started, there is no
-	// telling which clock is right, and the later one counts. Sessions of producers end by it.
-	ahead bool
+// retentionState tracks the age of a partition's records.
+type retentionState struct {
+	logStart raftcore.Offset // highest that any replica has reported
+	// deleteRequestedBefore is the offset below which clients have asked to delete records.
+	deleteRequestedBefore raftcore.Offset
+	// appendedAt is when each acknowledged batch reached the leader, keyed by its last offset.
+	appendedAt map[raftcore.Offset]time.Duration
+	// soleVoterClockWrong is set if the only voter had the wrong clock, with no peer to correct it.
+	soleVoterClockWrong bool
+	// logClockAhead is set if the log's clock was years ahead, which expires producer sessions. A
+	// leader that knows only two clocks cannot determine which is right, and uses the later one.
+	logClockAhead bool
 }
 
-func (l *ages) begin(last raftcore.Offset, at time.Duration) {
-	if l.began == nil {
-		l.began = map[raftcore.Offset]time.Duration{}
+func (l *retentionState) recordAppend(last raftcore.Offset, at time.Duration) {
+	if l.appendedAt == nil {
+		l.appendedAt = map[raftcore.Offset]time.Duration{}
 	}
-	l.began[last] = at
+	l.appendedAt[last] = at
 }
 
-// end moves the log start, and returns when the youngest of the records that are gone by it began.
-func (l *ages) end(start raftcore.Offset) (youngest time.Duration, any bool) {
-	for ; l.start < start; l.start++ {
-		if at, ok := l.began[l.start]; ok {
-			youngest, any = max(youngest, at), true
-			delete(l.began, l.start)
+// advanceLogStart moves the log start and returns the append time of the newest batch that this
+// removes, if any.
+func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Duration, found bool) {
+	for ; l.logStart < start; l.logStart++ {
+		if at, ok := l.appendedAt[l.logStart]; ok {
+			newest, found = max(newest, at), true
+			delete(l.appendedAt, l.logStart)
 		}
 	}
-	return youngest, any
+	return newest, found
 }
 
-// watchAges looks at records that nobody has shown as gone before.
-func (rc *recordChecker) watchAges(s *actors.Status) {
-	w := rc.w
+// checkRetention checks that the topic's retention allowed the removal of newly removed records.
+func (rc *recordChecker) checkRetention(s *actors.Status) {
+	sim := rc.sim
 	l := rc.logs[s.Group]
 	if l == nil {
 		return
 	}
-	if len(s.Voters) == 1 && uint64(s.Voters[0]) == w.wrongClock.node {
-		l.ages.alone, l.ages.ahead = true, true
+	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClock.node {
+		l.retention.soleVoterClockWrong, l.retention.logClockAhead = true, true
 	}
-	youngest, gone := l.ages.end(s.LogStart)
-	if !gone || l.ages.alone || s.LogStart <= l.ages.erased {
+	newest, removed := l.retention.advanceLogStart(s.LogStart)
+	if !removed || l.retention.soleVoterClockWrong || s.LogStart <= l.retention.deleteRequestedBefore {
 		return
 	}
-	i := slices.IndexFunc(w.topics.requests, func(r *topicRequest) bool { return r.topic == l.topic })
-	age := w.loop.now - youngest
-	if !slices.ContainsFunc(w.topics.requests[i].promises, func(p *promise) bool { return p.allows(age, s.Bytes) }) {
-		w.violate("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
-			s.Node, s.Group, s.LogStart, age, s.Bytes, w.topics.requests[i].promised())
+	i := slices.IndexFunc(sim.topics.requests, func(r *topicRequest) bool { return r.topic == l.topic })
+	age := sim.loop.now - newest
+	if !slices.ContainsFunc(sim.topics.requests[i].retentions, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
+		sim.failf("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
+			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topics.requests[i].possibleRetentions())
 	}
 }
 
-func (r *topicRequest) promised() (all []partition.Retention) {
-	for _, p := range r.promises {
+func (r *topicRequest) possibleRetentions() (all []partition.Retention) {
+	for _, p := range r.retentions {
 		all = append(all, p.Retention)
 	}
 	return all
 }
 
-// erasures are clients that have the records before some offset deleted, whichever that is, and clients that ask for records by their
-// times, for which the leader's node has old ones summed up. Both as router/api does it: from an image of the leader's store.
-type erasures struct {
-	w   *world
-	rnd *rand.Rand // nil = not in this world
+// recordDeleter simulates clients that delete records up to a random offset, and timestamp lookups,
+// which make the leader summarize old records. Like the real services, it builds both commands from
+// a view of the leader's store.
+type recordDeleter struct {
+	sim *simulation
+	rnd *rand.Rand // nil if disabled
 }
 
-// erasedMost is how many records go at once, at the most: few, so that most go from within an entry.
-const erasedMost = 6
+// deletedRecordsMax limits the records per deletion. It is low so that most deletions end inside an
+// entry.
+const deletedRecordsMax = 6
 
-// drawErasures draws from a sequence of its own, as drawParting does.
-func drawErasures(w *world, seed uint64) erasures {
+// newRecordDeleter enables record deletion for two thirds of the seeds.
+func newRecordDeleter(sim *simulation, seed uint64) recordDeleter {
 	if rnd := rand.New(rand.NewPCG(seed, 12)); rnd.IntN(3) > 0 {
-		return erasures{w: w, rnd: rnd}
+		return recordDeleter{sim: sim, rnd: rnd}
 	}
-	return erasures{w: w}
+	return recordDeleter{sim: sim}
 }
 
-// erase asks for one of both, and later again, until the calm begins.
-func (e *erasures) erase() {
-	w := e.w
-	rnd := e.rnd
-	if rnd == nil || w.still || w.broken != nil {
+// requestLoop sends a deletion or a summary at random intervals until the fault phase ends.
+func (rd *recordDeleter) requestLoop() {
+	sim := rd.sim
+	rnd := rd.rnd
+	if rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
 	}
-	r := w.topics.requests[rnd.IntN(len(w.topics.requests))]
+	r := sim.topics.requests[rnd.IntN(len(sim.topics.requests))]
 	if r.topic != 0 && !r.deleting {
-		l := r.ledgers[rnd.IntN(len(r.ledgers))]
-		if n := w.leaderOf(l.group); n != nil && !n.paused && n.core.Version().Has(raftcore.FeatureDeleteRecords) {
-			e.eraseAt(n, l)
+		l := r.partitions[rnd.IntN(len(r.partitions))]
+		if n := sim.leaderOf(l.group); n != nil && !n.paused && n.core.Version().Has(raftcore.FeatureDeleteRecords) {
+			rd.sendCommand(n, l)
 		}
 	}
-	w.loop.after(time.Duration(rnd.Int64N(int64(electionTimeout))), e.erase)
+	sim.loop.after(time.Duration(rnd.Int64N(int64(electionTimeout))), rd.requestLoop)
 }
 
-func (e *erasures) eraseAt(n *node, l *ledger) {
-	w := e.w
-	order := &orderCall{w: w, l: l, node: n, life: n.life}
-	payload, err := order.make()
+func (rd *recordDeleter) sendCommand(n *node, l *partitionLog) {
+	sim := rd.sim
+	call := &partitionCommandCall{sim: sim, l: l, node: n, incarnation: n.incarnation}
+	payload, err := call.buildPayload()
 	if err != nil || payload == nil {
-		return // an injected fault, or down, or there is nothing to do
+		return // an injected fault, a node that is down, or nothing to do
 	}
-	w.loop.after(w.between(time.Millisecond/10, clientDelayMax), func() {
-		if n.alive(order.life) {
-			l.ages.erased = max(l.ages.erased, order.to)
-			n.open[order] = true
-			n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: order}})
+	sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+		if n.alive(call.incarnation) {
+			l.retention.deleteRequestedBefore = max(l.retention.deleteRequestedBefore, call.deleteBefore)
+			n.pendingRequests[call] = true
+			n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: call}})
 		}
 	})
 }
 
-// orderCall is a request to a leader's node that becomes an order.
-type orderCall struct {
-	w    *world
-	l    *ledger
-	node *node
-	life int
-	to   raftcore.Offset // before which records go; 0 = none do
+// partitionCommandCall is a deletion or timestamp summary that the leader's node proposes to a
+// partition.
+type partitionCommandCall struct {
+	sim          *simulation
+	l            *partitionLog
+	node         *node
+	incarnation  int
+	deleteBefore raftcore.Offset // 0 for a summary
 }
 
-// make returns the order, nil if there is none to give.
-func (c *orderCall) make() (payload []byte, err error) {
+// buildPayload returns the encoded command, or nil if there is nothing to propose.
+func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 	v, err := c.node.core.View()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	g, rnd := c.l.group, c.w.erasures.rnd
+	g, rnd := c.l.group, c.sim.recordDeleter.rnd
 	generation, err := store.CurrentGeneration(v, g)
 	if err != nil {
 		return nil, err
@@ -354,25 +365,25 @@ func (c *orderCall) make() (payload []byte, err error) {
 	if err != nil || start == high {
 		return nil, err
 	}
-	c.to = start + 1 + raftcore.Offset(rnd.Int64N(min(int64(high-start), erasedMost)))
-	t, _, err := partition.TruncationTo(v, prefix, c.to)
+	c.deleteBefore = start + 1 + raftcore.Offset(rnd.Int64N(min(int64(high-start), deletedRecordsMax)))
+	t, _, err := partition.TruncationTo(v, prefix, c.deleteBefore)
 	return t.AppendTo(nil), err
 }
 
 // Proposed is part of actors.ProposeReply.
-func (c *orderCall) Proposed(res actors.ProposeResult) {
-	w := c.w
-	if !c.node.alive(c.life) {
+func (c *partitionCommandCall) Proposed(res actors.ProposeResult) {
+	sim := c.sim
+	if !c.node.alive(c.incarnation) {
 		return
 	}
-	delete(c.node.open, c)
+	delete(c.node.pendingRequests, c)
 	switch v := res.Outcome.Verdict; {
 	case res.Err != nil:
 	case v != raftcore.Accepted && v != raftcore.Duplicate:
-		w.violate("an order of the leader's node is refused", "group %d, records before %d: %v", c.l.group, c.to, v)
-	case res.Outcome.Offset < c.to:
-		w.violate("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.l.group, c.to, res.Outcome.Offset)
-	case v == raftcore.Accepted && c.to > 0:
-		w.fire(erased, "records before offset %d of group %d are deleted", c.to, c.l.group)
+		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.l.group, c.deleteBefore, v)
+	case res.Outcome.Offset < c.deleteBefore:
+		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.l.group, c.deleteBefore, res.Outcome.Offset)
+	case v == raftcore.Accepted && c.deleteBefore > 0:
+		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBefore, c.l.group)
 	}
 }

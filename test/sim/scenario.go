@@ -11,24 +11,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
-// Bounds of a run's phases, in simulated time.
+// Timeouts of the scenario's phases, in simulated time.
 const (
-	foundingMax = 30 * time.Second
-	calmMax     = 10 * electionTimeout // a quorum has healed: everything pending ends
-	healingMax  = 60 * electionTimeout // all have: all are alike
+	bootstrapTimeout = 30 * time.Second
+	progressTimeout  = 10 * electionTimeout // for pending requests to finish once a quorum is up
+	convergeTimeout  = 60 * electionTimeout // for replicas to converge once all nodes are up
 )
 
-// run is one seed from beginning to end, and in some of them a worst day besides.
-func run(seed uint64, say func(string)) sweep.Result {
-	r := runLife(seed, say)
-	if r.Violation == "" && hasWorstDay(seed) {
-		addResult(&r, runWorst(seed, say))
+// runSeed runs the standard scenario and, for some seeds, the disaster scenario too.
+func runSeed(seed uint64, logLine func(string)) sweep.Result {
+	r := runStandard(seed, logLine)
+	if r.Violation == "" && randomHasDisaster(seed) {
+		mergeResult(&r, runDisaster(seed, logLine))
 	}
 	return r
 }
 
-// addResult takes over what another world of the same seed has shown.
-func addResult(r *sweep.Result, o sweep.Result) {
+// mergeResult adds to r the result of another simulation of the same seed.
+func mergeResult(r *sweep.Result, o sweep.Result) {
 	r.Trace = (r.Trace ^ o.Trace) * fnvPrime
 	r.Simulated, r.Acked, r.Violation = r.Simulated+o.Simulated, r.Acked+o.Acked, o.Violation
 	for k, n := range o.Fired {
@@ -36,399 +36,409 @@ func addResult(r *sweep.Result, o sweep.Result) {
 	}
 }
 
-func runLife(seed uint64, say func(string)) sweep.Result {
-	w := newWorld(seed, say)
-	sc := &scenario{w: w}
-	sc.found()
-	sc.foundFew()
-	w.access.found(w.topics.requests)
-	sc.work()
-	calm := sc.calm()
-	w.keeping.mourn()
-	sc.heal()
-	w.access.reached()
-	w.consuming.agree()
-	if w.broken == nil && w.loop.now < sc.planned { // a parting came before what was to happen among the faults
-		w.loop.until(sc.planned)
-		sc.heal()
+func runStandard(seed uint64, logLine func(string)) sweep.Result {
+	sim := newSimulation(seed, logLine)
+	sc := &scenario{sim: sim}
+	sc.bootstrap()
+	sc.createLowReplicaTopic()
+	sim.access.bootstrap(sim.topics.requests)
+	sc.runFaultPhase()
+	healTime := sc.healQuorum()
+	sim.lifecycle.awaitReplacement()
+	sc.healAll()
+	sim.access.awaitPropagation()
+	sim.consumers.awaitStableThenLeave()
+	// If a jointExitFault ended the fault phase early, let the events scheduled for it run.
+	if sim.violation == nil && sim.loop.now < sc.plannedFaultEnd {
+		sim.loop.runUntil(sc.plannedFaultEnd)
+		sc.healAll()
 	}
-	w.builds.finalize()
-	sc.tidy()
-	w.keeping.emptied()
-	sc.minutes()
-	sc.slumber()
-	sc.drill()
-	if w.broken == nil && !w.loop.await(healingMax, func() bool { return w.liveness.idle() && w.liveness.unlike() == "" }) {
-		w.violate("liveness", "not alike in the end: %s%s", w.liveness.pending(), w.liveness.unlike())
+	sim.upgrade.finalize()
+	sc.checkCleanup()
+	sim.lifecycle.awaitDrained()
+	sc.checkLeaderBalancing()
+	sc.checkQuiescence()
+	sc.pauseHealthyLeader()
+	if sim.violation == nil && !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) {
+		sim.failf("liveness", "not alike in the end: %s%s", sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
-	windows := w.records.judge()
-	w.network.networkFaults()
-	r := sweep.Result{Seed: seed, Trace: w.trace, Simulated: w.loop.now, Acked: w.clients.acked, Fired: w.fired[:], Calm: calm, Windows: windows, Truncated: w.raft.truncated, Quiet: w.counters.QuietStarts.Load()}
-	if w.broken != nil {
-		r.Violation = w.broken.String()
+	windows := sim.records.checkFinalLogs()
+	sim.network.collectFaultCounts()
+	r := sweep.Result{Seed: seed, Trace: sim.trace, Simulated: sim.loop.now, Acked: sim.clients.acked, Fired: sim.faultCounts[:], Calm: healTime, Windows: windows, Truncated: sim.raft.truncations, Quiet: sim.counters.QuietStarts.Load()}
+	if sim.violation != nil {
+		r.Violation = sim.violation.String()
 	}
 	return r
 }
 
-// scenario runs the phases of an ordinary seed: bootstrap, faults, recovery and final checks.
+// scenario runs the phases of the standard scenario: bootstrap, faults, healing and final checks.
 type scenario struct {
-	w       *world
-	planned time.Duration // when the faults end, if a parting does not end them before
+	sim             *simulation
+	plannedFaultEnd time.Duration // a jointExitFault may end the fault phase earlier
 }
 
-// found brings the cluster up, without faults.
-func (sc *scenario) found() {
-	w := sc.w
-	if !w.loop.await(foundingMax, func() bool { return w.leaderOf(raftcore.MetadataGroup) != nil && w.liveness.registered() }) {
-		w.violate("liveness", "the cluster does not come up")
+// bootstrap waits for the cluster, creates the first topic and starts the clients, without faults.
+func (sc *scenario) bootstrap() {
+	sim := sc.sim
+	if !sim.loop.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allRegistered() }) {
+		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
-	topic := w.topics.requestTopic(w.shape.partitions, w.shape.replicas)
-	if !w.loop.await(foundingMax, func() bool { return len(topic.ledgers) > 0 && w.liveness.led(topic) }) {
-		w.violate("liveness", "the topic does not come up")
+	topic := sim.topics.requestTopic(sim.config.partitions, sim.config.replicas)
+	if !sim.loop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.liveness.hasLeaders(topic) }) {
+		sim.failf("liveness", "the topic does not come up")
 		return
 	}
-	for i := range w.shape.producers + w.shape.plain {
-		p := &producer{w: w, id: i + 1, log: topic.ledgers[i%len(topic.ledgers)]}
-		w.clients.producers = append(w.clients.producers, p)
-		if i >= w.shape.producers {
-			p.work()
+	for i := range sim.config.producers + sim.config.plainProducers {
+		p := &producer{sim: sim, id: i + 1, log: topic.partitions[i%len(topic.partitions)]}
+		sim.clients.producers = append(sim.clients.producers, p)
+		if i >= sim.config.producers {
+			p.produceLoop()
 			continue
 		}
-		w.clients.allocate(func(id int64) {
-			p.pid = id
-			p.work()
+		sim.clients.allocateProducerID(func(id int64) {
+			p.producerID = id
+			p.produceLoop()
 		})
 	}
-	for _, l := range topic.ledgers {
-		w.passing.pass(l)
+	for _, l := range topic.partitions {
+		sim.oneShot.spawnLoop(l)
 	}
-	w.consuming.begin()
-	for i := range w.shape.readers {
-		r := &reader{w: w, id: 100 + i, logs: topic.ledgers}
-		w.clients.readers = append(w.clients.readers, r)
-		r.work()
+	sim.consumers.start()
+	for i := range sim.config.readers {
+		r := &reader{sim: sim, id: 100 + i, logs: topic.partitions}
+		sim.clients.readers = append(sim.clients.readers, r)
+		r.readLoop()
 	}
 }
 
-// foundFew brings up a topic with one or two replicas in some worlds, and clients that use it: an only voter decides
-// alone, and nobody else has what a crash takes from it. It draws from a sequence of its own, as drawParting does.
-func (sc *scenario) foundFew() {
-	w := sc.w
-	rnd := rand.New(rand.NewPCG(w.seed, 6))
-	if w.broken != nil || rnd.IntN(3) > 0 {
+// createLowReplicaTopic adds, for a third of the seeds, a topic with one or two replicas and
+// clients for it. A sole voter commits alone, and no peer has the data that it loses in a crash.
+func (sc *scenario) createLowReplicaTopic() {
+	sim := sc.sim
+	rnd := rand.New(rand.NewPCG(sim.seed, 6))
+	if sim.violation != nil || rnd.IntN(3) > 0 {
 		return
 	}
-	topic := w.topics.requestNamed("few", 1, 1+rnd.IntN(2), nil)
-	if !w.loop.await(foundingMax, func() bool { return len(topic.ledgers) > 0 && w.liveness.led(topic) }) {
-		w.violate("liveness", "the topic with few replicas does not come up")
+	topic := sim.topics.requestNamed("few", 1, 1+rnd.IntN(2), nil)
+	if !sim.loop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.liveness.hasLeaders(topic) }) {
+		sim.failf("liveness", "the topic with few replicas does not come up")
 		return
 	}
-	w.clients.fillDoomed(topic.ledgers[0])
-	r := &reader{w: w, id: 100 + len(w.clients.readers), logs: topic.ledgers}
-	w.clients.readers = append(w.clients.readers, r)
-	r.work()
+	sim.clients.startProducer(topic.partitions[0])
+	r := &reader{sim: sim, id: 100 + len(sim.clients.readers), logs: topic.partitions}
+	sim.clients.readers = append(sim.clients.readers, r)
+	r.readLoop()
 }
 
-// work is the time of the faults. Somewhere in it another topic is wanted. A parting ends it.
-func (sc *scenario) work() {
-	w := sc.w
-	if w.broken != nil {
+// runFaultPhase injects faults while clients work, and creates another topic at a random time. A
+// jointExitFault ends the phase early.
+func (sc *scenario) runFaultPhase() {
+	sim := sc.sim
+	if sim.violation != nil {
 		return
 	}
-	w.faults.unleash()
-	w.keeping.changeNodes()
-	w.topics.alterTopics()
-	w.loop.after(electionTimeout, w.wrongClock.desert)
-	w.topics.deleteTopics()
-	w.copies.changeMinds()
-	w.builds.upgradeLater()
-	w.erasures.erase()
-	w.access.change()
-	w.rotting.rot()
-	w.returning.regret()
-	w.loop.after(w.between(0, w.shape.duration), func() { w.topics.requestTopic(1+w.rnd.IntN(3), 3) })
-	length := w.shape.duration
-	if w.clients.lulls {
-		w.loop.after(w.between(0, electionTimeout), w.clients.lull)
-		length += 2 * lullMax
+	sim.faults.start()
+	sim.lifecycle.scheduleChanges()
+	sim.topics.alterRetentionLoop()
+	sim.loop.after(electionTimeout, sim.wrongClock.hideCorrectClocks)
+	sim.topics.scheduleTopicDeletion()
+	sim.reassigner.changeLoop()
+	sim.upgrade.scheduleFinish()
+	sim.recordDeleter.requestLoop()
+	sim.access.changeLoop()
+	sim.corruptor.corruptLoop()
+	sim.undeleter.deleteUndeleteLoop()
+	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength), func() { sim.topics.requestTopic(1+sim.rnd.IntN(3), 3) })
+	length := sim.config.faultPhaseLength
+	if sim.clients.hasIdlePeriods {
+		sim.loop.after(sim.randomDuration(0, electionTimeout), sim.clients.startIdlePeriod)
+		length += 2 * idlePeriodMax
 	}
-	sc.planned = w.loop.now + length
-	w.loop.await(length, func() bool { return w.parting.over })
-	w.clients.lullUntil = 0
+	sc.plannedFaultEnd = sim.loop.now + length
+	sim.loop.await(length, func() bool { return sim.jointExit.done })
+	sim.clients.idleUntil = 0
 }
 
-// calm heals a quorum and waits for the end of everything that is pending. Up to a minority of the nodes, so
-// few that every group keeps a majority, stays down.
-func (sc *scenario) calm() time.Duration {
-	w := sc.w
-	if w.broken != nil {
+// healQuorum stops the faults and returns how long the pending requests then take to finish. One
+// node may stay unavailable, provided that every group keeps a majority.
+func (sc *scenario) healQuorum() time.Duration {
+	sim := sc.sim
+	if sim.violation != nil {
 		return 0
 	}
-	w.faults.appease()
-	w.still = true
-	for _, n := range w.nodes {
-		n.quiet = w.loop.now
+	sim.faults.stop()
+	sim.faultPhaseOver = true
+	for _, n := range sim.nodes {
+		n.healthySince = sim.loop.now
 	}
-	w.away = sc.sendAway()
-	for _, n := range w.nodes {
-		if n != w.away || n.up {
+	sim.absentNode = sc.makeNodeAbsent()
+	for _, n := range sim.nodes {
+		if n != sim.absentNode || n.up {
 			n.start()
 		}
 	}
-	for _, p := range w.clients.producers {
+	for _, p := range sim.clients.producers {
 		p.stopped = true
 	}
-	for _, r := range w.clients.readers {
+	for _, r := range sim.clients.readers {
 		r.stopped = true
 	}
-	began := w.loop.now
-	if !w.liveness.settles() {
-		w.violate("liveness", "not over %v after a quorum has healed: %s", calmMax, w.liveness.pending())
+	began := sim.loop.now
+	if !sim.liveness.awaitIdle() {
+		sim.failf("liveness", "not over %v after a quorum has healed: %s", progressTimeout, sim.liveness.pendingWork())
 	}
-	return w.loop.now - began
+	return sim.loop.now - began
 }
 
-// sendAway takes one node out of the calm, in half of the worlds: the others are a quorum without it.
-func (sc *scenario) sendAway() *node {
-	w := sc.w
-	if w.chance(500) && !w.parting.over {
+// makeNodeAbsent makes one node unavailable in half of the simulations, if the others form a quorum
+// without it. It returns the node, or nil.
+func (sc *scenario) makeNodeAbsent() *node {
+	sim := sc.sim
+	if sim.chance(500) && !sim.jointExit.done {
 		return nil
 	}
-	n := w.nodes[w.rnd.IntN(len(w.nodes))]
-	if l := w.someLeader(); l != nil && w.chance(700) {
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if l := sim.randomLeader(); l != nil && sim.chance(700) {
 		n = l
 	}
-	if w.parting.over {
-		n = w.parting.leader
+	if sim.jointExit.done {
+		n = sim.jointExit.leader
 	}
-	if !w.membership.canSpare(n) {
+	if !sim.membership.hasQuorumWithout(n) {
 		return nil
 	}
 	switch {
 	case !n.up:
-		n.down = true
-		w.tell("node %d stays down", n.id)
-	case w.chance(250):
+		n.keepDown = true
+		sim.logf("node %d stays down", n.id)
+	case sim.chance(250):
 		n.crash()
-		n.down = true
-		w.tell("node %d goes down for good", n.id)
-	case w.chance(333):
-		w.network.isolate(n)
-		w.tell("node %d is cut off for good", n.id)
-	case w.chance(500):
+		n.keepDown = true
+		sim.logf("node %d goes down for good", n.id)
+	case sim.chance(333):
+		sim.network.isolate(n)
+		sim.logf("node %d is cut off for good", n.id)
+	case sim.chance(500):
 		n.disk.stall(forever)
-		w.tell("node %d's disk stalls for good", n.id)
+		sim.logf("node %d's disk stalls for good", n.id)
 	default:
 		n.pause()
-		w.tell("node %d is paused for good", n.id)
+		sim.logf("node %d is paused for good", n.id)
 	}
 	return n
 }
 
-// heal starts everybody and waits until all replicas of each group are alike.
-func (sc *scenario) heal() {
-	w := sc.w
-	if w.broken != nil {
+// healAll starts all nodes and waits until the replicas of each group have converged.
+func (sc *scenario) healAll() {
+	sim := sc.sim
+	if sim.violation != nil {
 		return
 	}
-	w.faults.appease()
-	w.away = nil
-	for _, n := range w.nodes {
-		n.down = false
-		if n.up && (n.doomed || n.failed()) {
-			n.crash() // an operator restarts a node with a failed replica
+	sim.faults.stop()
+	sim.absentNode = nil
+	for _, n := range sim.nodes {
+		n.keepDown = false
+		if n.up && (n.hadIOError || n.hasFailedReplica()) {
+			n.crash() // an operator would restart a node with a failed replica
 		}
 		n.start()
 	}
-	if !w.loop.await(healingMax, func() bool { return w.liveness.idle() && w.liveness.unlike() == "" }) && w.broken == nil {
-		w.violate("liveness", "not alike %v after everybody has healed: %s%s", healingMax, w.liveness.pending(), w.liveness.unlike())
+	if !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "not alike %v after everybody has healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
-	if !w.loop.await(settleMax, func() bool { return w.liveness.unsettled() == "" && w.liveness.idle() && w.liveness.unlike() == "" }) && w.broken == nil {
-		w.violate("liveness", "not settled %v after everybody has healed: %s %s%s", settleMax, w.liveness.unsettled(), w.liveness.pending(), w.liveness.unlike())
+	if !sim.loop.await(reassignTimeout, func() bool {
+		return sim.liveness.pendingReassignment() == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
+	}) && sim.violation == nil {
+		sim.failf("liveness", "not settled %v after everybody has healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
-	for _, g := range w.groups() {
-		w.machines.watchMembers(g)
+	for _, g := range sim.groups() {
+		sim.machines.checkVoters(g)
 	}
 }
 
-// drill pauses a leader for about an election timeout, in some worlds, when all else is well. If nobody else has
-// been elected meanwhile it goes on leading (watchDeposed): the ticks that it missed are no silence of others.
-func (sc *scenario) drill() {
-	w := sc.w
-	if w.broken != nil || !w.chance(drillMille) {
+// pauseHealthyLeader pauses a leader of a healthy cluster for about an election timeout, in some
+// simulations. Unless another leader is elected meanwhile it must keep leading (see checkStepDown),
+// because its own missed ticks do not mean that its followers were silent.
+func (sc *scenario) pauseHealthyLeader() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(pauseLeaderPerMille) {
 		return
 	}
-	w.loop.until(w.loop.now + steady + 2*electionTimeout)
-	groups := w.groups()
-	n := w.leaderOf(groups[w.rnd.IntN(len(groups))])
-	if n == nil || w.broken != nil {
+	sim.loop.runUntil(sim.loop.now + healthyAfter + 2*electionTimeout)
+	groups := sim.groups()
+	n := sim.leaderOf(groups[sim.rnd.IntN(len(groups))])
+	if n == nil || sim.violation != nil {
 		return
 	}
 	n.pause()
-	w.loop.until(w.loop.now + w.between(electionTimeout, 3*electionTimeout/2))
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(electionTimeout, 3*electionTimeout/2))
 	n.resume()
-	if !w.loop.await(calmMax, w.liveness.idle) || !w.loop.await(healingMax, func() bool { return w.liveness.unlike() == "" }) {
-		w.violate("liveness", "not over %v after a drill: %s%s", calmMax, w.liveness.pending(), w.liveness.unlike())
+	if !sim.loop.await(progressTimeout, sim.liveness.idle) || !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.divergence() == "" }) {
+		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
 }
 
-const drillMille = 200
+const pauseLeaderPerMille = 200
 
-// slumberMille is in how many worlds groups are watched that go quiet when all is well, and lose a node then.
-const slumberMille = 400
+// quiescenceCheckPerMille is the share of simulations that run checkQuiescence.
+const quiescenceCheckPerMille = 400
 
-// quietMax is after which time without clients every group is quiet when all is well: what leaders wait for, the
-// slowest clock, and a controller that still moves leaders.
-const quietMax = 12 * electionTimeout
+// quiesceTimeout is how long the groups of a healthy cluster may take to quiesce after clients
+// stop. It allows for the leaders' idle timeout, the slowest clock and pending leader balancing.
+const quiesceTimeout = 12 * electionTimeout
 
-// slumber lets all partitions go quiet, then takes a node away or frightens one, and wants every group to have a leader
-// within the time that the calm is given; and records to be stored.
-func (sc *scenario) slumber() {
-	w := sc.w
-	if w.broken != nil || !w.chance(slumberMille) {
+// checkQuiescence lets all partitions quiesce and then injects one fault. Every group must have a
+// leader and store new records within progressTimeout.
+func (sc *scenario) checkQuiescence() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(quiescenceCheckPerMille) {
 		return
 	}
-	if w.chance(500) { // going quiet, what they tell each other is lost
-		w.network.unsettle()
-		w.loop.until(w.loop.now + w.between(lullMin, lullMax))
-		w.faults.appease()
+	if sim.chance(500) { // lose messages while the groups quiesce
+		sim.network.makeLossy()
+		sim.loop.runUntil(sim.loop.now + sim.randomDuration(idlePeriodMin, idlePeriodMax))
+		sim.faults.stop()
 	}
-	if !w.loop.await(quietMax, func() bool { return w.liveness.awake() == "" }) {
-		w.violate("liveness", "not quiet %v after clients have stopped: %s", quietMax, w.liveness.awake())
+	if !sim.loop.await(quiesceTimeout, func() bool { return sim.liveness.unquiescedReplica() == "" }) {
+		sim.failf("liveness", "not quiet %v after clients have stopped: %s", quiesceTimeout, sim.liveness.unquiescedReplica())
 		return
 	}
-	sc.startle()
-	for _, p := range w.clients.producers {
-		if slices.Contains(w.groups(), p.log.group) { // its topic is there
+	sc.disturbQuiescedCluster()
+	for _, p := range sim.clients.producers {
+		if slices.Contains(sim.groups(), p.log.group) { // skip producers of deleted topics
 			p.stopped = false
-			p.work()
+			p.produceLoop()
 		}
 	}
-	w.loop.until(w.loop.now + electionTimeout)
-	for _, p := range w.clients.producers {
+	sim.loop.runUntil(sim.loop.now + electionTimeout)
+	for _, p := range sim.clients.producers {
 		p.stopped = true
 	}
-	if w.away == nil {
-		w.faults.appease()
+	if sim.absentNode == nil {
+		sim.faults.stop()
 	}
-	if !w.loop.await(calmMax, w.liveness.idle) {
-		w.violate("liveness", "not over %v after quiet groups were startled: %s", calmMax, w.liveness.pending())
+	if !sim.loop.await(progressTimeout, sim.liveness.idle) {
+		sim.failf("liveness", "not over %v after quiet groups were startled: %s", progressTimeout, sim.liveness.pendingWork())
 	}
-	if w.away != nil && w.seed%2 == 0 { // who comes back to groups that are quiet without it has to be told what it lacks
-		w.loop.await(quietMax, w.liveness.quietWithout)
+	// Let the groups quiesce without the absent node. It must still catch up when it returns.
+	if sim.absentNode != nil && sim.seed%2 == 0 {
+		sim.loop.await(quiesceTimeout, sim.liveness.leadersQuiesced)
 	}
-	sc.heal()
+	sc.healAll()
 }
 
-// startle does something to one node, mostly to a leader.
-func (sc *scenario) startle() {
-	w := sc.w
-	n := w.nodes[w.rnd.IntN(len(w.nodes))]
-	if l := w.someLeader(); l != nil && w.chance(700) {
+// disturbQuiescedCluster injects one fault, usually at a leader.
+func (sc *scenario) disturbQuiescedCluster() {
+	sim := sc.sim
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if l := sim.randomLeader(); l != nil && sim.chance(700) {
 		n = l
 	}
-	if !w.membership.canSpare(n) {
+	if !sim.membership.hasQuorumWithout(n) {
 		return
 	}
-	for _, m := range w.nodes {
-		m.quiet = w.loop.now
+	for _, m := range sim.nodes {
+		m.healthySince = sim.loop.now
 	}
-	switch w.rnd.IntN(6) {
+	switch sim.rnd.IntN(6) {
 	case 0:
 		n.crash()
-		w.fire(crash, "node %d loses power while groups are quiet, and stays down", n.id)
-		n.down, w.away = true, n
-		if w.chance(500) {
-			w.faults.spreadNews(n)
+		sim.recordFault(crash, "node %d loses power while groups are quiet, and stays down", n.id)
+		n.keepDown, sim.absentNode = true, n
+		if sim.chance(500) {
+			sim.faults.reportPeerExit(n)
 		}
 	case 1:
-		w.network.isolate(n)
-		w.fire(cutOff, "node %d is cut off while groups are quiet", n.id)
-		w.away = n
+		sim.network.isolate(n)
+		sim.recordFault(nodeIsolated, "node %d is cut off while groups are quiet", n.id)
+		sim.absentNode = n
 	case 2:
 		n.pause()
-		w.away = n
-		w.fire(pause, "node %d is paused while groups are quiet", n.id)
-	case 3: // back before anybody has missed it
+		sim.absentNode = n
+		sim.recordFault(pause, "node %d is paused while groups are quiet", n.id)
+	case 3: // restart before the peers notice
 		n.crash()
-		w.fire(crash, "node %d loses power while groups are quiet", n.id)
+		sim.recordFault(crash, "node %d loses power while groups are quiet", n.id)
 		n.restartLater(electionTimeout / 4)
 	case 4:
-		m := w.other(n)
-		w.fire(goneFalse, "node %d hears, wrongly, that node %d has ended", m.id, n.id)
+		m := sim.randomOtherNode(n)
+		sim.recordFault(peerExitMisreported, "node %d hears, wrongly, that node %d has ended", m.id, n.id)
 		m.core.Gone(n.id)
-	default: // the first that wakes them is lost
-		w.network.unsettle()
+	default: // lose messages that would wake the groups
+		sim.network.makeLossy()
 	}
-	w.loop.until(w.loop.now + w.between(0, 3*electionTimeout))
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(0, 3*electionTimeout))
 }
 
-// minutesMille is in how many worlds some minutes, as the Controller counts them, are watched in which nothing happens.
-const minutesMille = 200
+// balanceCheckPerMille is the share of simulations that run checkLeaderBalancing.
+const balanceCheckPerMille = 200
 
-// minutes watches who leads when all is well: only the Controller moves leaders then, and no group's twice in a
-// minute. It may have done so once just before. Where the queue to a peer holds few controls, it drops some when several groups
-// go quiet at once: a follower that does not hear of it elects another leader.
-func (sc *scenario) minutes() {
-	w := sc.w
-	if w.broken != nil || !w.chance(minutesMille) || w.limits.peer.ControlsMax > 0 {
+// checkLeaderBalancing observes a healthy cluster for three controller minutes. Only the controller
+// moves leaders then, and it must not move a group's leader twice in a minute.
+//
+// The check is skipped if ControlsMax is lowered. The peer queue then drops control messages when
+// several groups quiesce together, and a follower that misses one starts an election.
+func (sc *scenario) checkLeaderBalancing() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(balanceCheckPerMille) || sim.limits.peer.ControlsMax > 0 {
 		return
 	}
-	minute := time.Duration(w.keeping.minute) * tickInterval
-	slowest := time.Duration(float64(minute) * 100 / (100 + driftMax)) // by the clock that runs fastest
-	led, moved := map[raftcore.GroupID]leader{}, map[raftcore.GroupID]time.Duration{}
-	for end := w.loop.now + 3*minute + 2*electionTimeout; w.loop.now < end && w.broken == nil; {
-		for _, g := range w.groups() {
-			n := w.leaderOf(g)
+	minute := time.Duration(sim.lifecycle.minuteTicks) * tickInterval
+	// A minute on the fastest clock.
+	shortestMinute := time.Duration(float64(minute) * 100 / (100 + driftPercentMax))
+	leaders, movedAt := map[raftcore.GroupID]leaderInfo{}, map[raftcore.GroupID]time.Duration{}
+	for end := sim.loop.now + 3*minute + 2*electionTimeout; sim.loop.now < end && sim.violation == nil; {
+		for _, g := range sim.groups() {
+			n := sim.leaderOf(g)
 			if n == nil {
 				continue
 			}
-			now, before := (leader{node: n.id, life: n.life}), led[g]
-			led[g] = now
-			if before == now || before == (leader{}) {
+			now, before := (leaderInfo{node: n.id, incarnation: n.incarnation}), leaders[g]
+			leaders[g] = now
+			if before == now || before == (leaderInfo{}) {
 				continue
 			}
-			if last, again := moved[g]; again && w.loop.now-last < slowest-minuteSlack {
-				w.violate("a leader moves twice in a minute", "group %d: after %v, a minute is %v", g, w.loop.now-last, minute)
+			if last, movedBefore := movedAt[g]; movedBefore && sim.loop.now-last < shortestMinute-transferSlack {
+				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v", g, sim.loop.now-last, minute)
 			}
-			moved[g] = w.loop.now
-			w.fire(balanced, "")
+			movedAt[g] = sim.loop.now
+			sim.recordFault(leaderRebalanced, "")
 		}
-		w.loop.until(w.loop.now + awaitStep)
+		sim.loop.runUntil(sim.loop.now + awaitStep)
 	}
 }
 
-// minuteSlack is what lies between the order to move and what is seen of it.
-const minuteSlack = electionTimeout / 2
+// transferSlack allows for the delay between a leadership transfer request and its visible effect.
+const transferSlack = electionTimeout / 2
 
-// tidy looks at what replacing logs has left: nothing but the generation in force, and machines in memory that are
-// those in the store.
-func (sc *scenario) tidy() {
-	w := sc.w
-	if w.broken != nil {
+// checkCleanup checks that snapshot installation left only keys of the current generation, and that
+// each node's in-memory metadata matches the log.
+func (sc *scenario) checkCleanup() {
+	sim := sc.sim
+	if sim.violation != nil {
 		return
 	}
 	var where *node
 	clean := func() bool {
-		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.up && n.hasStrays() })
+		i := slices.IndexFunc(sim.nodes, func(n *node) bool { return n.up && n.hasStaleKeys() })
 		if i >= 0 {
-			where = w.nodes[i]
+			where = sim.nodes[i]
 		}
 		return i < 0
 	}
-	if !w.loop.await(tidyMax, clean) && w.broken == nil {
-		w.violate("keys of other generations stay", "on node %d", where.id)
+	if !sim.loop.await(cleanupTimeout, clean) && sim.violation == nil {
+		sim.failf("keys of other generations stay", "on node %d", where.id)
 	}
-	for _, n := range w.nodes {
-		n.watchMemory()
+	for _, n := range sim.nodes {
+		n.checkMetadataInMemory()
 	}
 }
 
-// tidyMax is after which time a replica drops a snapshot that does not go on, and some more.
-const tidyMax = 40 * electionTimeout
+// cleanupTimeout is the time after which a replica drops a stalled snapshot, plus a margin.
+const cleanupTimeout = 40 * electionTimeout
 
-func (n *node) hasStrays() bool {
+func (n *node) hasStaleKeys() bool {
 	for _, g := range n.core.Table().Groups() {
 		v, err := n.mem.View()
 		if err != nil {
@@ -436,7 +446,7 @@ func (n *node) hasStrays() bool {
 		}
 		s, err := store.Inspect(v, g)
 		if err != nil && !errors.Is(err, store.ErrTombstone) {
-			n.w.violate("the store can't be read", "node %d, group %d: %v", n.id, g, err)
+			n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		}
 		if err == nil && s.Strays {
 			return true

@@ -12,172 +12,176 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// workload holds the simulated producers and readers, and pauses them during lulls.
+// workload holds the simulated producers and readers, and pauses them during idle periods.
 type workload struct {
-	w         *world
-	producers []*producer
-	readers   []*reader
-	granted   map[int64]bool // producer ids
-	acked     uint64
-	lulls     bool          // clients do nothing now and then
-	lullUntil time.Duration // and now until then
+	sim            *simulation
+	producers      []*producer
+	readers        []*reader
+	allocatedIDs   map[int64]bool // producer IDs
+	acked          uint64
+	hasIdlePeriods bool
+	idleUntil      time.Duration // end of the current idle period
 }
 
-// allocate gets a producer id, and goes on asking until it has one.
-func (wl *workload) allocate(then func(int64)) {
-	w := wl.w
+// allocateProducerID requests a producer ID, retrying until it gets one, and passes it to then.
+func (wl *workload) allocateProducerID(then func(int64)) {
+	sim := wl.sim
 	done := false
-	var ask func()
-	ask = func() {
+	var send func()
+	send = func() {
 		if done {
 			return
 		}
-		w.command(nil, metadata.AllocatingProducers(1, w.builds.first, "sim"), func(res actors.ProposeResult) {
+		sim.proposeMetadata(nil, metadata.AllocatingProducers(1, sim.upgrade.initialVersion, "sim"), func(res actors.ProposeResult) {
 			r, ok := res.Outcome.Value.(*metadata.ProducerRange)
 			if res.Err != nil || !ok || done {
 				return
 			}
 			done = true
-			if wl.granted[r.First] {
-				w.violate("a producer id is given out twice", "%d", r.First)
+			if wl.allocatedIDs[r.First] {
+				sim.failf("a producer id is given out twice", "%d", r.First)
 			}
-			wl.granted[r.First] = true
-			w.loop.after(w.between(0, clientDelayMax), func() { then(r.First) })
+			wl.allocatedIDs[r.First] = true
+			sim.loop.after(sim.randomDuration(0, clientDelayMax), func() { then(r.First) })
 		})
-		w.loop.after(electionTimeout, ask)
+		sim.loop.after(electionTimeout, send)
 	}
-	ask()
+	send()
 }
 
-// fillDoomed appends to a partition until its topic is to go, or the calm has begun.
-func (wl *workload) fillDoomed(l *ledger) {
-	if wl.w.still {
+// startProducer adds an idempotent producer that appends to l until the topic is deleted or the
+// fault phase ends.
+func (wl *workload) startProducer(l *partitionLog) {
+	if wl.sim.faultPhaseOver {
 		return
 	}
-	p := &producer{w: wl.w, id: len(wl.producers) + 1, log: l}
+	p := &producer{sim: wl.sim, id: len(wl.producers) + 1, log: l}
 	wl.producers = append(wl.producers, p)
-	wl.allocate(func(id int64) {
-		p.pid = id
-		p.work()
+	wl.allocateProducerID(func(id int64) {
+		p.producerID = id
+		p.produceLoop()
 	})
 }
 
-// askForEnds lets each reader ask one node for the end of a partition several times within a while.
-func (wl *workload) askForEnds(n *node, g raftcore.GroupID, within time.Duration, times int) {
+// scheduleEndReads makes each reader ask n for the end offset of g several times, at random
+// moments.
+func (wl *workload) scheduleEndReads(n *node, g raftcore.GroupID, within time.Duration, times int) {
 	for _, r := range wl.readers {
-		i := slices.IndexFunc(r.logs, func(l *ledger) bool { return l.group == g })
+		i := slices.IndexFunc(r.logs, func(l *partitionLog) bool { return l.group == g })
 		for range times {
 			if i >= 0 && !r.stopped {
-				wl.w.loop.after(wl.w.between(0, within), func() { r.endAt(n, r.logs[i]) })
+				wl.sim.loop.after(wl.sim.randomDuration(0, within), func() { r.readEndAt(n, r.logs[i]) })
 			}
 		}
 	}
 }
 
-// churn is a client that goes on giving the metadata group commands, while there are faults. It asks for nothing twice: what
-// a slow group does not get done would pile up.
-func (wl *workload) churn() {
-	w := wl.w
-	if !w.faults.faulty || !w.shape.snapshots.on() {
+// generateMetadataLoad proposes metadata commands throughout the fault phase, so that lagging
+// replicas need snapshots. It never retries, because retries would pile up on a slow group.
+func (wl *workload) generateMetadataLoad() {
+	sim := wl.sim
+	if !sim.faults.enabled || !sim.config.snapshots.enabled() {
 		return
 	}
-	if wl.snapshotChunks() < churnChunksMax {
-		w.command(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
+	if wl.snapshotChunks() < loadChunksMax {
+		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
 	}
-	w.loop.after(w.between(0, w.shape.snapshots.pace), wl.churn)
+	sim.loop.after(sim.randomDuration(0, sim.config.snapshots.commandIntervalMax), wl.generateMetadataLoad)
 }
 
-// Snapshots of the metadata group have the log in them, which is kept while one is on its way, and so grow while their
-// streams break. They are to fit into the calm: a chunk takes up to 40 ms.
+// A metadata snapshot includes the log, which is retained during a transfer, so snapshots grow
+// while their streams keep breaking. The load is capped so that a snapshot can be sent within
+// progressTimeout at up to 40 ms per chunk.
 const (
-	churnChunksMax   = 120
-	churnRecordBytes = 32 // an entry of the churn, in a snapshot
+	loadChunksMax  = 120
+	loadEntryBytes = 32 // snapshot bytes per entry from generateMetadataLoad
 )
 
-// snapshotChunks is about how many chunks a snapshot of the metadata group has.
+// snapshotChunks estimates the number of chunks in a snapshot of the metadata group.
 func (wl *workload) snapshotChunks() int {
-	n := wl.w.leaderOf(raftcore.MetadataGroup)
+	n := wl.sim.leaderOf(raftcore.MetadataGroup)
 	if n == nil {
 		return 0
 	}
 	s := n.status(raftcore.MetadataGroup)
-	return (int(s.Last) - int(s.FirstIndex)) * churnRecordBytes / wl.w.shape.snapshots.chunkBytes
+	return (int(s.Last) - int(s.FirstIndex)) * loadEntryBytes / wl.sim.config.snapshots.chunkBytes
 }
 
-// Lulls are times in which clients do nothing, so that groups go quiet among the faults. A world has them or not.
-
-// lullSpan is how long lulls last: from hardly long enough to go quiet.
+// Clients do nothing during an idle period, so that groups quiesce in the fault phase. The shortest
+// period is barely long enough for that.
 const (
-	lullMin = 2 * electionTimeout
-	lullMax = 6 * electionTimeout
+	idlePeriodMin = 2 * electionTimeout
+	idlePeriodMax = 6 * electionTimeout
 )
 
-// hasLulls draws from a sequence of its own.
-func hasLulls(seed uint64) bool { return rand.New(rand.NewPCG(seed, 4)).IntN(2) == 0 }
+// randomHasIdlePeriods enables idle periods for half of the seeds.
+func randomHasIdlePeriods(seed uint64) bool { return rand.New(rand.NewPCG(seed, 4)).IntN(2) == 0 }
 
-// lull begins one, and the next one some time after it.
-func (wl *workload) lull() {
-	w := wl.w
-	if !w.faults.faulty {
+// startIdlePeriod pauses all clients for a random time and schedules the next idle period.
+func (wl *workload) startIdlePeriod() {
+	sim := wl.sim
+	if !sim.faults.enabled {
 		return
 	}
-	d := w.between(lullMin, lullMax)
-	wl.lullUntil = w.loop.now + d
-	w.tell("clients do nothing for %v", d)
-	w.loop.after(d+w.between(electionTimeout/2, 2*electionTimeout), wl.lull)
+	d := sim.randomDuration(idlePeriodMin, idlePeriodMax)
+	wl.idleUntil = sim.loop.now + d
+	sim.logf("clients do nothing for %v", d)
+	sim.loop.after(d+sim.randomDuration(electionTimeout/2, 2*electionTimeout), wl.startIdlePeriod)
 }
 
-// busy calls f after a while in which a client thinks, and not before the lull that there may be is over.
-func (wl *workload) busy(think time.Duration, f func()) {
-	wl.w.loop.after(max(think, wl.lullUntil-wl.w.loop.now), f)
+// afterThinkTime calls f after a client's think time, but not before the current idle period ends.
+func (wl *workload) afterThinkTime(think time.Duration, f func()) {
+	wl.sim.loop.after(max(think, wl.idleUntil-wl.sim.loop.now), f)
 }
 
-// passing are programs that append one batch each, as mrctl does, in worlds whose partitions remember few producers. Some
-// sleep before they send their batch again, for longer than anybody may remember them.
-type passing struct {
-	w        *world
-	rnd      *rand.Rand // nil = not in this world
-	limits   partition.Limits
-	programs []*producer
-	identity int64 // the latest producer id; metadata give out smaller ones
+// oneShotProducers runs short-lived producers that append one batch each, like mrctl, against
+// partitions with a small producer table. Some delay a retry until their producer state has
+// expired.
+type oneShotProducers struct {
+	sim       *simulation
+	rnd       *rand.Rand // nil if disabled
+	limits    partition.Limits
+	producers []*producer
+	lastID    int64 // latest producer ID; above any that the metadata group allocates
 }
 
 const (
-	firstPassingID     = 1 << 40
-	firstPassingClient = 1000
-	passingIdle        = 2 * time.Second
-	passingMax         = 16 // wait for one partition: it must get done in the calm what they send again and again
-	dozeMille          = 300
+	firstOneShotProducerID = 1 << 40
+	firstOneShotClientID   = 1000
+	producerExpiry         = 2 * time.Second
+	oneShotPendingMax      = 16 // Per partition, so that the retries finish within progressTimeout.
+	longBackoffPerMille    = 300
 )
 
-// drawPassing draws from a sequence of its own, as drawParting does.
-func drawPassing(w *world, seed uint64) passing {
+// newOneShotProducers enables one-shot producers for a third of the seeds, and chooses the
+// partition limits.
+func newOneShotProducers(sim *simulation, seed uint64) oneShotProducers {
 	rnd := rand.New(rand.NewPCG(seed, 10))
 	blocks := 1 + int(seed%4)
 	if rnd.IntN(3) > 0 {
-		return passing{w: w, limits: partition.Limits{BlockRows: blocks}}
+		return oneShotProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
 	}
-	return passing{w: w, rnd: rnd, identity: firstPassingID,
-		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: passingIdle.Milliseconds(), BlockRows: blocks}}
+	return oneShotProducers{sim: sim, rnd: rnd, lastID: firstOneShotProducerID,
+		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerExpiry.Milliseconds(), BlockRows: blocks}}
 }
 
-// pass has one program after the other append to a partition, until the calm begins.
-func (s *passing) pass(l *ledger) {
-	w := s.w
-	if s.rnd == nil || w.still || w.broken != nil {
+// spawnLoop starts one producer after another on a partition, until the fault phase ends.
+func (s *oneShotProducers) spawnLoop(l *partitionLog) {
+	sim := s.sim
+	if s.rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
 	}
-	if s.waiting(l) < passingMax {
-		p := &producer{w: w, id: firstPassingClient + len(s.programs), log: l, pid: s.newID(), stopped: true, stored: w.loop.now}
-		s.programs = append(s.programs, p)
-		p.add()
+	if s.countPending(l) < oneShotPendingMax {
+		p := &producer{sim: sim, id: firstOneShotClientID + len(s.producers), log: l, producerID: s.newID(), stopped: true, lastStoredAt: sim.loop.now}
+		s.producers = append(s.producers, p)
+		p.addBatch()
 	}
-	w.loop.after(s.between(10*time.Millisecond, 300*time.Millisecond), func() { s.pass(l) })
+	sim.loop.after(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() { s.spawnLoop(l) })
 }
 
-// waiting counts the programs whose batch is not acknowledged.
-func (s *passing) waiting(l *ledger) (n int) {
-	for _, p := range s.programs {
+// countPending counts the producers on l whose batch is not yet acknowledged.
+func (s *oneShotProducers) countPending(l *partitionLog) (n int) {
+	for _, p := range s.producers {
 		if p.log == l && len(p.queue) > 0 {
 			n++
 		}
@@ -185,48 +189,49 @@ func (s *passing) waiting(l *ledger) (n int) {
 	return n
 }
 
-func (s *passing) newID() int64 {
-	s.identity++
-	return s.identity
+func (s *oneShotProducers) newID() int64 {
+	s.lastID++
+	return s.lastID
 }
 
-func (s *passing) between(lo, hi time.Duration) time.Duration {
+func (s *oneShotProducers) randomDuration(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(s.rnd.Int64N(int64(hi-lo)))
 }
 
-// doze is how long a producer waits before it sends its batches again.
-func (p *producer) doze() time.Duration {
-	if s := &p.w.passing; p.id >= firstPassingClient && !p.w.still && s.rnd.IntN(1000) < dozeMille {
-		p.w.fire(dozed, "")
-		return s.between(passingIdle, 2*passingIdle)
+// retryBackoff returns how long the producer waits before it resends its batches.
+func (p *producer) retryBackoff() time.Duration {
+	if s := &p.sim.oneShot; p.id >= firstOneShotClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
+		p.sim.recordFault(retryDelayed, "")
+		return s.randomDuration(producerExpiry, 2*producerExpiry)
 	}
-	return p.w.between(time.Millisecond, 50*time.Millisecond)
+	return p.sim.randomDuration(time.Millisecond, 50*time.Millisecond)
 }
 
-// firstSentAgo is what a batch says that is sent again. The clocks of this world run fast and slow, and what is sent may take
-// a while: it says rather more.
+// firstSentAgo returns the age in milliseconds that a retried batch reports. It overestimates, to
+// allow for clock drift and network delay.
 func (b *batch) firstSentAgo(now time.Duration) int64 {
 	if b.attempt < 2 {
 		return 0
 	}
-	return ((now-b.firstSent)*(100+2*driftMax)/100 + clientSlowMax).Milliseconds()
+	return ((now-b.firstSent)*(100+2*driftPercentMax)/100 + clientSlowMax).Milliseconds()
 }
 
-// forgotten reports whether p has been idle for so long that the partition may have dropped its session, or all but its last batch,
-// which makes the retry of an earlier one a gap. The fate of its batches is unknown, and it continues as another producer.
-func (p *producer) forgotten(v raftcore.Verdict) bool {
-	s := &p.w.passing
+// resetIfExpired reports whether p has been idle long enough for the partition to have dropped its
+// session, or all but its last batch, which makes the retry of an earlier batch a gap. If so, the
+// outcome of p's batches is unknown, and p continues under a new producer ID.
+func (p *producer) resetIfExpired(v raftcore.Verdict) bool {
+	s := &p.sim.oneShot
 	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.queue[0].attempt < 2) || s.rnd == nil {
 		return false
 	}
-	silent := p.w.loop.now - p.stored
-	if b := p.queue[0]; b.seq == 0 { // by what it says itself, and what the way may take
-		silent = time.Duration(b.firstSentAgo(p.w.loop.now))*time.Millisecond + passingIdle/5
+	idle := p.sim.loop.now - p.lastStoredAt
+	if b := p.queue[0]; b.seq == 0 { // a first batch expires by its reported age plus network delay
+		idle = time.Duration(b.firstSentAgo(p.sim.loop.now))*time.Millisecond + producerExpiry/5
 	}
-	if silent < passingIdle*(100-driftMax)/100 {
+	if idle < producerExpiry*(100-driftPercentMax)/100 {
 		return false
 	}
-	p.w.fire(forgot, "")
-	p.pid, p.epoch, p.seq, p.queue, p.stalled = s.newID(), 0, 0, nil, false
+	p.sim.recordFault(producerExpired, "")
+	p.producerID, p.epoch, p.seq, p.queue, p.stalled = s.newID(), 0, 0, nil, false
 	return true
 }

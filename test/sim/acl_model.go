@@ -1,0 +1,186 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// aclState is the expected set of users and ACLs at one revision, computed from the log
+// independently of the product. It is immutable except for supersededAt.
+type aclState struct {
+	revision     uint64
+	enabled      bool
+	accounts     map[string]account // by user name
+	rules        map[acl.Rule]bool
+	supersededAt time.Duration // 0 for the latest revision
+}
+
+// account is a user. Deleting and recreating a user gives a different account.
+type account struct {
+	born uint64 // revision at which the user was created
+	key  byte   // stands for the password
+}
+
+// apply returns the state after a change, or l itself if the change must be rejected.
+func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
+	if c.Revision != nil && c.GetRevision() != l.revision || !l.isValid(c) {
+		return l
+	}
+	next := &aclState{revision: l.revision + 1, enabled: l.enabled, accounts: map[string]account{}, rules: map[acl.Rule]bool{}}
+	for name, a := range l.accounts { // accounts are independent: the order does not matter
+		if !slices.Contains(c.GetGone(), name) {
+			next.accounts[name] = a
+		}
+	}
+	for r := range l.rules { // ACLs are independent: the order does not matter
+		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) && !slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleOf(p) == r }) {
+			next.rules[r] = true
+		}
+	}
+	next.add(c)
+	return next
+}
+
+func (l *aclState) add(c *metav1.ChangeAccess) {
+	for _, u := range c.GetUsers() {
+		a, known := l.accounts[u.GetName()]
+		if !known {
+			a.born = l.revision
+		}
+		a.key = passwordKey(u)
+		l.accounts[u.GetName()] = a
+	}
+	for _, r := range c.GetRules() {
+		l.rules[metadata.RuleOf(r)] = true
+	}
+	if c.Authorization != nil {
+		l.enabled = c.GetAuthorization()
+	}
+}
+
+// isValid reports whether every deleted user exists and every new user name is valid.
+func (l *aclState) isValid(c *metav1.ChangeAccess) bool {
+	return !slices.ContainsFunc(c.GetGone(), func(name string) bool { _, known := l.accounts[name]; return !known }) &&
+		!slices.ContainsFunc(c.GetUsers(), func(u *metav1.User) bool { return u.GetName() == invalidUserName })
+}
+
+const invalidUserName = "a:b"
+
+// allows evaluates the ACLs one by one. A matching deny overrides every allow.
+func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) (allowed bool) {
+	for r := range l.rules { // the order does not matter
+		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.Everybody) && r.Operation == op && r.Kind == resource.Kind &&
+			(r.Name == resource.Name || r.Prefixed && strings.HasPrefix(resource.Name, r.Name))
+		if matches && r.Deny {
+			return false
+		}
+		allowed = allowed || matches
+	}
+	return allowed
+}
+
+// diff describes how a node's users and ACLs differ from l, or returns "".
+func (l *aclState) diff(actual *metadata.Access) string {
+	if actual.Authorization() != l.enabled {
+		return fmt.Sprintf("rules are asked: %v", actual.Authorization())
+	}
+	for _, u := range actual.Users() {
+		if a, known := l.accounts[u.GetName()]; !known || a.key != passwordKey(u) {
+			return fmt.Sprintf("user %s, with key %d", u.GetName(), passwordKey(u))
+		}
+	}
+	for _, r := range actual.Rules().List() {
+		if !l.rules[r] {
+			return "the rule " + r.String()
+		}
+	}
+	if users, rules := len(actual.Users()), actual.Rules().Len(); users != len(l.accounts) || rules != len(l.rules) {
+		return fmt.Sprintf("%d users of %d, %d rules of %d", users, len(l.accounts), rules, len(l.rules))
+	}
+	return ""
+}
+
+// aclModel holds the expected aclState for every index of the metadata log.
+type aclModel struct {
+	byIndex    []*aclState
+	byRevision []*aclState
+	userByID   map[uint64]userIdentity // a user ID is never reused
+}
+
+func newACLModel() aclModel {
+	first := &aclState{}
+	return aclModel{byIndex: []*aclState{first, first}, byRevision: []*aclState{first}, userByID: map[uint64]userIdentity{}}
+}
+
+func (l *aclModel) latest() *aclState { return l.byRevision[len(l.byRevision)-1] }
+
+// onEntryApplied advances the ACL model if the entry belongs to the metadata group.
+func (a *accessChecker) onEntryApplied(g raftcore.GroupID, data []byte) {
+	if a != nil && g == raftcore.MetadataGroup {
+		a.applyEntry(data, a.sim.loop.now)
+	}
+}
+
+func (l *aclModel) applyEntry(data []byte, now time.Duration) {
+	if e, err := raftcore.DecodeEntry(data); err == nil {
+		for _, payload := range e.Payloads {
+			l.applyCommand(payload, now)
+		}
+	}
+	l.byIndex = append(l.byIndex, l.latest())
+}
+
+func (l *aclModel) applyCommand(payload []byte, now time.Duration) {
+	c := decodeAccessChange(payload)
+	if c == nil {
+		return
+	}
+	before := l.latest()
+	if next := before.apply(c); next != before {
+		before.supersededAt = now
+		l.byRevision = append(l.byRevision, next)
+	}
+}
+
+// userIdentity distinguishes a user from earlier users of the same name.
+type userIdentity struct {
+	name string
+	born uint64
+}
+
+// claimUserID records the owner of a user ID and reports whether no other user has had it.
+func (l *aclModel) claimUserID(u *metav1.User, a account) bool {
+	identity := userIdentity{u.GetName(), a.born}
+	if _, taken := l.userByID[u.GetUserId()]; !taken {
+		l.userByID[u.GetUserId()] = identity
+	}
+	return l.userByID[u.GetUserId()] == identity
+}
+
+// decodeAccessChange returns the ChangeAccess command in payload, or nil for any other command.
+func decodeAccessChange(payload []byte) *metav1.ChangeAccess {
+	var c metav1.Command
+	if proto.Unmarshal(payload, &c) != nil {
+		return nil
+	}
+	return c.GetChangeAccess()
+}
+
+// newUser returns a user record with a fake credential. Real password hashing deliberately takes a
+// millisecond, so a single byte stands for the password.
+func newUser(name string, key byte) *metav1.User {
+	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{
+		Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: 4096, StoredKey: bytes.Repeat([]byte{key}, 32), ServerKey: make([]byte, 32)}}}
+}
+
+func passwordKey(u *metav1.User) byte { return u.GetCredentials()[0].GetStoredKey()[0] }

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+)
+
+// simConfig holds the cluster size, workload and fault rates of a simulation, chosen at its start.
+type simConfig struct {
+	nodes, partitions, replicas        int
+	producers, plainProducers, readers int
+	faultPhaseLength                   time.Duration
+	faultIntervalMax                   time.Duration
+	lossPerMille, dupPerMille          uint64
+	delayMax                           time.Duration
+	latePerMille                       uint64
+	lateCopyPerMille                   uint64 // chance that a frame's duplicate is very late
+	reorder                            bool
+	drift                              []float64
+	skew                               []time.Duration
+	commitLatencyMax                   []time.Duration // per node, on a healthy disk
+	cacheBytes, entryBytesMax          int             // 0 means the production default
+	snapshots                          snapshotConfig
+	// faultWeights is the relative frequency of each fault; 0 means never.
+	faultWeights [numFaultKinds]int
+}
+
+func (s simConfig) String() string {
+	return fmt.Sprintf("%d nodes, %d partitions of %d replicas, %d+%d producers, %d readers, faults for %v", s.nodes, s.partitions, s.replicas, s.producers, s.plainProducers, s.readers, s.faultPhaseLength)
+}
+
+// lateFrameDelayMax is long enough for a new leader to be elected before a frame from the old one
+// arrives.
+const lateFrameDelayMax = 4 * electionTimeout
+
+// driftPercentMax is the largest error in a clock's speed.
+const driftPercentMax = 10
+
+func randomConfig(rnd *rand.Rand) simConfig {
+	s := simConfig{
+		nodes: []int{3, 3, 4, 4, 5}[rnd.IntN(5)], partitions: 1 + rnd.IntN(3), replicas: 3,
+		producers: 1 + rnd.IntN(3), plainProducers: rnd.IntN(2), readers: 1 + rnd.IntN(3),
+		faultPhaseLength: time.Duration(4+rnd.IntN(7)) * time.Second, faultIntervalMax: time.Duration(200+rnd.IntN(1800)) * time.Millisecond,
+		reorder: rnd.IntN(2) == 0, delayMax: time.Duration(2+rnd.IntN(60)) * time.Millisecond,
+	}
+	if rnd.IntN(3) > 0 {
+		s.lossPerMille = rnd.Uint64N(150)
+	}
+	if rnd.IntN(2) > 0 {
+		s.dupPerMille = rnd.Uint64N(100)
+	}
+	if s.nodes == 5 && rnd.IntN(2) == 0 {
+		s.replicas = 5
+	}
+	if rnd.IntN(3) == 0 {
+		s.latePerMille = 1 + rnd.Uint64N(10)
+	}
+	if s.reorder && rnd.IntN(2) == 0 {
+		s.lateCopyPerMille = 500 + rnd.Uint64N(500)
+		s.dupPerMille = max(s.dupPerMille, 50+rnd.Uint64N(100))
+	}
+	for range s.nodes {
+		s.commitLatencyMax = append(s.commitLatencyMax, []time.Duration{2 * time.Millisecond, 2 * time.Millisecond, 20 * time.Millisecond, 60 * time.Millisecond}[rnd.IntN(4)])
+		s.drift = append(s.drift, 1+float64(rnd.IntN(2*driftPercentMax+1)-driftPercentMax)/100)
+		s.skew = append(s.skew, time.Duration(rnd.Int64N(int64(2*skewMax)))-skewMax)
+	}
+	if rnd.IntN(2) == 0 {
+		s.cacheBytes = 1 + rnd.IntN(2000)
+	}
+	if rnd.IntN(3) == 0 {
+		s.entryBytesMax = registrationBytesMax + rnd.IntN(1000)
+	}
+	// Swarm testing: leaving out some kinds of fault reaches states that those faults would hide.
+	for _, k := range []faultKind{cutOneWay, nodeIsolated, outboundCut, networkSplit, crash, crash, crashAll, crashInCommit, writeError, readError, slowDisk, stalledDisk, clockJump, pause, peerExitMisreported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
+		if rnd.IntN(3) > 0 {
+			s.faultWeights[k] += 1 + rnd.IntN(4)
+		}
+	}
+	if s.lateCopyPerMille > 0 {
+		// Very late responses matter only after a leader change.
+		s.faultWeights[leadershipTransferred] += 3
+	}
+	if s.nodes > s.replicas && rnd.IntN(3) > 0 {
+		s.faultWeights[partitionMoved] += 4 // moves need a spare node
+	}
+	return s
+}
+
+// snapshotConfig makes nodes need and send snapshots. The zero value keeps the production defaults,
+// with which a simulation is too short to need any.
+type snapshotConfig struct {
+	// Retention of the metadata log, so short that a lagging replica needs a snapshot.
+	keep                          actors.Keep
+	chunkBytes                    int    // small, so that a snapshot has many chunks
+	lossPerMille, corruptPerMille uint64 // chance per chunk of a broken stream, or a bit flip
+	commandIntervalMax            time.Duration
+}
+
+// randomSnapshotConfig enables snapshots for half of the seeds.
+func randomSnapshotConfig(seed uint64) snapshotConfig {
+	rnd := rand.New(rand.NewPCG(seed, 3))
+	if rnd.IntN(2) == 0 {
+		return snapshotConfig{}
+	}
+	s := snapshotConfig{
+		keep:       actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
+		chunkBytes: 100 + rnd.IntN(900), commandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
+	}
+	if rnd.IntN(3) > 0 {
+		s.lossPerMille = rnd.Uint64N(300)
+	}
+	if rnd.IntN(3) > 0 {
+		s.corruptPerMille = rnd.Uint64N(300)
+	}
+	return s
+}
+
+func (s snapshotConfig) enabled() bool { return s.chunkBytes > 0 }

@@ -1,0 +1,433 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/actors"
+	nodes "github.com/multiraftd/multiraftd/node"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
+	"github.com/multiraftd/multiraftd/transport"
+)
+
+// In the disaster scenario, most nodes permanently lose their disks during the fault phase. A
+// network split comes first, so the surviving disks may be stale. The steps of "multiraftd recover"
+// are applied to the survivors, which then restart. Finally the lost nodes return with their old
+// disks. The scenario checks that:
+//
+//   - Every record that clients observed survives below the offset in the recovery report. If a
+//     majority of a group's disks survives, all of them do.
+//   - Every group elects a leader in an unused term and accepts appends.
+//   - No survivor ever follows a lost node that has returned.
+
+const (
+	splitLengthMax       = 3 * electionTimeout // of the network split before the disks are lost
+	recoveryTimeout      = 30 * electionTimeout
+	lostNodesCheckLength = 6 * electionTimeout
+)
+
+// randomHasDisaster selects a quarter of the seeds for the disaster scenario.
+func randomHasDisaster(seed uint64) bool { return rand.New(rand.NewPCG(seed, 36)).IntN(4) == 0 }
+
+// runDisaster runs the disaster scenario for one seed.
+func runDisaster(seed uint64, logLine func(string)) sweep.Result {
+	sim := newSimulation(seed, logLine)
+	r := sweep.Result{Seed: seed}
+	if sim.upgrade.rnd == nil { // the previous build does not support recovery
+		sim.config.faultPhaseLength /= 2
+		sc := &scenario{sim: sim}
+		sc.bootstrap()
+		sc.createLowReplicaTopic()
+		sim.access.bootstrap(sim.topics.requests)
+		sc.runFaultPhase()
+		ds := &disasterScenario{sim}
+		ds.loseDisksAndRecover()
+	}
+	r.Trace, r.Simulated, r.Fired, r.Acked = sim.trace, sim.loop.now, sim.faultCounts[:], sim.clients.acked
+	if sim.violation != nil {
+		r.Violation = "on the worst day: " + sim.violation.String()
+	}
+	return r
+}
+
+// disasterScenario destroys most disks of a cluster and plans the recovery from the rest.
+type disasterScenario struct{ sim *simulation }
+
+// loseDisksAndRecover stops all nodes, discards most disks, and recovers the cluster from the rest.
+func (ds *disasterScenario) loseDisksAndRecover() {
+	sim := ds.sim
+	if sim.violation != nil {
+		return
+	}
+	survivors := ds.isolateSurvivors()
+	for _, n := range sim.nodes {
+		if n.keepDown = true; n.up {
+			n.crash()
+		}
+	}
+	if sim.violation != nil {
+		return
+	}
+	var reports []*recovery.Report
+	var lost []raftcore.NodeID
+	for _, n := range sim.nodes {
+		if !slices.Contains(survivors, n) {
+			lost = append(lost, raftcore.NodeID(n.id))
+			continue
+		}
+		r, err := recovery.Survey(n.mem, sim.oneShot.limits)
+		if err != nil {
+			sim.failf("a disk can't be surveyed", "node %d: %v", n.id, err)
+			return
+		}
+		reports = append(reports, r)
+	}
+	plan, err := planRecovery(reports)
+	if err != nil {
+		sim.failf("nothing can be decided", "%v", err)
+		return
+	}
+	if plan == nil {
+		return
+	}
+	sim.recordFault(disksLost, "the disks of nodes %v are gone; %d groups go on from others, %d need nothing", lost, len(plan.Groups), plan.Sound)
+	rc := &recoveredCluster{sim: sim, plan: plan, highestTerms: map[raftcore.GroupID]uint64{}}
+	for r := range sim.raft.leaders { // takes the maximum: the order does not matter
+		rc.highestTerms[r.group] = max(rc.highestTerms[r.group], r.term)
+	}
+	rc.start(survivors)
+	rc.restartLostNodes(lost)
+}
+
+// isolateSurvivors chooses at most half of the nodes as survivors and cuts them off for a while, so
+// that one side falls behind.
+func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
+	sim := ds.sim
+	order := sim.rnd.Perm(len(sim.nodes))
+	for _, i := range order[:1+sim.rnd.IntN(len(sim.nodes)/2)] {
+		survivors = append(survivors, sim.nodes[i])
+	}
+	for _, a := range survivors {
+		for _, b := range sim.nodes {
+			if !slices.Contains(survivors, b) {
+				sim.network.cut(a.id, b.id, forever)
+				sim.network.cut(b.id, a.id, forever)
+			}
+		}
+	}
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(0, splitLengthMax))
+	return survivors
+}
+
+// planRecovery returns the recovery plan, or nil if there is nothing to recover. The survivors'
+// metadata may be stale, so the lost nodes are taken from a first plan and not from the simulation.
+func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
+	plan, err := recovery.Decide(reports, nil)
+	if errors.Is(err, recovery.ErrNoMetadata) { // the survivors had only just joined
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var lost []raftcore.NodeID
+	for _, n := range plan.Missing { // includes nodes that do not yet know that they are members
+		lost = append(lost, n.ID)
+	}
+	plan, err = recovery.Decide(reports, lost)
+	if err != nil || len(plan.Groups) == 0 {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// recoveredCluster is the cluster after a disaster recovery.
+type recoveredCluster struct {
+	sim          *simulation
+	plan         *recovery.Plan
+	nodes        []*recoveredNode
+	highestTerms map[raftcore.GroupID]uint64 // per group, the last term that had a leader before
+}
+
+// start applies the plan to the surviving disks, starts their nodes, and checks that all groups
+// work.
+func (rc *recoveredCluster) start(survivors []*node) {
+	sim := rc.sim
+	sim.faults.stop()
+	for _, n := range survivors {
+		if slices.Contains(rc.plan.Strangers, raftcore.NodeID(n.id)) {
+			continue
+		}
+		if err := rc.applyPlan(n); err != nil {
+			sim.failf("a disk can't be recovered", "node %d: %v", n.id, err)
+			return
+		}
+	}
+	for _, n := range survivors {
+		if !slices.Contains(rc.plan.Strangers, raftcore.NodeID(n.id)) {
+			rc.nodes = append(rc.nodes, rc.startNode(n))
+		}
+	}
+	if sim.violation != nil {
+		return
+	}
+	if !sim.loop.await(recoveryTimeout, func() bool { return rc.leaderlessGroup() == "" }) && sim.violation == nil {
+		sim.failf("no afterlife", "%s, %v after a recovery", rc.leaderlessGroup(), recoveryTimeout)
+	}
+	rc.checkRecords()
+	rc.checkAppends()
+}
+
+func (rc *recoveredCluster) applyPlan(n *node) error {
+	v, err := n.mem.View()
+	if err != nil {
+		return err
+	}
+	self, _, err := store.LoadNode(v)
+	if err := errors.Join(err, v.Close()); err != nil {
+		return err
+	}
+	b := new(store.Batch)
+	if err := rc.plan.Put(n.mem, self, "", n.clock.NowMillis(), b); err != nil {
+		return err
+	}
+	return n.mem.Commit(b, true)
+}
+
+// leaderlessGroup describes a group without a leader, or returns "". It also checks that no
+// recovered group reuses a term.
+func (rc *recoveredCluster) leaderlessGroup() string {
+	for _, d := range rc.plan.Groups {
+		l := rc.leader(d.Group)
+		if l == nil {
+			return fmt.Sprintf("nobody leads group %d, %v", d.Group, &d.Partition)
+		}
+		if s := l.status(d.Group); s.Term <= rc.highestTerms[d.Group] {
+			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.highestTerms[d.Group])
+		}
+	}
+	for g, l := range rc.sim.records.logs { // all need a leader: the order does not matter
+		if !l.deleting && rc.inMetadata(g) && rc.leader(g) == nil {
+			return fmt.Sprintf("nobody leads group %d, which was left alone", g)
+		}
+	}
+	return ""
+}
+
+// inMetadata reports whether the recovered metadata includes partition g.
+func (rc *recoveredCluster) inMetadata(g raftcore.GroupID) bool {
+	l := rc.leader(raftcore.MetadataGroup)
+	if l == nil {
+		return false
+	}
+	_, _, ok := l.core.Table().Meta.Partition(g)
+	return ok
+}
+
+func (rc *recoveredCluster) leader(g raftcore.GroupID) *recoveredNode {
+	for _, n := range rc.nodes {
+		if s := n.status(g); s != nil && s.Role == raftcore.Leader {
+			return n
+		}
+	}
+	return nil
+}
+
+// checkRecords compares the recovered logs with the records that clients observed.
+func (rc *recoveredCluster) checkRecords() {
+	safeBelow := map[raftcore.GroupID]raftcore.Offset{}
+	for _, d := range rc.plan.Groups {
+		if safeBelow[d.Group] = d.Sure; d.Whole {
+			safeBelow[d.Group] = 1 << 60
+		}
+	}
+	for g, l := range rc.sim.records.logs { // groups are independent: the order does not matter
+		n := rc.leader(g)
+		if n == nil || l.deleting || rc.sim.violation != nil {
+			continue
+		}
+		below, limited := safeBelow[g]
+		if !limited {
+			below = 1 << 60
+		}
+		start, values, err := (&node{sim: rc.sim, mem: n.kv}).readAll(g)
+		if err != nil {
+			rc.sim.failf("the log can't be read", "group %d after a recovery: %v", g, err)
+			return
+		}
+		for at, v := range l.values { // records are independent: the order does not matter
+			i := int(at - start)
+			if i < 0 || at >= below {
+				continue
+			}
+			if i >= len(values) || values[i] != v {
+				rc.sim.failf("less is there than was said", "group %d: all is to be there below offset %d, and %d is not; the log is from %d, %d records", g, below, at, start, len(values))
+				return
+			}
+		}
+	}
+}
+
+// checkAppends checks that every recovered partition accepts an append.
+func (rc *recoveredCluster) checkAppends() {
+	stored, asked := 0, 0
+	for _, d := range rc.plan.Groups {
+		n := rc.leader(d.Group)
+		if d.Topic == 0 || n == nil {
+			continue
+		}
+		payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: encodeValue(1), TimestampMillis: 1}})
+		if err != nil {
+			panic("mrsim: a batch that can't be encoded: " + err.Error())
+		}
+		asked++
+		n.core.Dispatch(dispatch.Routed{Group: d.Group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted && res.Outcome.Offset >= d.Sure {
+				stored++
+			}
+		})}})
+	}
+	if !rc.sim.loop.await(progressTimeout, func() bool { return stored == asked }) && rc.sim.violation == nil {
+		rc.sim.failf("no afterlife", "of %d appends after a recovery %d are stored", asked, stored)
+	}
+}
+
+type proposeReplyFunc func(actors.ProposeResult)
+
+// Proposed is part of actors.ProposeReply.
+func (f proposeReplyFunc) Proposed(res actors.ProposeResult) { f(res) }
+
+// restartLostNodes starts the lost nodes from their old disks and checks that no survivor follows
+// them.
+func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
+	sim := rc.sim
+	if sim.violation != nil {
+		return
+	}
+	for _, id := range lost {
+		rc.startNode(sim.node(id))
+	}
+	for end := sim.loop.now + lostNodesCheckLength; sim.loop.now < end && sim.violation == nil; sim.loop.runUntil(sim.loop.now + awaitStep) {
+		for _, n := range rc.nodes {
+			for _, g := range n.core.Table().Groups() {
+				if s := n.status(g); s != nil && slices.Contains(lost, s.Leader) && s.Leader != 0 {
+					sim.failf("an old disk is believed", "node %d follows node %d in group %d, term %d", n.id, s.Leader, g, s.Term)
+				}
+			}
+		}
+	}
+	sim.recordFault(lostDisksReturned, "")
+	rc.checkAppends()
+}
+
+// recoveredNode is a node after the disaster. It bypasses the simulation's checkers, whose records
+// no longer apply.
+type recoveredNode struct {
+	sim   *simulation
+	id    uint64
+	kv    *store.MemKV
+	core  *dispatch.Core
+	link  *transport.InprocLink
+	space actors.Space
+}
+
+// startNode starts a recoveredNode on the disk of a crashed node.
+func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
+	n := &recoveredNode{sim: rc.sim, id: old.id, kv: old.mem}
+	self, err := n.nextStart()
+	if err != nil {
+		rc.sim.failf("a node does not start again", "node %d: %v", n.id, err)
+		return n
+	}
+	n.core = nodes.Assemble(self, nodes.Parts{
+		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.space, Logger: discardLogger, Dispatcher: n,
+		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
+		Controller:    actors.ControllerConfig{MinuteTicks: rc.sim.lifecycle.minuteTicks, Coordinators: -1},
+		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.oneShot.limits },
+		ActorCounters: &rc.sim.counters, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
+	})
+	n.link = rc.sim.network.net.Attach(transport.Identity{Cluster: self.Cluster, StoreID: self.StoreID, Node: n.id, Start: self.LatestStart(), Recovery: self.Recovery}, n)
+	n.link.ServeSnapshots(n)
+	n.tickLoop()
+	return n
+}
+
+func (n *recoveredNode) nextStart() (store.Node, error) {
+	v, err := n.kv.View()
+	if err != nil {
+		return store.Node{}, err
+	}
+	defer v.Close()
+	self, ok, err := store.LoadNode(v)
+	if err != nil || !ok {
+		return self, fmt.Errorf("it has an identity: %v, %w", ok, err)
+	}
+	return nodes.NextStart(n.kv, self)
+}
+
+func (n *recoveredNode) tickLoop() {
+	n.sim.loop.after(tickInterval, func() {
+		n.core.Tick()
+		n.tickLoop()
+	})
+}
+
+func (n *recoveredNode) status(g raftcore.GroupID) *actors.Status {
+	h, ok := n.core.Table().Hosted(g)
+	if !ok {
+		return nil
+	}
+	return h.Board.Load()
+}
+
+// Schedule is part of actor.Dispatcher.
+func (n *recoveredNode) Schedule(f func()) { n.sim.loop.after(0, f) }
+
+// Throughput is part of actor.Dispatcher.
+func (n *recoveredNode) Throughput() int { return 1 << 30 }
+
+// NowMillis is part of actors.Clock.
+func (n *recoveredNode) NowMillis() int64 { return epochMillis + n.sim.loop.now.Milliseconds() }
+
+// SteadyMillis is part of actors.SteadyClock.
+func (n *recoveredNode) SteadyMillis() int64 { return n.sim.loop.now.Milliseconds() }
+
+// Send is part of actors.Sender.
+func (n *recoveredNode) Send(to raftcore.NodeID, e *raftv1.Envelope) { n.link.Send(uint64(to), e) }
+
+// SendControl is part of dispatch.Sender.
+func (n *recoveredNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	n.link.SendControl(uint64(to), c)
+}
+
+// SendReport is part of dispatch.Sender.
+func (n *recoveredNode) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
+	n.link.SendReport(uint64(to), r)
+}
+
+// SendSnapshot is part of actors.SnapshotSender.
+func (n *recoveredNode) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
+	n.link.SendSnapshot(uint64(to), source)
+}
+
+// Frame is part of transport.Receiver.
+func (n *recoveredNode) Frame(from uint64, f *raftv1.Frame) { n.core.Frame(from, f) }
+
+// Lost is part of transport.Receiver.
+func (n *recoveredNode) Lost(to uint64, groups []uint64) { n.core.Lost(to, groups) }
+
+// Gone is part of transport.Receiver.
+func (n *recoveredNode) Gone(peer uint64) { n.core.Gone(peer) }
+
+// SnapshotChunk is part of transport.ChunkReceiver.
+func (n *recoveredNode) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+	api.Chunks{Core: n.core}.SnapshotChunk(from, req, reply)
+}

@@ -1,0 +1,197 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// This file simulates corrupt values on a disk. corruption.go chooses which values to corrupt.
+
+// corruptValue describes one corrupt value.
+type corruptValue struct {
+	unrepairable bool // the error does not name the key, as with a corrupt Pebble table
+}
+
+var errChecksum = errors.New("injected: a checksum does not match")
+
+// OnDamage is part of store.Scrubbing.
+func (d *disk) OnDamage(f func(*store.DamageError)) { d.onDamage = f }
+
+// Restore is part of store.Restorer.
+func (d *disk) Restore(key, value []byte) (bool, error) {
+	if !d.n.alive(d.incarnation) {
+		return false, errDown
+	}
+	if l, lost := d.n.corrupt.byKey[string(key)]; !lost || l.unrepairable {
+		return false, nil
+	}
+	v, err := d.n.mem.View()
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	if stored, err := v.Get(key); err != nil || !bytes.Equal(stored, value) {
+		return false, nil
+	}
+	delete(d.n.corrupt.byKey, string(key))
+	d.n.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d", d.n.id, indexOf(string(key)), groupOf(string(key)))
+	return true, nil
+}
+
+// corruptValues tracks the corrupt values on a node's disk.
+type corruptValues struct {
+	n     *node
+	byKey map[string]corruptValue
+}
+
+// corruptView fails reads of corrupt values.
+type corruptView struct {
+	store.View
+	n *node
+}
+
+// Get is part of store.View.
+func (v *corruptView) Get(key []byte) ([]byte, error) {
+	value, err := v.View.Get(key)
+	if err == nil {
+		err = v.n.corrupt.read(string(key))
+	}
+	return value, err
+}
+
+// Scan is part of store.View.
+func (v *corruptView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	var damage error
+	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
+		damage = v.n.corrupt.read(string(key))
+		return damage == nil && f(key, value)
+	})
+	return errors.Join(damage, err)
+}
+
+// entryKey returns the key of a log entry; see the layout in package store.
+func entryKey(g raftcore.GroupID, generation uint64, i raftcore.Index) string {
+	prefix := store.MachinePrefix(g, generation)
+	prefix[len(prefix)-1] = 'L'
+	return string(binary.BigEndian.AppendUint64(prefix, uint64(i)))
+}
+
+func isEntryKey(key string) bool { return len(key) == 26 && key[17] == 'L' }
+
+func groupOf(key string) raftcore.GroupID {
+	g, _, _ := store.KeyGroup([]byte(key))
+	return g
+}
+
+func generationOf(key string) uint64 { return binary.BigEndian.Uint64([]byte(key[9:])) }
+
+func indexOf(key string) raftcore.Index {
+	return raftcore.Index(binary.BigEndian.Uint64([]byte(key[len(key)-8:])))
+}
+
+// read returns the error for a corrupt value, and reports it as a real store does.
+func (cv *corruptValues) read(key string) error {
+	l, lost := cv.byKey[key]
+	if !lost {
+		return nil
+	}
+	damage := &store.DamageError{Group: groupOf(key), File: "disk", Err: errChecksum}
+	if !l.unrepairable {
+		damage.Key = []byte(key)
+	} else if !cv.inCurrentGeneration(key) {
+		// Do not report it: without a key, the node would blame the replacement replica.
+		return damage
+	}
+	if cv.n.up && cv.n.disk.onDamage != nil {
+		cv.n.disk.onDamage(damage)
+	}
+	return damage
+}
+
+func (cv *corruptValues) inCurrentGeneration(key string) bool {
+	v, err := cv.n.mem.View()
+	if err != nil {
+		return false
+	}
+	defer v.Close()
+	generation, err := store.CurrentGeneration(v, groupOf(key))
+	return err == nil && key == entryKey(groupOf(key), generation, indexOf(key))
+}
+
+// scrub reads a group's corrupt values once per election timeout, until there are none.
+func (cv *corruptValues) scrub(g raftcore.GroupID) {
+	keys := cv.keysOfGroup(g)
+	if len(keys) == 0 || cv.n.sim.violation != nil {
+		return
+	}
+	for _, key := range keys {
+		_ = cv.read(key) // read has reported the error to the node
+	}
+	cv.n.sim.loop.after(electionTimeout, func() { cv.scrub(g) })
+}
+
+// keysOfGroup returns the sorted keys of a group's corrupt values.
+func (cv *corruptValues) keysOfGroup(g raftcore.GroupID) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOf(key) != g })
+}
+
+// clearOverwritten clears the corruption of the values that a commit writes or deletes.
+func (cv *corruptValues) clearOverwritten(b *store.Batch) {
+	for _, op := range b.Ops() {
+		if len(cv.byKey) == 0 {
+			return
+		}
+		if op.Kind != store.DeleteRange {
+			delete(cv.byKey, string(op.Key))
+			continue
+		}
+		// Keys are independent, so the order does not matter.
+		maps.DeleteFunc(cv.byKey, func(key string, _ corruptValue) bool { return string(op.Key) <= key && key < string(op.Value) })
+	}
+}
+
+// liveView returns a view of the node's disk with its unsynced commits, if it still has them.
+func (cv *corruptValues) liveView() store.View {
+	if v, err := cv.n.mem.View(); err == nil {
+		return v
+	}
+	return cv.n.mem.Synced()
+}
+
+// hasIntact reports whether a key on the node's disk holds the committed entry, and is readable.
+func (cv *corruptValues) hasIntact(v store.View, key string) bool {
+	m := cv.n.sim.machines.models[groupOf(key)]
+	at, data, err := store.EntryData(v, groupOf(key), generationOf(key), indexOf(key))
+	_, lost := cv.byKey[key]
+	return err == nil && !lost && m != nil && at.Index <= m.applied && entryHash(at, data) == m.entryHashes[at.Index]
+}
+
+// checkLastCopyKept checks that a commit does not delete the last intact copy of a committed entry
+// whose records are retained.
+func (cv *corruptValues) checkLastCopyKept(b *store.Batch) {
+	n := cv.n
+	if len(n.sim.corruptor.everCorrupt) == 0 {
+		return
+	}
+	v := n.mem.Synced()
+	for _, op := range b.Ops() {
+		if op.Kind != store.DeleteRange {
+			continue
+		}
+		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
+			if key := string(k); isEntryKey(key) && n.sim.corruptor.isCorruptSomewhere(key) && n.sim.corruptor.retains(key) && cv.hasIntact(v, key) && !n.sim.corruptor.hasOtherCopy(n, key) {
+				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOf(key), indexOf(key))
+			}
+			return true
+		})
+		if err != nil {
+			n.sim.failf("the store can't be read", "node %d: %v", n.id, err)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"math/rand/v2"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/transport"
+)
+
+// limits holds lowered limits for queues, commits, entries, actor loop iterations, frames and
+// reads. A simulation's load is small, so it would never exercise the production limits. All nodes
+// use the same values, as in a real cluster. Zero means the production default.
+//
+// simConfig and snapshotConfig set the sizes of entries, caches, chunks and the metadata log. The
+// following limits are not lowered:
+//
+//   - Limits that only a hostile peer reaches (raftcore's terms, voters and entries per message;
+//     the largest chunk, record and report). Fuzz targets and the hostile tests of package node
+//     cover them.
+//   - Limits of gRPC, connections, admission and tracing, which do not run here.
+//   - Retry counts, timeouts and lag thresholds, such as those of elections and transfers.
+//   - Metadata validation limits (metadata/limits.go), which reject a request and never queue it.
+//   - Limits that must fit the largest entry (envelopes, BatchBytesMax). A test of package node
+//     sends such an entry through all of them.
+type limits struct {
+	commitBytesMax       int
+	turnMessagesMax      int // per loop iteration of a replica or log writer
+	shortEntriesBytesMax int
+	rows                 int // per read
+	snapshots            int // concurrent outgoing snapshots per node
+	pauseMillis          int // send delay, during which messages queue up for a peer
+	raft                 raftcore.Limits
+	plan                 actors.PlanLimits
+	node                 dispatch.Limits
+	peer                 transport.Limits
+}
+
+// randomLimits lowers each limit for a third of the seeds. Lowering all together would hide some,
+// because the load that one limit holds back never reaches the next.
+func randomLimits(seed uint64) (l limits) {
+	rnd := rand.New(rand.NewPCG(seed, 7))
+	lower := func(to *int, lo, hi int) {
+		if n := lo + rnd.IntN(hi-lo+1); rnd.IntN(3) == 0 {
+			*to = n
+		}
+	}
+	bytes := func(to *uint64, lo, hi int) {
+		n := 0
+		lower(&n, lo, hi)
+		*to = uint64(n)
+	}
+	lower(&l.commitBytesMax, 1, 2000)
+	lower(&l.turnMessagesMax, 1, 8)
+	lower(&l.shortEntriesBytesMax, 100, 1000)
+	lower(&l.rows, 2, 6)
+	bytes(&l.raft.AppendBytesMax, 1, 1000)
+	lower(&l.raft.AppendsInFlightMax, 1, 4)
+	if l.raft.AppendBytesMax > 0 {
+		// With one entry in flight, a backlog of hundreds would not commit within progressTimeout.
+		if l.raft.AppendsInFlightMax > 0 {
+			l.raft.AppendsInFlightMax = 4
+		}
+		// The limit must fit one append.
+		bytes(&l.raft.InFlightBytesMax, 1000, 3000)
+	}
+	// The peer queue must fit one group's in-flight appends, as it does by default. Otherwise every
+	// response makes the leader resend all of them, which causes more responses.
+	if l.raft.InFlightBytesMax > 0 {
+		lower(&l.peer.QueueBytesMax, 12_000, 24_000)
+	}
+	bytes(&l.raft.UncommittedBytesMax, 500, 3000)
+	bytes(&l.raft.ApplyingBytesMax, 200, 1500)
+	lower(&l.plan.TargetsOpen, 1, 2)
+	lower(&l.plan.Commands, 1, 2)
+	lower(&l.plan.Confirmations, 1, 2)
+	lower(&l.plan.Transfers, 1, 1)
+	lower(&l.plan.Balance, 1, 1)
+	lower(&l.node.StartingMax, 1, 2)
+	lower(&l.node.WakesPerTick, 1, 2)
+	lower(&l.node.ElectionsPerTick, 1, 2)
+	lower(&l.node.LedPerReportMax, 1, 2)
+	lower(&l.node.FailedPerReportMax, 1, 1)
+	lower(&l.node.DeletedPerReportMax, 1, 2)
+	lower(&l.peer.ReserveBytesMax, 50, 500)
+	lower(&l.peer.FrameFillBytesMax, 1, 1000)
+	lower(&l.peer.BulkEnvelopeBytesMin, 50, 500)
+	lower(&l.peer.LostWindowBytes, 2000, 10_000)
+	lower(&l.peer.ControlsMax, 5, 6) // about the number of groups that quiesce together
+	lower(&l.snapshots, 1, 1)
+	lower(&l.pauseMillis, 1, 30)
+	lower(&l.node.LeadsToldMax, 1, 2)
+	return l
+}

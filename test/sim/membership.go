@@ -1,0 +1,266 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// replicaKey identifies a replica. Replica IDs are never reused within a group.
+type replicaKey struct {
+	group   raftcore.GroupID
+	replica raftcore.ReplicaID
+}
+
+// membershipChecker tracks each group's members, and checks how replicas are created, promoted and
+// deleted.
+type membershipChecker struct {
+	sim              *simulation
+	nodeOf           map[replicaKey]uint64
+	deleted          map[replicaKey]bool // replicas that their node has reported deleted
+	promotionChecked map[replicaKey]bool
+	latest           map[raftcore.GroupID]*actors.Status // status with the highest applied index
+	lastNonJoint     map[raftcore.GroupID]*actors.Status // outside a joint configuration
+}
+
+func newMembershipChecker(sim *simulation) membershipChecker {
+	return membershipChecker{
+		sim: sim, nodeOf: map[replicaKey]uint64{}, deleted: map[replicaKey]bool{}, promotionChecked: map[replicaKey]bool{},
+		latest: map[raftcore.GroupID]*actors.Status{}, lastNonJoint: map[raftcore.GroupID]*actors.Status{},
+	}
+}
+
+// recordMembership updates the group's latest membership and its latest non-joint one.
+func (mc *membershipChecker) recordMembership(s *actors.Status) {
+	if known := mc.latest[s.Group]; known == nil || known.Applied <= s.Applied {
+		mc.latest[s.Group] = s
+		if !s.Joint {
+			mc.lastNonJoint[s.Group] = s
+		}
+	}
+}
+
+// checkReplica checks that a replica ID belongs to one node and never returns after that node has
+// reported it deleted.
+func (mc *membershipChecker) checkReplica(n *node, s *actors.Status) {
+	key := replicaKey{s.Group, s.Replica}
+	if at, ok := mc.nodeOf[key]; ok && at != n.id {
+		mc.sim.failf("a replica id is used twice", "group %d, replica %d: nodes %d and %d", s.Group, s.Replica, at, n.id)
+	}
+	mc.nodeOf[key] = n.id
+	if mc.deleted[key] {
+		mc.sim.failf("a deleted replica is back", "node %d, group %d, replica %d", n.id, s.Group, s.Replica)
+	}
+	if s.Role == raftcore.Leader && s.Joint {
+		mc.checkPromotions(s)
+	}
+}
+
+// checkPromotions checks that a replica has entries on disk before it becomes a voter. A former
+// voter that lost its data to corruption is exempt: canceling a move can make it a voter again.
+func (mc *membershipChecker) checkPromotions(s *actors.Status) {
+	sim := mc.sim
+	for _, p := range s.Progress {
+		key := replicaKey{s.Group, p.Replica}
+		if mc.promotionChecked[key] || sim.corruptor.everCorrupt[key] || !slices.Contains(s.VoterIDs, p.Replica) || slices.Contains(s.OutgoingIDs, p.Replica) {
+			continue
+		}
+		m := sim.node(p.Node)
+		if m == nil {
+			continue
+		}
+		v := m.mem.Synced()
+		at, err := store.Inspect(v, s.Group)
+		if l := sim.records.logs[s.Group]; l != nil && l.deleting {
+			return // the replica may already be deleted with its topic
+		}
+		if err != nil || at.Last == 0 {
+			sim.failf("a replica is made a voter before it is filled", "group %d, replica %d on node %d: its disk has entries to %d (%v)", s.Group, p.Replica, p.Node, at.Last, err)
+		}
+		mc.promotionChecked[key] = true
+	}
+}
+
+// checkDeleted checks that a replica reported as deleted has a synced tombstone or successor on
+// disk.
+func (mc *membershipChecker) checkDeleted(n *node, deleted []metadata.Removal) {
+	for _, d := range deleted {
+		key := replicaKey{d.Group, d.Replica}
+		if mc.deleted[key] {
+			continue
+		}
+		mc.deleted[key] = true
+		mc.sim.recordFault(replicaDeleted, "node %d has deleted replica %d of group %d", n.id, d.Replica, d.Group)
+		if groups, err := store.Groups(n.mem.Synced()); err != nil || !slices.ContainsFunc(groups, func(g store.StoredGroup) bool {
+			return g.Group == d.Group && (g.Replica > d.Replica || g.Replica == d.Replica && g.Tombstone)
+		}) {
+			mc.sim.failf("reported deleted before it is", "node %d, group %d, replica %d (%v)", n.id, d.Group, d.Replica, err)
+		}
+	}
+}
+
+// checkOutgoingKept checks that no replica is marked for deletion while it still votes in a joint
+// configuration, unless it is corrupt.
+func (mc *membershipChecker) checkOutgoingKept(meta *metadata.State, g raftcore.GroupID) {
+	s := mc.latest[g]
+	if s == nil {
+		return
+	}
+	for _, id := range s.OutgoingIDs {
+		key := replicaKey{g, id}
+		if !mc.sim.corruptor.everCorrupt[key] && meta.Removes(raftcore.NodeID(mc.nodeOf[key]), metadata.Removal{Group: g, Replica: id}) {
+			mc.sim.failf("a voter is ordered deleted", "group %d, replica %d: the voters are %v, and still %v", g, id, s.VoterIDs, s.OutgoingIDs)
+		}
+	}
+}
+
+// hasQuorumWithout reports whether every group keeps a majority without n, in every membership that
+// any node knows and in its target membership. A drain can leave a group with only two voters, and
+// some groups have just one.
+func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
+	hasQuorum := func(voters []raftcore.NodeID) bool {
+		return !slices.Contains(voters, raftcore.NodeID(n.id)) || len(voters)-1 >= len(voters)/2+1
+	}
+	for _, g := range mc.sim.groups() {
+		if mc.sim.corruptor.groupCorrupt(g) { // the group may already be missing a replica
+			return false
+		}
+		if s := mc.latest[g]; s != nil && !hasQuorum(s.Voters) {
+			return false
+		}
+		for _, m := range mc.sim.nodes {
+			meta := m.core.Table().Meta
+			topic, _, _ := meta.Partition(g)
+			if _, open := meta.Target(g); open && topic.GetReplicas() > 0 && topic.GetReplicas() < 3 {
+				return false // a growing group may pass through two voters that are both needed
+			}
+			s := m.status(g)
+			if s == nil {
+				continue
+			}
+			target, _ := meta.Target(g)
+			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesOf(g, s.OutgoingIDs)) || !hasQuorum(target.Nodes()) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (mc *membershipChecker) nodesOf(g raftcore.GroupID, replicas []raftcore.ReplicaID) (nodes []raftcore.NodeID) {
+	for _, r := range replicas {
+		nodes = append(nodes, raftcore.NodeID(mc.nodeOf[replicaKey{g, r}]))
+	}
+	return nodes
+}
+
+// reassigner moves partitions, changes replication factors, and cancels moves at any stage.
+type reassigner struct {
+	sim *simulation
+	rnd *rand.Rand // nil disables changeLoop
+}
+
+// newReassigner enables changeLoop for a third of the seeds.
+func newReassigner(sim *simulation, seed uint64) reassigner {
+	if rnd := rand.New(rand.NewPCG(seed, 11)); rnd.IntN(3) == 0 {
+		return reassigner{sim: sim, rnd: rnd}
+	}
+	return reassigner{sim: sim}
+}
+
+// changeLoop changes a replication factor or cancels a move, at random intervals during the fault
+// phase.
+func (ra *reassigner) changeLoop() {
+	sim := ra.sim
+	rnd := ra.rnd
+	if rnd == nil || !sim.faults.enabled {
+		return
+	}
+	if l := sim.leaderOf(raftcore.MetadataGroup); l != nil {
+		if rnd.IntN(2) == 0 {
+			ra.changeReplicationFactor(l, sim.topics.requests[rnd.IntN(len(sim.topics.requests))])
+		} else {
+			ra.cancelMove(l.core.Table().Meta)
+		}
+	}
+	sim.loop.after(time.Duration(rnd.Int64N(int64(2*electionTimeout))), ra.changeLoop)
+}
+
+// changeReplicationFactor proposes a new replication factor if the cluster version allows it, as
+// AlterTopic does. The factor is at least 3, so that a majority survives an absent node, and leaves
+// one node free if a drain is planned.
+func (ra *reassigner) changeReplicationFactor(l *node, r *topicRequest) {
+	sim := ra.sim
+	maxReplicas := len(sim.nodes)
+	if sim.lifecycle.drainsNode {
+		maxReplicas--
+	}
+	if r.topic == 0 || r.deleting || r.softDeleted || r.create.GetReplicas() < 3 || maxReplicas < 3 || !l.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+		return
+	}
+	replicas := uint32(3 + ra.rnd.IntN(min(maxReplicas, metadata.ReplicasMax)-2))
+	for _, l := range r.partitions {
+		l.replicasMin = min(l.replicasMin, int(replicas))
+	}
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: r.topic, Replicas: proto.Uint32(replicas)}}},
+		func(res actors.ProposeResult) {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+				sim.recordFault(replicationFactorChanged, "topic %d is to have %d replicas", r.topic, replicas)
+			}
+		})
+}
+
+// cancelMove returns a random moving group to its current nodes, as MovePartition does with cancel.
+func (ra *reassigner) cancelMove(meta *metadata.State) {
+	var moving []metadata.Group
+	meta.Groups(func(g metadata.Group) bool {
+		if g.Moving {
+			moving = append(moving, g)
+		}
+		return true
+	})
+	if len(moving) == 0 {
+		return
+	}
+	g := moving[ra.rnd.IntN(len(moving))]
+	t := &metav1.SetTarget{GroupId: uint64(g.ID), Supersede: true, Ordered: true}
+	for _, m := range g.Current {
+		t.Voters = append(t.Voters, uint64(m.Node))
+	}
+	ra.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}}, func(res actors.ProposeResult) {
+		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+			ra.sim.recordFault(moveCanceled, "group %d is to go back to nodes %v", g.ID, t.GetVoters())
+		}
+	})
+}
+
+// movePartition moves a random partition to random nodes, if there are more nodes than replicas. It
+// uses the configured replication factor, so that a majority survives an absent node.
+func (ra *reassigner) movePartition() {
+	sim := ra.sim
+	groups := sim.groups()[1:]
+	if len(groups) == 0 || sim.config.replicas >= len(sim.nodes) {
+		return
+	}
+	g := groups[sim.rnd.IntN(len(groups))]
+	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: sim.chance(300), Ordered: true}
+	for _, i := range sim.rnd.Perm(len(sim.nodes))[:sim.config.replicas] {
+		t.Voters = append(t.Voters, uint64(i+1))
+	}
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}}, func(res actors.ProposeResult) {
+		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+			if l := sim.records.logs[g]; l != nil {
+				l.replicasMin = min(l.replicasMin, len(t.GetVoters()))
+			}
+			sim.recordFault(partitionMoved, "group %d is to go to nodes %v", g, t.GetVoters())
+		}
+	})
+}

@@ -1,0 +1,289 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// nodeLifecycle adds and drains nodes during the fault phase, and checks that the controller
+// replaces the replicas of dead nodes.
+type nodeLifecycle struct {
+	sim               *simulation
+	nodesToJoin       int
+	drainsNode        bool
+	cancelsDrain      bool
+	replaceAfterTicks int // 0 means never
+	minuteTicks       int // length of the controller's minute
+
+	joined      map[string]uint64 // node ID by store ID
+	drainTarget uint64            // ID of the node to drain; 0 means none
+	lastMeta    map[uint64]*metadata.State
+	drainWanted bool // false again once the drain is canceled
+	drainAcked  bool // the drain command was acknowledged
+}
+
+// newNodeLifecycle chooses which joins, drains and replacements the simulation has.
+func newNodeLifecycle(sim *simulation) nodeLifecycle {
+	lc := nodeLifecycle{sim: sim, joined: map[string]uint64{}, lastMeta: map[uint64]*metadata.State{}, minuteTicks: 20 + sim.rnd.IntN(100)}
+	if sim.config.nodes < 5 {
+		lc.nodesToJoin = sim.rnd.IntN(3)
+	}
+	if sim.chance(400) {
+		lc.replaceAfterTicks = 20 + sim.rnd.IntN(80)
+	}
+	lc.drainsNode, lc.cancelsDrain = sim.chance(500), sim.chance(300)
+	return lc
+}
+
+func (lc *nodeLifecycle) controllerConfig() actors.ControllerConfig {
+	// The controller creates no coordinators: consumerGroup creates one when it is needed.
+	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceAfterTicks, MinuteTicks: lc.minuteTicks, Coordinators: -1}
+}
+
+// scheduleChanges schedules the joins and the drain at random times in the fault phase.
+func (lc *nodeLifecycle) scheduleChanges() {
+	sim := lc.sim
+	if lc.nodesToJoin > 0 {
+		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/2), lc.join)
+	}
+	if lc.drainsNode {
+		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength), lc.drainOne)
+	}
+}
+
+// join proposes JoinNode until the new node is a member. Like a real node, it retries with the same
+// store ID.
+func (lc *nodeLifecycle) join() {
+	sim := lc.sim
+	id := uint64(len(sim.nodes) + 1)
+	storeID := storeID(id)
+	var send func()
+	send = func() {
+		// Sometimes retry as if the response was lost.
+		if len(sim.nodes) >= int(id) && !sim.chance(200) {
+			return
+		}
+		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
+			StoreId: storeID, Rack: fmt.Sprintf("rack-%d", id%3), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.VersionKnown),
+		}}}}, func(res actors.ProposeResult) {
+			if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
+				lc.onJoined(storeID, n.GetNodeId())
+			}
+		})
+		sim.loop.after(sim.randomDuration(200*time.Millisecond, electionTimeout), send)
+	}
+	send()
+}
+
+// onJoined handles a JoinNode response. A store must get the same node ID on every retry, and the
+// ID must be unused.
+func (lc *nodeLifecycle) onJoined(storeID string, id uint64) {
+	sim := lc.sim
+	known, seen := lc.joined[storeID]
+	switch {
+	case seen && known != id:
+		sim.failf("a node joins twice", "%s: nodes %d and %d", storeID, known, id)
+	case seen:
+	case int(id) != len(sim.nodes)+1:
+		sim.failf("a node id is given out twice", "%s gets %d, there are %d nodes", storeID, id, len(sim.nodes))
+	default:
+		lc.joined[storeID] = id
+		sim.config.drift, sim.config.skew = append(sim.config.drift, 1), append(sim.config.skew, 0)
+		n := newJoinedNode(sim, id)
+		sim.nodes = append(sim.nodes, n)
+		sim.recordFault(nodeJoined, "node %d joins", id)
+		n.start()
+		if lc.nodesToJoin--; lc.nodesToJoin > 0 {
+			sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/4), lc.join)
+		}
+	}
+}
+
+// newJoinedNode returns a node whose disk holds what a real node stores after it has joined.
+func newJoinedNode(sim *simulation, id uint64) *node {
+	n := emptyNode(sim, id, 1, 0)
+	b := new(store.Batch)
+	store.PutNode(b, store.Node{Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED})
+	store.PutJoin(b, raftcore.MetadataGroup, raftcore.ReplicaID(id))
+	if err := n.mem.Commit(b, true); err != nil {
+		panic(fmt.Sprintf("mrsim: node %d: %v", id, err))
+	}
+	return n
+}
+
+// drainOne drains a random node if enough nodes remain for the replication factor. Some simulations
+// cancel the drain later.
+func (lc *nodeLifecycle) drainOne() {
+	sim := lc.sim
+	if len(sim.nodes) <= max(3, sim.config.replicas) {
+		return
+	}
+	lc.drainTarget = uint64(1 + sim.rnd.IntN(len(sim.nodes)))
+	lc.setDraining(true)
+	if lc.cancelsDrain {
+		sim.loop.after(sim.randomDuration(electionTimeout, 4*electionTimeout), func() { lc.setDraining(false) })
+	}
+}
+
+// setDraining starts or cancels the drain, retrying until the command is acknowledged.
+func (lc *nodeLifecycle) setDraining(on bool) {
+	sim := lc.sim
+	c := &metav1.SetNodeState{NodeId: lc.drainTarget}
+	if on {
+		c.State = metav1.NodeState_NODE_STATE_DRAINING
+	}
+	acked := false
+	lc.drainWanted = on
+	var send func()
+	send = func() {
+		if acked || on != lc.drainWanted {
+			return
+		}
+		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: c}}, func(res actors.ProposeResult) {
+			if res.Err == nil && !acked {
+				acked = true
+				lc.drainAcked = on
+				sim.recordFault(nodeDrained, "node %d is to be drained: %v", c.GetNodeId(), on)
+			}
+		})
+		sim.loop.after(sim.randomDuration(200*time.Millisecond, electionTimeout), send)
+	}
+	send()
+}
+
+// checkPlacement compares a node's metadata with its previous state. No new replica may be placed
+// on a node that was already draining, and no replica may be both placed and marked for deletion.
+func (lc *nodeLifecycle) checkPlacement(n *node) {
+	sim := lc.sim
+	meta, before := n.core.Table().Meta, lc.lastMeta[n.id]
+	if meta == before {
+		return
+	}
+	lc.lastMeta[n.id] = meta
+	meta.Groups(func(g metadata.Group) bool {
+		sim.membership.checkOutgoingKept(meta, g.ID)
+		for _, m := range g.Placed() {
+			if slices.Contains(meta.Removals(m.Node), metadata.Removal{Group: g.ID, Replica: m.ID}) {
+				sim.failf("a replica is placed and ordered deleted", "node %d: group %d, replica %d", n.id, g.ID, m.ID)
+			}
+			if before != nil && lc.newlyOnDraining(before, meta, g, m) {
+				sim.failf("a draining node gets a replica", "node %d: group %d, replica %d on node %d", n.id, g.ID, m.ID, m.Node)
+			}
+		}
+		return sim.violation == nil
+	})
+}
+
+// newlyOnDraining reports whether m was placed on a draining node between two metadata states. The
+// states can be several commands apart, so the node must be draining in both.
+func (lc *nodeLifecycle) newlyOnDraining(before, meta *metadata.State, g metadata.Group, m metadata.Member) bool {
+	previous, ok := before.Group(g.ID)
+	if !ok || !g.Moving || slices.Contains(previous.Placed(), m) || !slices.Contains(g.Open.Voters, m) {
+		return false
+	}
+	for _, s := range []*metadata.State{before, meta} {
+		if n, ok := s.Node(m.Node); !ok || n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+			return false
+		}
+	}
+	return !lc.cancelsDrain // after a canceled drain the placement may be legitimate
+}
+
+// awaitDrained waits until the drained node has no replicas. A new controller must finish the work
+// of an interrupted one.
+func (lc *nodeLifecycle) awaitDrained() {
+	sim := lc.sim
+	if sim.violation != nil || !lc.drainAcked || lc.cancelsDrain {
+		return
+	}
+	if !sim.loop.await(convergeTimeout, func() bool {
+		return lc.replicaLeftOn(lc.drainTarget) == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
+	}) && sim.violation == nil {
+		sim.failf("liveness", "node %d is not drained %v after everybody has healed: %s", lc.drainTarget, convergeTimeout, lc.replicaLeftOn(lc.drainTarget)+sim.liveness.pendingWork()+sim.liveness.divergence())
+	}
+}
+
+func (lc *nodeLifecycle) replicaLeftOn(id uint64) (left string) {
+	l := lc.sim.leaderOf(raftcore.MetadataGroup)
+	if l == nil {
+		return "no leader of the metadata group"
+	}
+	meta := l.core.Table().Meta
+	if t, ok := meta.Target(raftcore.MetadataGroup); ok && slices.Contains(t.Nodes(), raftcore.NodeID(id)) {
+		return "it votes in the metadata group"
+	}
+	meta.Groups(func(g metadata.Group) bool {
+		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return uint64(m.Node) == id }) {
+			left = fmt.Sprintf("group %d, moving: %v", g.ID, g.Moving)
+		}
+		return left == ""
+	})
+	return left
+}
+
+// awaitReplacement waits until the absent node's replicas have been recreated elsewhere, if
+// replacement is enabled and there are enough nodes.
+func (lc *nodeLifecycle) awaitReplacement() {
+	sim := lc.sim
+	if sim.violation != nil || lc.replaceAfterTicks == 0 || !lc.needsReplacement() {
+		return
+	}
+	if !sim.loop.await(convergeTimeout, func() bool { return lc.groupOnAbsentNode() == "" }) {
+		// Meanwhile another node was drained, or this one restarted after a read error.
+		if !lc.needsReplacement() {
+			return
+		}
+		sim.failf("liveness", "the replicas of node %d are not replaced %v after a quorum has healed: %s", sim.absentNode.id, convergeTimeout, lc.groupOnAbsentNode())
+		return
+	}
+	sim.recordFault(deadNodeReplaced, "nothing is placed on node %d any more, which stays away", sim.absentNode.id)
+}
+
+// needsReplacement reports whether a node is unavailable and the others could host its replicas.
+func (lc *nodeLifecycle) needsReplacement() bool {
+	sim := lc.sim
+	return sim.absentNode != nil && (!sim.absentNode.up || sim.absentNode.paused || sim.network.isIsolated(sim.absentNode)) && lc.hasEnoughNodes()
+}
+
+// hasEnoughNodes reports whether enough other nodes accept replicas for every group to do without
+// the absent node.
+func (lc *nodeLifecycle) hasEnoughNodes() bool {
+	l := lc.sim.leaderOf(raftcore.MetadataGroup)
+	if l == nil {
+		return false
+	}
+	meta, replicasMax, eligible := l.core.Table().Meta, 0, 0
+	meta.Groups(func(g metadata.Group) bool {
+		replicasMax = max(replicasMax, len(g.Placed()))
+		return true
+	})
+	for _, n := range meta.Nodes() {
+		if m := lc.sim.node(raftcore.NodeID(n.GetNodeId())); m != nil && m != lc.sim.absentNode && m.up && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+			eligible++
+		}
+	}
+	return eligible >= replicasMax
+}
+
+// groupOnAbsentNode describes a group that still has a replica on the absent node, or returns "".
+func (lc *nodeLifecycle) groupOnAbsentNode() (left string) {
+	l := lc.sim.leaderOf(raftcore.MetadataGroup)
+	if l == nil {
+		return "no leader of the metadata group"
+	}
+	l.core.Table().Meta.Groups(func(g metadata.Group) bool {
+		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return uint64(m.Node) == lc.sim.absentNode.id }) {
+			left = fmt.Sprintf("group %d, moving: %v", g.ID, g.Moving)
+		}
+		return left == ""
+	})
+	return left
+}

@@ -1,0 +1,253 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// termKey identifies a term of a group. replica is set only for votes, and names the voter.
+type termKey struct {
+	group   raftcore.GroupID
+	term    uint64
+	replica raftcore.ReplicaID
+}
+
+type leaderInfo struct {
+	node        uint64
+	incarnation int
+	since       time.Duration // election time; checkLeaderBalancing leaves it zero
+}
+
+// indexKey identifies a log index of a group.
+type indexKey struct {
+	group raftcore.GroupID
+	index raftcore.Index
+}
+
+// raftChecker checks Raft's safety properties on every status that a replica publishes, and passes
+// the status on to the other checkers.
+type raftChecker struct {
+	sim         *simulation
+	leaders     map[termKey]leaderInfo
+	votes       map[termKey]raftcore.ReplicaID
+	firstStatus map[indexKey]*actors.Status // first status published at each applied index
+	truncations uint64                      // number of times that a log's first index advanced
+}
+
+func newRaftChecker(sim *simulation) raftChecker {
+	return raftChecker{
+		sim: sim, leaders: map[termKey]leaderInfo{}, votes: map[termKey]raftcore.ReplicaID{},
+		firstStatus: map[indexKey]*actors.Status{},
+	}
+}
+
+// checkNode checks the statuses of a node's replicas. It is called after every mailbox run.
+func (rc *raftChecker) checkNode(n *node) {
+	sim := rc.sim
+	if !n.up || n.core == nil {
+		return
+	}
+	t := n.core.Table()
+	for _, g := range t.Groups() {
+		h, _ := t.Hosted(g)
+		s := h.Board.Load()
+		if last := n.lastStatus[g]; s != nil && s != last {
+			if n.lastBoards[g] != h.Board { // the replica was restarted by a topic undelete
+				last = nil
+			}
+			n.lastStatus[g], n.lastBoards[g] = s, h.Board
+			rc.checkStatus(n, last, s)
+		}
+	}
+	sim.membership.checkDeleted(n, t.Deleted)
+	sim.topics.checkTopics(n)
+	sim.lifecycle.checkPlacement(n)
+	sim.access.checkNode(n)
+}
+
+func (rc *raftChecker) checkStatus(n *node, last, s *actors.Status) {
+	sim := rc.sim
+	sim.corruptor.checkRetired(n, s)
+	if s.Failure != "" {
+		if !n.hadIOError && !sim.corruptor.everCorrupt[replicaKey{s.Group, s.Replica}] {
+			sim.failf("a replica fails", "node %d, group %d: %s", n.id, s.Group, s.Failure)
+		}
+		return
+	}
+	if last != nil && last.Replica != s.Replica {
+		last = nil // a new replica has replaced a deleted one
+	}
+	sim.membership.recordMembership(s)
+	sim.corruptor.noteReplacement(s)
+	sim.membership.checkReplica(n, s)
+	if last != nil {
+		switch {
+		case s.Term < last.Term:
+			sim.failf("the term falls", "node %d, group %d: %d after %d", n.id, s.Group, s.Term, last.Term)
+		case s.Commit < last.Commit:
+			sim.failf("the commit index falls", "node %d, group %d: %d after %d", n.id, s.Group, s.Commit, last.Commit)
+		case s.HighWatermark < last.HighWatermark:
+			sim.failf("the watermark falls", "node %d, group %d: %d after %d", n.id, s.Group, s.HighWatermark, last.HighWatermark)
+		case s.LogStart < last.LogStart:
+			sim.failf("the log start falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LogStart, last.LogStart)
+		}
+	}
+	if s.Applied > s.Commit {
+		sim.failf("applied before committed", "node %d, group %d: applied %d, commit %d", n.id, s.Group, s.Applied, s.Commit)
+	}
+	if last == nil {
+		rc.checkFirstStatus(n, s)
+	}
+	rc.checkLogMatching(n, s)
+	sim.machines.advanceModel(n, s)
+	sim.records.checkRetention(s)
+	if last != nil && s.FirstIndex != last.FirstIndex {
+		rc.truncations++
+		sim.records.checkTruncation(n, s.Group)
+	}
+	rc.checkStepDown(n, last, s)
+	sim.jointExit.onStatus(n, last, s)
+	if s.Role == raftcore.Candidate && (last == nil || last.Role != s.Role) {
+		sim.faults.maybeStallCandidate(n)
+	}
+	if s.Role == raftcore.Leader && (last == nil || last.Role != raftcore.Leader || last.Term != s.Term) {
+		rc.onElected(n, s)
+	}
+}
+
+// checkLogMatching compares a status with the first one published at the same applied index, by any
+// node or incarnation. All fields that derive from the log must be equal.
+func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
+	if s.LogStart > s.HighWatermark {
+		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
+	}
+	at := indexKey{s.Group, s.Applied}
+	known, ok := rc.firstStatus[at]
+	if !ok {
+		rc.firstStatus[at] = s
+		return
+	}
+	if field, a, b := diffStatus(known, s); field != "" {
+		rc.sim.failf("logs differ", "group %d: having applied %d, nodes %d and %d differ in %s: %v and %v", s.Group, s.Applied, known.Node, n.id, field, a, b)
+	}
+}
+
+// diffStatus returns the first log-derived field that differs between two statuses.
+func diffStatus(a, b *actors.Status) (field string, inA, inB any) {
+	switch {
+	case a.Hash != b.Hash || a.AppliedTerm != b.AppliedTerm:
+		return "the entries", a.Hash, b.Hash
+	case a.LogStart != b.LogStart:
+		return "the log start", a.LogStart, b.LogStart
+	case a.HighWatermark != b.HighWatermark:
+		return "the watermark", a.HighWatermark, b.HighWatermark
+	case a.Bytes != b.Bytes:
+		return "the bytes that are stored", a.Bytes, b.Bytes
+	case a.Version != b.Version:
+		return "the version by which they go", a.Version, b.Version
+	case a.MachineHash != b.MachineHash:
+		return "what their machines have stored", a.MachineHash, b.MachineHash
+	case a.FollowedTarget != b.FollowedTarget:
+		return "the target that was followed", a.FollowedTarget, b.FollowedTarget
+	case !slices.Equal(a.VoterIDs, b.VoterIDs) || !slices.Equal(a.Voters, b.Voters):
+		return "the voters", a.VoterIDs, b.VoterIDs
+	case !slices.Equal(a.OutgoingIDs, b.OutgoingIDs):
+		return "the voters until the change ends", a.OutgoingIDs, b.OutgoingIDs
+	case !slices.Equal(a.LearnerIDs, b.LearnerIDs) || !slices.Equal(a.Learners, b.Learners):
+		return "the learners", a.LearnerIDs, b.LearnerIDs
+	}
+	return "", nil, nil
+}
+
+func (rc *raftChecker) onElected(n *node, s *actors.Status) {
+	sim := rc.sim
+	at := termKey{group: s.Group, term: s.Term}
+	if known, ok := rc.leaders[at]; ok && (known.node != n.id || known.incarnation != n.incarnation) {
+		sim.failf("two leaders in one term", "group %d, term %d: nodes %d and %d", s.Group, s.Term, known.node, n.id)
+		return
+	}
+	rc.leaders[at] = leaderInfo{n.id, n.incarnation, sim.loop.now}
+	sim.hashIntoTrace(n.id, uint64(s.Group), s.Term)
+	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
+	sim.leaderFaults.maybeReconnectStaleLeader(n, s.Group)
+	if len(s.Voters) == 1 { // read before the sole voter's first entry is on disk
+		sim.clients.scheduleEndReads(n, s.Group, clientDelayMax, 3)
+	}
+	sim.faults.maybeCrashNewLeader(n, s)
+}
+
+// healthyAfter is how long a node, a disk or the network must be free of faults to count as
+// healthy.
+const healthyAfter = 3 * electionTimeout
+
+// checkStepDown checks that a leader does not step down within its term (CheckQuorum) while a
+// healthy majority follows it. A pause of the leader itself is no valid reason. The overload
+// scenario is exempt, because its nodes are too busy to process all messages in time.
+func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
+	sim := rc.sim
+	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.loop.now-sim.network.connectedSince < healthyAfter || !n.disk.healthy() || sim.costs != nil {
+		return
+	}
+	if sim.network.hasCuts() {
+		return
+	}
+	if since := rc.leaders[termKey{group: s.Group, term: s.Term}].since; since >= n.healthySince && sim.loop.now-n.healthySince < electionTimeout {
+		return // It won right after a pause, with old votes, and then processed the missed ticks.
+	}
+	if !slices.Contains(s.VoterIDs, s.Replica) {
+		return // the leader was removed from the group
+	}
+	following := rc.followers(n, s)
+	if isMajority(following, s.VoterIDs) && (!s.Joint || isMajority(following, s.OutgoingIDs)) {
+		sim.failf("a healthy leader gives up", "node %d, group %d, term %d: replicas %v follow it, of voters %v and, until the change ends, %v",
+			n.id, s.Group, s.Term, following, s.VoterIDs, s.OutgoingIDs)
+	}
+}
+
+// followers returns n's replica and the replicas on healthy nodes that follow it. It returns
+// replica IDs because a node can host a learner in place of a corrupt voter.
+func (rc *raftChecker) followers(n *node, s *actors.Status) []raftcore.ReplicaID {
+	all := []raftcore.ReplicaID{s.Replica}
+	for _, m := range rc.sim.nodes {
+		if m == n || !m.healthy() {
+			continue
+		}
+		if f := m.status(s.Group); f != nil && f.Term == s.Term && f.Leader == raftcore.NodeID(n.id) {
+			all = append(all, f.Replica)
+		}
+	}
+	return all
+}
+
+// isMajority reports whether replicas includes a majority of voters.
+func isMajority(replicas, voters []raftcore.ReplicaID) bool {
+	count := 0
+	for _, id := range voters {
+		if slices.Contains(replicas, id) {
+			count++
+		}
+	}
+	return count > len(voters)/2
+}
+
+// healthy reports whether the node and its disk have been free of faults for healthyAfter.
+func (n *node) healthy() bool {
+	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.loop.now-n.healthySince >= healthyAfter
+}
+
+// checkFirstStatus checks that a replica's first status is not behind what its disk held at node
+// start.
+func (rc *raftChecker) checkFirstStatus(n *node, s *actors.Status) {
+	n.durability.hosted[s.Group] = max(n.durability.hosted[s.Group], s.Replica)
+	disk, ok := n.durability.atStart[s.Group]
+	if !ok || disk.Replica != s.Replica {
+		return // the replica was created after the node started
+	}
+	if s.Term < disk.Term || s.Commit < max(disk.Commit, disk.Applied) || s.Applied < disk.Applied || s.Last < disk.Applied || s.FirstIndex <= disk.Truncated {
+		rc.sim.failf("a replica begins before its end", "node %d, group %d: it shows term %d, log %d-%d, commit %d, applied %d; its disk had %+v",
+			n.id, s.Group, s.Term, s.FirstIndex, s.Last, s.Commit, s.Applied, disk)
+	}
+}

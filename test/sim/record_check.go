@@ -1,0 +1,224 @@
+package main
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/history"
+)
+
+// partitionLog records everything that clients have observed of a partition. The value at an offset
+// must never change.
+type partitionLog struct {
+	group       raftcore.GroupID
+	topic       uint64
+	number      uint32
+	replicasMin int // lowest replication factor ever requested
+	firstOffset raftcore.Offset
+	values      map[raftcore.Offset]uint64
+	history     history.History
+	// deleting is set once a client has requested deletion of the topic.
+	deleting  bool
+	retention retentionState
+}
+
+// historyOffset converts an offset to the history's numbering, which starts at 0.
+func (l *partitionLog) historyOffset(o raftcore.Offset) int64 { return int64(o - l.firstOffset) }
+
+// recordChecker checks that acknowledged and served records are durable, never change, and are
+// retained for as long as their topic requires.
+type recordChecker struct {
+	sim  *simulation
+	logs map[raftcore.GroupID]*partitionLog
+}
+
+// checkValues compares values observed at an offset with all earlier observations.
+func (rc *recordChecker) checkValues(l *partitionLog, observer string, offset raftcore.Offset, values []uint64) {
+	for i, v := range values {
+		at := offset + raftcore.Offset(i)
+		known, ok := l.values[at]
+		if !ok {
+			l.values[at] = v
+			continue
+		}
+		if known != v {
+			rc.sim.failf("a record changes", "group %d, offset %d: %s has %d, it was %d", l.group, at, observer, v, known)
+			return
+		}
+	}
+}
+
+// checkAck checks, at the moment of an acknowledgement, that a majority has fsynced the entry.
+func (rc *recordChecker) checkAck(n *node, l *partitionLog, res actors.ProposeResult, values []uint64) {
+	h, ok := n.core.Table().Hosted(l.group)
+	if !ok {
+		rc.sim.failf("an acknowledgement from nowhere", "node %d has no replica of group %d", n.id, l.group)
+		return
+	}
+	if l.deleting { // replicas may already have deleted the entry with the topic
+		rc.checkValues(l, "an acknowledgement", res.Outcome.Offset, values)
+		return
+	}
+	have, need := rc.countDurable(l.group, res.At, h.Board.Load().Voters)
+	if have < need || res.Fsynced < need {
+		rc.sim.failf("acknowledged before it is durable on a majority", "node %d, group %d, index %d: on the disks of %d nodes, said %d, need %d",
+			n.id, l.group, res.At.Index, have, res.Fsynced, need)
+	}
+	rc.checkValues(l, "an acknowledgement", res.Outcome.Offset, values)
+}
+
+// checkRead checks that served records match earlier observations and are fsynced on a majority.
+func (rc *recordChecker) checkRead(n *node, l *partitionLog, from raftcore.Offset, p readResult) {
+	if len(p.values) == 0 {
+		return
+	}
+	rc.sim.hashIntoTrace(n.id, uint64(from), uint64(len(p.values)))
+	rc.checkValues(l, "a read", from, p.values)
+	h, ok := n.core.Table().Hosted(l.group)
+	if !ok || h.Board.Load() == nil {
+		return
+	}
+	if have, need := rc.countDurable(l.group, p.last, h.Board.Load().Voters); have < need {
+		rc.sim.failf("served before it is committed", "node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
+			n.id, l.group, p.next-1, p.last.Index, have, need)
+	}
+}
+
+// countDurable returns how many voters have fsynced an entry, and the quorum size. It falls back to
+// the group's latest voters, because some of the given ones may have been deleted.
+func (rc *recordChecker) countDurable(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
+	have, need = rc.countDurableOn(g, at, voters)
+	now := rc.sim.membership.latest[g]
+	if have < need && now != nil {
+		have, need = rc.countDurableOn(g, at, now.Voters)
+	}
+	// The entry may have committed before the joint configuration, and not be on the new voters
+	// yet.
+	if before := rc.sim.membership.lastNonJoint[g]; have < need && now != nil && now.Joint && before != nil {
+		have, need = rc.countDurableOn(g, at, before.Voters)
+	}
+	return have, need
+}
+
+func (rc *recordChecker) countDurableOn(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
+	for _, id := range voters {
+		if n := rc.sim.node(id); n != nil && n.durability.hasSynced(g, at) {
+			have++
+		}
+	}
+	return have, len(voters)/2 + 1
+}
+
+// checkFinalLogs compares every voter's stored state with the model, and the clients' histories
+// with the final logs. It returns the number of windows that Porcupine searched.
+func (rc *recordChecker) checkFinalLogs() (windows int) {
+	sim := rc.sim
+	for _, g := range sim.groups() {
+		sim.machines.checkVoters(g)
+		l := rc.logs[g]
+		if l == nil || sim.violation != nil {
+			continue
+		}
+		start, values, err := sim.leaderOf(g).readAll(g)
+		if err != nil {
+			sim.failf("the log can't be read", "group %d: %v", g, err)
+			return windows
+		}
+		rc.checkValues(l, "the final log", start, values)
+		// Before Version3, a log clock that jumps ahead expires sessions, so duplicates can occur.
+		if l.retention.logClockAhead && sim.upgrade.rnd != nil {
+			continue
+		}
+		l.history.SetLog(l.historyOffset(start), values)
+		if err := history.Check(&l.history); err != nil {
+			sim.failf("history", "group %d: %v", g, err)
+			return windows
+		}
+		s, err := history.Porcupine(&l.history, history.Limits{})
+		if err != nil {
+			sim.failf("linearizability", "group %d: %v", g, err)
+		}
+		windows += s.Windows
+	}
+	return windows
+}
+
+// readResult holds the records of one read, and the Raft log position of the last one.
+type readResult struct {
+	values []uint64
+	next   raftcore.Offset
+	last   raftcore.Position
+	start  raftcore.Offset
+	high   raftcore.Offset
+}
+
+// readRecords reads from a single store view, like the router's Read call.
+func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.Room) (readResult, error) {
+	generation, err := store.CurrentGeneration(v, g)
+	if err != nil {
+		return readResult{}, err
+	}
+	var p readResult
+	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
+		at, data, err := store.EntryData(v, g, generation, i)
+		p.last = at
+		return at, data, err
+	}
+	chunk, err := partition.Read(v, store.MachinePrefix(g, generation), source, from, limit)
+	if err != nil {
+		return readResult{}, err
+	}
+	p.next, p.start, p.high = chunk.Next, chunk.LogStart, chunk.HighWatermark
+	for _, b := range chunk.Batches {
+		records, err := recordbatch.Decode(b)
+		if err != nil {
+			return readResult{}, err
+		}
+		for _, r := range records {
+			if raftcore.Offset(r.Offset) < from {
+				continue
+			}
+			if want := from + raftcore.Offset(len(p.values)); raftcore.Offset(r.Offset) != want {
+				return readResult{}, fmt.Errorf("offset %d follows %d", r.Offset, want-1)
+			}
+			if len(r.Value) != 8 {
+				return readResult{}, fmt.Errorf("offset %d holds %d bytes, not 8", r.Offset, len(r.Value))
+			}
+			p.values = append(p.values, binary.BigEndian.Uint64(r.Value))
+		}
+	}
+	return p, nil
+}
+
+// readAll reads a whole partition from a node's disk.
+func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint64, err error) {
+	v, err := n.mem.View()
+	if err != nil {
+		return 0, nil, err
+	}
+	defer v.Close()
+	generation, err := store.CurrentGeneration(v, g)
+	if err != nil {
+		return 0, nil, err
+	}
+	start, high, err := partition.ReadBounds(v, store.MachinePrefix(g, generation))
+	if err != nil {
+		return 0, nil, err
+	}
+	for next := start; next < high; {
+		p, err := readRecords(v, g, next, n.sim.readLimit(1<<20))
+		if err != nil {
+			return 0, nil, err
+		}
+		if len(p.values) == 0 {
+			return 0, nil, fmt.Errorf("nothing at offset %d, below the watermark %d", next, high)
+		}
+		values, next = append(values, p.values...), p.next
+	}
+	return start, values, nil
+}

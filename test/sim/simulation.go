@@ -1,0 +1,322 @@
+package main
+
+import (
+	crand "crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	cmap "github.com/orcaman/concurrent-map"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// simulation is one simulated cluster with its clients, derived from a seed. It runs in one
+// goroutine.
+//
+// It holds the nodes and the trace. Each component has one job, keeps its own state and reaches the
+// other components through the simulation.
+type simulation struct {
+	seed    uint64
+	rnd     *rand.Rand
+	loop    eventLoop
+	network network
+	nodes   []*node
+
+	config     simConfig
+	limits     limits
+	useJournal bool             // the nodes' disks use the journal
+	costs      *processingCosts // nil outside the overload scenario: only disk writes take time
+
+	faultCounts [numFaultKinds]uint64
+	trace       uint64
+	logLine     func(string) // nil disables the event log
+	violation   *violation
+	counters    actors.Counters // shared by all nodes
+
+	absentNode     *node // the node kept unavailable while the others must make progress
+	faultPhaseOver bool
+
+	// Clients and operators.
+	clients       workload
+	topics        topicAdmin
+	firstOffsets  firstOffsetPicker
+	oneShot       oneShotProducers
+	recordDeleter recordDeleter
+	undeleter     undeleter
+	reassigner    reassigner
+	lifecycle     nodeLifecycle
+	upgrade       rollingUpgrade
+	consumers     *consumerGroup // nil if there is no consumer group
+	access        *accessChecker // nil if there are no users or ACLs
+
+	// Fault injectors.
+	faults       faultInjector
+	leaderFaults leaderFaults
+	space        diskSpaceFaults
+	jointExit    jointExitFault
+	jointDelay   jointDelayFault
+	wrongClock   wrongClock
+	corruptor    corruptor
+
+	// Invariant checks.
+	raft       raftChecker
+	membership membershipChecker
+	machines   modelChecker
+	records    recordChecker
+	liveness   livenessChecker
+}
+
+// violation describes a broken invariant.
+type violation struct {
+	At   time.Duration
+	Rule string
+	Text string
+}
+
+func (v *violation) String() string { return fmt.Sprintf("at %v: %s: %s", v.At, v.Rule, v.Text) }
+
+// seededReader replaces crypto/rand.Reader, so that etcd/raft's election timeouts and the nodes'
+// boot IDs derive from the seed.
+type seededReader struct{ *rand.Rand }
+
+// Read is part of io.Reader.
+func (e seededReader) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = byte(e.Uint32())
+	}
+	return len(p), nil
+}
+
+// An actor system registers its actors in 1,024 maps, each sharded to reduce lock contention. The
+// simulator is single-threaded and creates an actor system at every node start, so the default of
+// 32,768 shards would cost a third of its run time.
+func init() { cmap.SHARD_COUNT = 1 }
+
+// newSimulation configures a simulation from the seed and starts its nodes.
+func newSimulation(seed uint64, logLine func(string)) *simulation {
+	sim := emptySimulation(seed, logLine)
+	sim.config = randomConfig(sim.rnd)
+	sim.config.snapshots = randomSnapshotConfig(seed)
+	sim.lifecycle, sim.clients.hasIdlePeriods = newNodeLifecycle(sim), randomHasIdlePeriods(seed)
+	sim.jointExit, sim.leaderFaults.supersedeRand = newJointExitFault(sim, seed), newSupersedeRand(seed)
+	sim.limits, sim.upgrade = randomLimits(seed), newRollingUpgrade(sim, seed)
+	sim.oneShot, sim.reassigner = newOneShotProducers(sim, seed), newReassigner(sim, seed)
+	sim.wrongClock = newWrongClock(sim, seed, sim.config.nodes)
+	sim.consumers = newConsumerGroup(sim, seed)
+	sim.access = newAccessChecker(sim, seed)
+	sim.recordDeleter, sim.jointDelay = newRecordDeleter(sim, seed), newJointDelayFault(sim, seed)
+	sim.firstOffsets = newFirstOffsetPicker(seed, &sim.upgrade)
+	sim.useJournal = randomUseJournal(seed, &sim.upgrade)
+	sim.corruptor = newCorruptor(sim, seed)
+	sim.undeleter = newUndeleter(sim, seed)
+	sim.startNodes()
+	return sim
+}
+
+// emptySimulation returns a simulation without nodes. It replaces crypto/rand.Reader, so a process
+// can run only one simulation at a time.
+func emptySimulation(seed uint64, logLine func(string)) *simulation {
+	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}
+	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), logLine: logLine, trace: fnvOffset}
+	sim.loop = eventLoop{sim: sim}
+	sim.network = newNetwork(sim)
+
+	sim.clients = workload{sim: sim, allocatedIDs: map[int64]bool{}}
+	sim.topics, sim.oneShot, sim.recordDeleter = topicAdmin{sim: sim}, oneShotProducers{sim: sim}, recordDeleter{sim: sim}
+	sim.undeleter, sim.reassigner = undeleter{sim: sim}, reassigner{sim: sim}
+	sim.lifecycle, sim.upgrade = nodeLifecycle{sim: sim}, rollingUpgrade{sim: sim}
+
+	sim.faults, sim.leaderFaults, sim.space = faultInjector{sim: sim}, leaderFaults{sim: sim}, diskSpaceFaults{sim: sim}
+	sim.jointExit, sim.jointDelay = jointExitFault{sim: sim}, jointDelayFault{sim: sim}
+	sim.wrongClock, sim.corruptor = wrongClock{sim: sim}, corruptor{sim: sim}
+
+	sim.raft, sim.membership = newRaftChecker(sim), newMembershipChecker(sim)
+	sim.machines = modelChecker{sim: sim, models: map[raftcore.GroupID]*model{}}
+	sim.records = recordChecker{sim: sim, logs: map[raftcore.GroupID]*partitionLog{}}
+	sim.liveness = livenessChecker{sim: sim}
+	return sim
+}
+
+// startNodes creates and starts the initial nodes.
+func (sim *simulation) startNodes() {
+	sim.network.net.SetLimits(sim.limits.peer, sim.limits.snapshots)
+	sim.logf("%v; limits %+v", sim.config, sim.limits)
+	for id := 1; id <= sim.config.nodes; id++ {
+		sim.nodes = append(sim.nodes, newNode(sim, uint64(id)))
+	}
+	sim.wrongClock.toggleLoop()
+	for _, n := range sim.nodes {
+		n.start()
+	}
+}
+
+const (
+	fnvOffset = 14695981039346656037
+	fnvPrime  = 1099511628211
+)
+
+// hashIntoTrace adds values to the trace hash.
+func (sim *simulation) hashIntoTrace(values ...uint64) {
+	for _, v := range values {
+		sim.trace = (sim.trace ^ v) * fnvPrime
+		sim.trace ^= sim.trace >> 29
+	}
+}
+
+// logf writes a line to the event log, if -v is set.
+func (sim *simulation) logf(format string, args ...any) {
+	if sim.logLine != nil {
+		sim.logLine(fmt.Sprintf("%9.4f  ", sim.loop.now.Seconds()) + fmt.Sprintf(format, args...))
+	}
+}
+
+// failf records an invariant violation, which ends the run. Only the first one is kept.
+func (sim *simulation) failf(rule, format string, args ...any) {
+	if sim.violation != nil {
+		return
+	}
+	sim.violation = &violation{sim.loop.now, rule, fmt.Sprintf(format, args...)}
+	sim.logf("VIOLATION %s: %s", rule, sim.violation.Text)
+}
+
+// recordFault counts and logs a fault at the moment it takes effect.
+func (sim *simulation) recordFault(k faultKind, format string, args ...any) {
+	sim.faultCounts[k]++
+	sim.hashIntoTrace(uint64(k), uint64(sim.loop.now))
+	if format != "" {
+		sim.logf("fault: "+format, args...)
+	}
+}
+
+func (sim *simulation) node(id raftcore.NodeID) *node {
+	if id == 0 || int(id) > len(sim.nodes) {
+		return nil
+	}
+	return sim.nodes[id-1]
+}
+
+func (sim *simulation) randomDuration(lo, hi time.Duration) time.Duration {
+	return lo + time.Duration(sim.rnd.Int64N(int64(hi-lo)))
+}
+
+// chance returns true with a probability of perMille/1000.
+func (sim *simulation) chance(perMille int) bool { return sim.rnd.IntN(1000) < perMille }
+
+func (sim *simulation) randomLeader() *node {
+	for _, g := range sim.groups() {
+		if l := sim.leaderOf(g); l != nil && sim.chance(500) {
+			return l
+		}
+	}
+	return nil
+}
+
+func (sim *simulation) randomOtherNode(n *node) *node {
+	i := sim.rnd.IntN(len(sim.nodes) - 1)
+	if i >= int(n.id)-1 {
+		i++
+	}
+	return sim.nodes[i]
+}
+
+// readLimit returns the byte and row limits for one read.
+func (sim *simulation) readLimit(bytes int) partition.Room {
+	return partition.Room{Bytes: bytes, Rows: sim.limits.rows}
+}
+
+func (sim *simulation) randomNodeIfUp() *node {
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if !n.up {
+		return nil
+	}
+	return n
+}
+
+// lacksReplica reports whether n does not host a replica of group g.
+func (sim *simulation) lacksReplica(n *node, g raftcore.GroupID) bool {
+	_, ok := n.core.Table().Hosted(g)
+	return !ok
+}
+
+// randomLeaderOf returns a random node that considers itself leader of g, which may be a deposed
+// leader. It returns nil if there is none.
+func (sim *simulation) randomLeaderOf(g raftcore.GroupID) (found *node) {
+	n := 0
+	for _, m := range sim.nodes {
+		if s := m.status(g); s != nil && s.Role == raftcore.Leader {
+			if n++; sim.rnd.IntN(n) == 0 {
+				found = m
+			}
+		}
+	}
+	return found
+}
+
+// proposeMetadata sends a command to the metadata leader, as if forwarded by node from (nil for a
+// client). The command is dropped if no leader is reachable. onResult, if not nil, receives the
+// result unless the leader crashes first.
+func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult func(actors.ProposeResult)) {
+	to := sim.leaderOf(raftcore.MetadataGroup)
+	if to == nil || from != nil && !sim.network.reaches(from, to) {
+		return
+	}
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
+	if err != nil {
+		panic("mrsim: a command that can't be marshalled: " + err.Error())
+	}
+	incarnation := to.incarnation
+	sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+		if to.alive(incarnation) {
+			to.core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: data, Reply: commandReply{to, incarnation, onResult}}})
+		}
+	})
+}
+
+// leaderOf returns the node that leads g in the highest term, or nil if there is none.
+func (sim *simulation) leaderOf(g raftcore.GroupID) *node {
+	var found *node
+	term := uint64(0)
+	for _, n := range sim.nodes {
+		if s := n.status(g); s != nil && s.Role == raftcore.Leader && s.Term > term {
+			found, term = n, s.Term
+		}
+	}
+	return found
+}
+
+// groups returns the metadata group, then all partitions that are not being deleted, then the
+// coordinator groups.
+func (sim *simulation) groups() []raftcore.GroupID {
+	all := []raftcore.GroupID{raftcore.MetadataGroup}
+	for _, r := range sim.topics.requests {
+		for _, l := range r.partitions {
+			if !l.deleting {
+				all = append(all, l.group)
+			}
+		}
+	}
+	return append(all, sim.consumers.coordinators()...)
+}
+
+type commandReply struct {
+	n           *node
+	incarnation int
+	onResult    func(actors.ProposeResult)
+}
+
+// Proposed is part of actors.ProposeReply.
+func (r commandReply) Proposed(res actors.ProposeResult) {
+	if r.onResult != nil && r.n.alive(r.incarnation) {
+		r.onResult(res)
+	}
+}
+
+// encodeValue returns the record value for v. Clients append and compare these numbers.
+func encodeValue(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }

@@ -1,0 +1,247 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// Topic deletion. commandLifetimeMax bounds how long a duplicate command stays in flight; a topic
+// exists at least that long before it is deleted.
+const (
+	deletionPerMille   = 500
+	commandLifetimeMax = 200 * time.Millisecond
+	recreatePerMille   = 500
+)
+
+// scheduleTopicDeletion creates, fills and deletes an extra topic during the fault phase, in half
+// of the simulations.
+func (ta *topicAdmin) scheduleTopicDeletion() {
+	sim := ta.sim
+	if !sim.chance(deletionPerMille) {
+		return
+	}
+	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/2), func() {
+		var r *topicRequest
+		r = ta.requestNamed("passing", 1+sim.rnd.IntN(2), 3, func() {
+			for i := range r.partitions {
+				sim.clients.startProducer(r.partitions[i])
+			}
+			sim.loop.after(sim.randomDuration(commandLifetimeMax, sim.config.faultPhaseLength/2), r.delete)
+		})
+	})
+}
+
+// delete stops the topic's producers and requests its deletion, retrying until it is acknowledged.
+func (r *topicRequest) delete() {
+	if r.sim.violation != nil {
+		return
+	}
+	if r.softDeleted { // wait until the topic is undeleted
+		r.sim.loop.after(electionTimeout, r.delete)
+		return
+	}
+	r.deleting = true
+	for _, l := range r.partitions {
+		l.deleting = true
+	}
+	for _, p := range r.sim.clients.producers {
+		if p.log.deleting {
+			p.stopped, p.queue = true, nil
+		}
+	}
+	r.sim.logf("topic %d is to be deleted", r.topic)
+	r.sendDelete()
+}
+
+func (r *topicRequest) sendDelete() {
+	if r.deleted {
+		return
+	}
+	sim := r.sim
+	sim.proposeMetadata(nil, r.deleteCommand(), func(res actors.ProposeResult) {
+		if res.Err != nil || r.deleted {
+			return
+		}
+		switch res.Outcome.Verdict {
+		case raftcore.Accepted, raftcore.Duplicate:
+			r.deleted = true
+			sim.recordFault(topicDeleted, "topic %d is deleted", r.topic)
+			if sim.chance(recreatePerMille) {
+				sim.topics.requestNamed(r.create.GetName(), 1, 3, func() { sim.recordFault(topicRecreated, "") })
+			}
+		default:
+			sim.failf("a topic can't be deleted", "topic %d: %v", r.topic, res.Outcome.Verdict)
+		}
+	})
+	sim.loop.after(sim.randomDuration(200*time.Millisecond, electionTimeout), r.sendDelete)
+}
+
+// incarnationKey identifies one incarnation of a node.
+type incarnationKey struct {
+	node        uint64
+	incarnation int
+}
+
+// checkVisibility checks that a topic disappears from a node's metadata only if it was deleted, and
+// does not reappear within an incarnation. Topics that were ever undeleted are exempt.
+func (r *topicRequest) checkVisibility(n *node, visible bool) {
+	if r.everSoftDeleted {
+		return
+	}
+	by := incarnationKey{n.id, n.incarnation}
+	before, known := r.visible[by]
+	switch {
+	case known && !before && visible:
+		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topic, r.create.GetName())
+	case known && before && !visible && !r.deleting:
+		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which nobody has deleted", n.id, r.topic, r.create.GetName())
+	}
+	if known || visible {
+		r.visible[by] = visible
+	}
+}
+
+// undeleter tests the grace period of deleted topics, in one of two modes.
+//
+// In the first, it deletes topics that are in use and undeletes them. Their clients keep retrying,
+// as during a long leader outage, and all other checks still apply. In the second (expires is set),
+// the grace period is short and no data of a deleted topic may remain in the end.
+type undeleter struct {
+	sim            *simulation
+	rnd            *rand.Rand // nil if disabled
+	expires        bool
+	gracePeriodSet bool // the cluster has accepted the short grace period
+}
+
+// newUndeleter enables each mode for a quarter of the seeds, if the cluster starts at the current
+// version.
+func newUndeleter(sim *simulation, seed uint64) undeleter {
+	rnd := rand.New(rand.NewPCG(seed, 17))
+	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.VersionKnown {
+		return undeleter{sim: sim, rnd: rnd, expires: kind == 1}
+	}
+	return undeleter{sim: sim}
+}
+
+// undeletesTopics reports whether the simulation undeletes topics. Its disks never fill up, because
+// a full disk purges deleted topics.
+func (u *undeleter) undeletesTopics() bool { return u.rnd != nil && !u.expires }
+
+func (u *undeleter) randomDuration(lo, hi time.Duration) time.Duration {
+	return lo + time.Duration(u.rnd.Int64N(int64(hi-lo)))
+}
+
+// deleteUndeleteLoop deletes and undeletes a random topic at random intervals during the fault
+// phase.
+func (u *undeleter) deleteUndeleteLoop() {
+	sim := u.sim
+	if u.expires {
+		u.setShortGracePeriod()
+		return
+	}
+	if !u.undeletesTopics() || !sim.faults.enabled {
+		return
+	}
+	sim.loop.after(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
+	if r := sim.topics.requests[u.rnd.IntN(len(sim.topics.requests))]; r.topic != 0 && !r.deleting && !r.softDeleted && sim.loop.now-r.undeletedAt > commandLifetimeMax {
+		r.softDeleted, r.everSoftDeleted = true, true
+		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topic, Waits: true}}}, func(once bool) {
+			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topic)
+			if once && u.rnd.IntN(2) == 0 { // undelete before the replicas have stopped
+				sim.loop.after(u.randomDuration(0, clientDelayMax), r.undelete)
+				return
+			}
+			delay := u.randomDuration(commandLifetimeMax, 6*electionTimeout)
+			if !sim.faults.enabled { // the fault phase is over, so finish within progressTimeout
+				delay = commandLifetimeMax
+			}
+			sim.loop.after(delay, r.undelete)
+		})
+	}
+}
+
+// undelete restores the topic, sometimes under a new name.
+func (r *topicRequest) undelete() {
+	sim, c := r.sim, &metav1.UndeleteTopic{TopicId: r.topic}
+	if sim.undeleter.rnd.IntN(3) == 0 {
+		c.Name = fmt.Sprintf("again-%d-%d", r.topic, sim.loop.now)
+	}
+	r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}}, func(bool) {
+		r.softDeleted, r.undeletedAt = false, sim.loop.now
+		sim.recordFault(topicUndeleted, "topic %d is taken back", r.topic)
+	})
+}
+
+// proposeWithRetry proposes c until it is acknowledged, and then calls then. If once is false, c
+// was retried, and a duplicate may stay in flight for up to commandLifetimeMax.
+func (r *topicRequest) proposeWithRetry(c *metav1.Command, then func(once bool)) {
+	sim, done, sent := r.sim, false, 0
+	var send func()
+	send = func() {
+		if done || sim.violation != nil {
+			return
+		}
+		c := proto.CloneOf(c)
+		if d, l := c.GetDeleteTopic(), sim.leaderOf(raftcore.MetadataGroup); d != nil && l != nil {
+			d.TimeMs = l.clusterTimeMillis()
+		}
+		sent++
+		sim.proposeMetadata(nil, c, func(res actors.ProposeResult) {
+			if res.Err != nil || done {
+				return
+			}
+			if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
+				sim.failf("a deleted topic can't be taken back", "topic %d: %v %v", r.topic, v, res.Outcome.Value)
+				return
+			}
+			done = true
+			then(sent == 1)
+		})
+		sim.loop.after(sim.randomDuration(commandLifetimeMax, electionTimeout), send)
+	}
+	send()
+}
+
+// clusterTimeMillis returns the time that most nodes agree on, as the services use it, or 0 if
+// there is none.
+func (n *node) clusterTimeMillis() int64 {
+	if t := n.core.Time(); t.Agreed {
+		return t.Millis
+	}
+	return 0
+}
+
+// setShortGracePeriod sets how long deleted topics are kept, retrying until the cluster accepts it.
+func (u *undeleter) setShortGracePeriod() {
+	sim := u.sim
+	if u.gracePeriodSet || sim.violation != nil {
+		return
+	}
+	keep := u.randomDuration(time.Millisecond, 10*electionTimeout).Milliseconds()
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &keep}}}, func(res actors.ProposeResult) {
+		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+			u.gracePeriodSet = true
+		} else if err, refused := res.Outcome.Value.(error); refused && !errors.Is(res.Err, actors.ErrOutcomeUnknown) {
+			sim.failf("a setting of the cluster is refused", "%v", err)
+		}
+	})
+	sim.loop.after(electionTimeout, u.setShortGracePeriod)
+}
+
+// deleteCommand returns the command that deletes the topic permanently: immediately or, if grace
+// periods expire in this simulation, after the grace period.
+func (r *topicRequest) deleteCommand() *metav1.Command {
+	d := &metav1.DeleteTopic{TopicId: r.topic, Waits: r.sim.undeleter.expires}
+	if l := r.sim.leaderOf(raftcore.MetadataGroup); l != nil && d.GetWaits() {
+		d.TimeMs = l.clusterTimeMillis()
+	}
+	return &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: d}}
+}

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	oldmetadata "github.com/multiraftd/multiraftd/test/v2/metadata"
+	oldpartition "github.com/multiraftd/multiraftd/test/v2/partition"
+)
+
+// rollingUpgrade simulates a cluster with mixed builds. Each node start randomly picks the state
+// machines of the previous or the current build, so the usual checks also compare old with new. In
+// the end all nodes run the current build and the cluster version is raised.
+type rollingUpgrade struct {
+	sim                *simulation
+	rnd                *rand.Rand // nil if all nodes run the current build
+	initialVersion     raftcore.Version
+	noRollback         bool // every start now uses the current build
+	finishDuringFaults bool
+}
+
+// newRollingUpgrade enables the upgrade for a quarter of the seeds. The other clusters start at the
+// current version.
+func newRollingUpgrade(sim *simulation, seed uint64) rollingUpgrade {
+	rnd := rand.New(rand.NewPCG(seed, 9))
+	if rnd.IntN(4) > 0 {
+		return rollingUpgrade{sim: sim, initialVersion: raftcore.VersionKnown}
+	}
+	return rollingUpgrade{sim: sim, rnd: rnd, initialVersion: raftcore.Version2, finishDuringFaults: rnd.IntN(2) == 0}
+}
+
+// storeFormat returns the store format of the initial nodes.
+func (u *rollingUpgrade) storeFormat() uint32 {
+	if u.initialVersion == raftcore.Version2 {
+		return store.FormatVersion
+	}
+	return uint32(u.initialVersion)
+}
+
+// chooseOldBuild decides whether a starting node runs the previous build.
+func (u *rollingUpgrade) chooseOldBuild() bool {
+	return u.rnd != nil && !u.noRollback && u.rnd.IntN(2) == 0
+}
+
+// versionKnown returns the highest cluster version that the node's build supports.
+func (n *node) versionKnown() uint32 {
+	if n.runsOldBuild {
+		return uint32(raftcore.Version2)
+	}
+	return uint32(raftcore.VersionKnown)
+}
+
+// scheduleFinish finishes the upgrade at a random time in the fault phase, if finishDuringFaults is
+// set.
+func (u *rollingUpgrade) scheduleFinish() {
+	if u.rnd != nil && u.finishDuringFaults {
+		u.sim.loop.after(time.Duration(u.rnd.Int64N(int64(u.sim.config.faultPhaseLength))), u.restartOldNodes)
+	}
+}
+
+// restartOldNodes restarts the old nodes with the current build one by one, and then raises the
+// cluster version.
+func (u *rollingUpgrade) restartOldNodes() {
+	sim := u.sim
+	u.noRollback = true
+	i := slices.IndexFunc(sim.nodes, func(n *node) bool { return n.up && n.runsOldBuild })
+	if i < 0 {
+		u.raiseVersion()
+		return
+	}
+	n := sim.nodes[i]
+	sim.logf("node %d is stopped, to be started with this build", n.id)
+	n.crash()
+	n.restartLater(electionTimeout / 2)
+	sim.loop.after(time.Duration(u.rnd.Int64N(int64(electionTimeout))), u.restartOldNodes)
+}
+
+// raiseVersion asks the metadata leader to raise the cluster version, as an operator would, until
+// it succeeds.
+func (u *rollingUpgrade) raiseVersion() {
+	if u.versionRaised() {
+		u.sim.recordFault(upgraded, "the cluster has version %d", raftcore.VersionKnown)
+		return
+	}
+	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
+		if known, _ := l.core.Table().Meta.KnownByAll(); known == raftcore.VersionKnown {
+			l.core.Raise(known)
+		}
+	}
+	u.sim.loop.after(electionTimeout/4, u.raiseVersion)
+}
+
+func (u *rollingUpgrade) versionRaised() bool {
+	l := u.sim.leaderOf(raftcore.MetadataGroup)
+	return l != nil && l.core.Table().Meta.Version() == raftcore.VersionKnown
+}
+
+// finalize finishes any upgrade in progress and checks that the cluster reaches the current
+// version.
+func (u *rollingUpgrade) finalize() {
+	sim := u.sim
+	if sim.violation != nil {
+		return
+	}
+	if u.rnd != nil && !u.noRollback {
+		u.restartOldNodes()
+	}
+	if !sim.loop.await(convergeTimeout, func() bool { return u.versionRaised() && sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "the version has not risen %v after everybody has healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	}
+}
+
+// openOldMachine opens a group's state machine with the previous build's code.
+func (n *node) openOldMachine(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error) {
+	if g != raftcore.MetadataGroup {
+		m, err := oldpartition.Open(v, prefix)
+		return oldPartition{m, n}, err
+	}
+	old, err := oldmetadata.Open(v, prefix)
+	if err != nil {
+		return nil, err
+	}
+	m, err := metadata.Open(v, prefix)
+	return &oldMetadata{m, old, n}, err
+}
+
+// oldPartition runs the previous build's partition state machine inside a current replica.
+type oldPartition struct {
+	*oldpartition.Machine
+	n *node
+}
+
+// Apply is part of actors.Machine.
+func (m oldPartition) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
+	m.n.checkEntryVersion(at, e)
+	return m.Machine.Apply(at, e, b)
+}
+
+// checkEntryVersion checks that no entry of a later version reaches the previous build, which would
+// misapply it silently.
+func (n *node) checkEntryVersion(at raftcore.Position, e *raftcore.Entry) {
+	if e.Version > raftcore.Version2 {
+		n.sim.failf("an earlier build gets what it can't read", "node %d: entry %d is of version %d", n.id, at.Index, e.Version)
+	}
+}
+
+// Empty is part of actors.Records.
+func (m oldPartition) Empty(last raftcore.Index) (partition.Truncation, bool) {
+	t, ok := m.Machine.Empty(last)
+	return partition.Truncation{To: t.To, Bytes: t.Bytes, Discard: t.Discard}, ok
+}
+
+// oldMetadata runs the previous build's metadata state machine, which writes the stored state. The
+// rest of the node needs the current build's types, so a current machine runs alongside. Both must
+// reach the same result for every command.
+type oldMetadata struct {
+	*metadata.Machine
+	old *oldmetadata.Machine
+	n   *node
+}
+
+// Apply is part of actors.Machine.
+func (m *oldMetadata) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
+	m.n.checkEntryVersion(at, e)
+	now, before := m.Machine.Apply(at, e, new(store.Batch)), m.old.Apply(at, e, b)
+	for i := range before {
+		if before[i].Verdict != now[i].Verdict {
+			m.n.sim.failf("two builds decide otherwise", "node %d, entry %d, command %d: %v, now %v", m.n.id, at.Index, i, before[i], now[i])
+		}
+	}
+	return now
+}
