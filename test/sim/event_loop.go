@@ -1,0 +1,103 @@
+package main
+
+import (
+	"container/heap"
+	"time"
+)
+
+// eventLoop holds the simulated time, and runs scheduled events and ready mailboxes one at a time.
+type eventLoop struct {
+	sim       *simulation
+	now       time.Duration
+	events    eventHeap
+	scheduled uint64 // event count; orders events that have the same time
+	ready     []runnable
+}
+
+type event struct {
+	at  time.Duration
+	seq uint64
+	f   func()
+}
+
+type eventHeap []event
+
+func (h eventHeap) Len() int { return len(h) }
+func (h eventHeap) Less(i, j int) bool {
+	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
+}
+func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *eventHeap) Push(x any)   { *h = append(*h, x.(event)) }
+func (h *eventHeap) Pop() any {
+	old := *h
+	e := old[len(old)-1]
+	old[len(old)-1] = event{}
+	*h = old[:len(old)-1]
+	return e
+}
+
+// runnable is a non-empty mailbox. It is dropped if its node's incarnation has ended.
+type runnable struct {
+	n           *node
+	incarnation int
+	f           func()
+}
+
+// after schedules f to run after d. It never calls f directly.
+func (l *eventLoop) after(d time.Duration, f func()) {
+	l.scheduled++
+	heap.Push(&l.events, event{l.now + d, l.scheduled, f})
+}
+
+// runUntil runs the simulation until time end or a violation. Ready mailboxes run before the next
+// event.
+func (l *eventLoop) runUntil(end time.Duration) {
+	for l.sim.violation == nil {
+		if len(l.ready) > 0 {
+			l.runOne()
+			continue
+		}
+		if len(l.events) == 0 || l.events[0].at > end {
+			break
+		}
+		e := heap.Pop(&l.events).(event)
+		l.now = e.at
+		e.f()
+	}
+	l.now = max(l.now, end)
+}
+
+func (l *eventLoop) runOne() {
+	last := len(l.ready) - 1
+	i := l.sim.rnd.IntN(last + 1)
+	r := l.ready[i]
+	l.ready[i], l.ready[last] = l.ready[last], runnable{}
+	l.ready = l.ready[:last]
+	if !r.n.alive(r.incarnation) {
+		return
+	}
+	if r.n.paused {
+		r.n.parked = append(r.n.parked, r)
+		return
+	}
+	r.f()
+	if l.sim.costs == nil {
+		l.sim.raft.checkNode(r.n)
+	}
+}
+
+// await runs the simulation until cond holds, and reports whether that happened within limit.
+func (l *eventLoop) await(limit time.Duration, cond func() bool) bool {
+	for end := l.now + limit; l.sim.violation == nil; {
+		if cond() {
+			return true
+		}
+		if l.now >= end {
+			return false
+		}
+		l.runUntil(l.now + awaitStep)
+	}
+	return false
+}
+
+const awaitStep = 20 * time.Millisecond

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// jointExitFault lets only the outgoing members learn that the exit from a joint configuration has
+// committed. The fault phase then ends with the leader absent, so the remaining members must finish
+// the change on their own.
+type jointExitFault struct {
+	sim    *simulation
+	rnd    *rand.Rand // nil if disabled
+	group  raftcore.GroupID
+	leader *node
+	index  uint64 // of the entry that leaves the joint configuration; 0 if none
+	done   bool   // the leader has applied the entry
+}
+
+// jointExitTimeout is how long the leader has to commit the exit from the joint configuration.
+const jointExitTimeout = 2 * electionTimeout
+
+// newJointExitFault enables the fault for a third of the seeds.
+func newJointExitFault(sim *simulation, seed uint64) jointExitFault {
+	rnd := rand.New(rand.NewPCG(seed, 4))
+	if rnd.IntN(3) > 0 {
+		return jointExitFault{sim: sim}
+	}
+	return jointExitFault{sim: sim, rnd: rnd}
+}
+
+// onSend inspects an outgoing message. Once a remaining member has acknowledged the exit entry, the
+// leader's link to it is cut. Outgoing members continue to receive everything.
+func (p *jointExitFault) onSend(n *node, to uint64, env *raftv1.Envelope) {
+	sim := p.sim
+	if p.rnd == nil || !sim.faults.enabled {
+		return
+	}
+	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
+	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
+		index := uint64(jointExitIndex(n.status(g), env))
+		// A group with a corrupt replica would have no majority without its leader.
+		if index == 0 || p.index > 0 || p.rnd.IntN(2) == 0 || sim.corruptor.groupCorrupt(g) {
+			return
+		}
+		p.group, p.leader, p.index = g, n, index
+		sim.loop.after(jointExitTimeout, func() {
+			if p.index == index {
+				p.index = 0
+			}
+		})
+	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
+		s := n.status(g)
+		if p.index > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.index && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
+			sim.network.cut(to, n.id, jointExitTimeout)
+		}
+	}
+}
+
+// onStatus ends the fault phase after the leader has applied the exit entry and its messages have
+// arrived. In half of the cases the leader runs long enough for outgoing replicas to be deleted.
+func (p *jointExitFault) onStatus(n *node, last, s *actors.Status) {
+	sim := p.sim
+	if p.index == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faults.enabled {
+		return
+	}
+	sim.recordFault(jointExitHidden, "group %d: the membership %v is in force, and node %d has told nobody who stays", s.Group, s.Voters, n.id)
+	more := 50 * time.Millisecond
+	if p.rnd.IntN(2) == 0 {
+		more = electionTimeout
+	}
+	sim.loop.after(sim.config.delayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.done = true })
+}
+
+// jointDelayFault prolongs joint configurations by dropping the entry that leaves them. Otherwise
+// they end after one tick, before the controller sees them.
+type jointDelayFault struct {
+	sim       *simulation
+	dropUntil map[indexKey]time.Duration // per exit entry; nil if disabled
+}
+
+// jointExitDelay is long enough for a node report, a controller plan and the resulting command.
+const jointExitDelay = 2 * electionTimeout
+
+// newJointDelayFault enables the fault for a third of the seeds.
+func newJointDelayFault(sim *simulation, seed uint64) jointDelayFault {
+	if rand.New(rand.NewPCG(seed, 61)).IntN(3) > 0 {
+		return jointDelayFault{sim: sim}
+	}
+	return jointDelayFault{sim: sim, dropUntil: map[indexKey]time.Duration{}}
+}
+
+// shouldDrop reports whether an outgoing message carries an exit entry that is being delayed.
+func (l *jointDelayFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
+	sim := l.sim
+	if l.dropUntil == nil || !sim.faults.enabled {
+		return false
+	}
+	g := raftcore.GroupID(env.GetGroupId())
+	end := indexKey{g, jointExitIndex(n.status(g), env)}
+	if end.index != 0 && l.dropUntil[end] == 0 {
+		l.dropUntil[end] = sim.loop.now + jointExitDelay
+		sim.recordFault(jointExitDelayed, "group %d: entry %d, which ends its joint membership, reaches nobody for %v", g, end.index, jointExitDelay)
+	}
+	return sim.loop.now < l.dropUntil[end]
+}
+
+// jointExitIndex returns the index of the entry in env that leaves the leader's joint
+// configuration, or 0. Only one change runs at a time, so that is the next configuration change.
+func jointExitIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
+	if leader == nil || !leader.Joint {
+		return 0
+	}
+	for _, e := range env.GetEntries() {
+		if i := raftcore.Index(e.GetIndex()); e.GetType() == raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2 && i > leader.Applied {
+			return i
+		}
+	}
+	return 0
+}

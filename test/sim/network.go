@@ -1,0 +1,157 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/transport"
+)
+
+// network connects the nodes and tracks which directions are cut.
+type network struct {
+	sim        *simulation
+	net        *transport.Inproc
+	cuts       map[[2]uint64]int // number of active faults that cut each direction
+	linkEpochs map[[2]uint64]int // per direction, the number of calls to reconnect
+	healEpoch  int               // number of times that all cuts were healed together
+	lossy      bool              // messages are being lost or delivered very late
+	// connectedSince is the last time that a cut ended.
+	connectedSince time.Duration
+}
+
+func newNetwork(sim *simulation) network {
+	return network{
+		sim: sim, cuts: map[[2]uint64]int{}, linkEpochs: map[[2]uint64]int{},
+		net: transport.NewInproc(sim.loop.after, func(n uint64) uint64 { return sim.rnd.Uint64N(n) }),
+	}
+}
+
+func (nw *network) partition(k faultKind, n *node) {
+	sim := nw.sim
+	length := sim.randomDuration(50*time.Millisecond, 4*time.Second)
+	switch k {
+	case cutOneWay:
+		m := sim.randomOtherNode(n)
+		sim.recordFault(k, "nothing goes from node %d to node %d for %v", n.id, m.id, length)
+		nw.cut(n.id, m.id, length)
+	case nodeIsolated:
+		sim.recordFault(k, "node %d is cut off for %v", n.id, length)
+		for _, m := range sim.nodes {
+			if m != n {
+				nw.cut(n.id, m.id, length)
+				nw.cut(m.id, n.id, length)
+			}
+		}
+	case outboundCut:
+		sim.recordFault(k, "nobody hears node %d for %v", n.id, length)
+		for _, m := range sim.nodes {
+			if m == n {
+				continue
+			}
+			nw.cut(n.id, m.id, length)
+			if sim.chance(500) { // also cut some inbound links
+				nw.cut(m.id, n.id, length)
+			}
+		}
+	case networkSplit:
+		side := sim.rnd.IntN(1 << len(sim.nodes))
+		sim.recordFault(k, "the network splits for %v, sides %0*b", length, len(sim.nodes), side)
+		for i, a := range sim.nodes {
+			for j, b := range sim.nodes {
+				if side>>i&1 != side>>j&1 {
+					nw.cut(a.id, b.id, length)
+				}
+			}
+		}
+	}
+}
+
+// cut blocks one direction of a link for d. Cuts of the same direction can overlap.
+func (nw *network) cut(from, to uint64, d time.Duration) {
+	at := [2]uint64{from, to}
+	if nw.cuts[at]++; nw.cuts[at] == 1 {
+		nw.net.Cut(from, to)
+	}
+	epoch, linkEpoch := nw.healEpoch, nw.linkEpochs[at]
+	nw.sim.loop.after(d, func() {
+		if epoch != nw.healEpoch || linkEpoch != nw.linkEpochs[at] { // already healed
+			return
+		}
+		if nw.cuts[at]--; nw.cuts[at] == 0 {
+			nw.net.Heal(from, to)
+		}
+		nw.connectedSince = nw.sim.loop.now
+	})
+}
+
+func (nw *network) configuredFaults() transport.Faults {
+	sim := nw.sim
+	return transport.Faults{
+		Pause:        time.Duration(sim.limits.pauseMillis) * time.Millisecond,
+		LossPerMille: sim.config.lossPerMille, DuplicatePerMille: sim.config.dupPerMille, Reorder: sim.config.reorder,
+		DelayMin: time.Millisecond, DelayMax: sim.config.delayMax, LatePerMille: sim.config.latePerMille, LateCopyPerMille: sim.config.lateCopyPerMille, LateMax: lateFrameDelayMax,
+		ChunkLossPerMille: max(sim.config.lossPerMille, sim.config.snapshots.lossPerMille), ChunkSpoilPerMille: sim.config.snapshots.corruptPerMille,
+	}
+}
+
+// isolate cuts a node off from all others, in both directions and without a time limit.
+func (nw *network) isolate(n *node) {
+	for _, m := range nw.sim.nodes {
+		if m != n {
+			nw.cut(n.id, m.id, forever)
+			nw.cut(m.id, n.id, forever)
+		}
+	}
+}
+
+// collectFaultCounts copies the transport's counters into the simulation's fault counts.
+func (nw *network) collectFaultCounts() {
+	sim := nw.sim
+	c := nw.net.Counters()
+	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDoubled.Load(), c.FramesOvertaken.Load(), c.FramesLate.Load()
+	sim.faultCounts[chunkLost], sim.faultCounts[chunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
+	sim.faultCounts[snapshotInstalled] = sim.counters.SnapshotsInstalled.Load()
+	if sim.config.delayMax > 2*time.Millisecond {
+		sim.faultCounts[frameDelayed] = c.FramesSent.Load()
+	}
+}
+
+// makeLossy makes the network drop a third of all frames.
+func (nw *network) makeLossy() {
+	f := nw.configuredFaults()
+	f.LossPerMille = 333
+	nw.net.SetFaults(f)
+	nw.lossy = true
+}
+
+// isIsolated reports whether all of a node's outbound links are cut.
+func (nw *network) isIsolated(n *node) bool {
+	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool { return m != n && nw.cuts[[2]uint64{n.id, m.id}] == 0 })
+}
+
+// hasCuts reports whether any direction of any link is cut.
+func (nw *network) hasCuts() bool {
+	for _, count := range nw.cuts { // any match will do: the order does not matter
+		if count > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// reconnect ends all cuts of one direction.
+func (nw *network) reconnect(from, to uint64) {
+	at := [2]uint64{from, to}
+	if nw.cuts[at] > 0 {
+		nw.net.Heal(from, to)
+		nw.connectedSince = nw.sim.loop.now
+	}
+	nw.cuts[at] = 0
+	nw.linkEpochs[at]++
+}
+
+func (nw *network) reaches(from, to *node) bool {
+	return from == to || nw.cuts[[2]uint64{from.id, to.id}] == 0 && nw.cuts[[2]uint64{to.id, from.id}] == 0
+}
+
+const forever = 1000 * time.Hour

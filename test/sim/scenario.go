@@ -1,0 +1,456 @@
+package main
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
+)
+
+// Timeouts of the scenario's phases, in simulated time.
+const (
+	bootstrapTimeout = 30 * time.Second
+	progressTimeout  = 10 * electionTimeout // for pending requests to finish once a quorum is up
+	convergeTimeout  = 60 * electionTimeout // for replicas to converge once all nodes are up
+)
+
+// runSeed runs the standard scenario and, for some seeds, the disaster scenario too.
+func runSeed(seed uint64, logLine func(string)) sweep.Result {
+	r := runStandard(seed, logLine)
+	if r.Violation == "" && randomHasDisaster(seed) {
+		mergeResult(&r, runDisaster(seed, logLine))
+	}
+	return r
+}
+
+// mergeResult adds to r the result of another simulation of the same seed.
+func mergeResult(r *sweep.Result, o sweep.Result) {
+	r.Trace = (r.Trace ^ o.Trace) * fnvPrime
+	r.Simulated, r.Acked, r.Violation = r.Simulated+o.Simulated, r.Acked+o.Acked, o.Violation
+	for k, n := range o.Fired {
+		r.Fired[k] += n
+	}
+}
+
+func runStandard(seed uint64, logLine func(string)) sweep.Result {
+	sim := newSimulation(seed, logLine)
+	sc := &scenario{sim: sim}
+	sc.bootstrap()
+	sc.createLowReplicaTopic()
+	sim.access.bootstrap(sim.topics.requests)
+	sc.runFaultPhase()
+	healTime := sc.healQuorum()
+	sim.lifecycle.awaitReplacement()
+	sc.healAll()
+	sim.access.awaitPropagation()
+	sim.consumers.awaitStableThenLeave()
+	// If a jointExitFault ended the fault phase early, let the events scheduled for it run.
+	if sim.violation == nil && sim.loop.now < sc.plannedFaultEnd {
+		sim.loop.runUntil(sc.plannedFaultEnd)
+		sc.healAll()
+	}
+	sim.upgrade.finalize()
+	sc.checkCleanup()
+	sim.lifecycle.awaitDrained()
+	sc.checkLeaderBalancing()
+	sc.checkQuiescence()
+	sc.pauseHealthyLeader()
+	if sim.violation == nil && !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) {
+		sim.failf("liveness", "not alike in the end: %s%s", sim.liveness.pendingWork(), sim.liveness.divergence())
+	}
+	windows := sim.records.checkFinalLogs()
+	sim.network.collectFaultCounts()
+	r := sweep.Result{Seed: seed, Trace: sim.trace, Simulated: sim.loop.now, Acked: sim.clients.acked, Fired: sim.faultCounts[:], Calm: healTime, Windows: windows, Truncated: sim.raft.truncations, Quiet: sim.counters.QuietStarts.Load()}
+	if sim.violation != nil {
+		r.Violation = sim.violation.String()
+	}
+	return r
+}
+
+// scenario runs the phases of the standard scenario: bootstrap, faults, healing and final checks.
+type scenario struct {
+	sim             *simulation
+	plannedFaultEnd time.Duration // a jointExitFault may end the fault phase earlier
+}
+
+// bootstrap waits for the cluster, creates the first topic and starts the clients, without faults.
+func (sc *scenario) bootstrap() {
+	sim := sc.sim
+	if !sim.loop.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allRegistered() }) {
+		sim.failf("liveness", "the cluster does not come up")
+		return
+	}
+	topic := sim.topics.requestTopic(sim.config.partitions, sim.config.replicas)
+	if !sim.loop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.liveness.hasLeaders(topic) }) {
+		sim.failf("liveness", "the topic does not come up")
+		return
+	}
+	for i := range sim.config.producers + sim.config.plainProducers {
+		p := &producer{sim: sim, id: i + 1, log: topic.partitions[i%len(topic.partitions)]}
+		sim.clients.producers = append(sim.clients.producers, p)
+		if i >= sim.config.producers {
+			p.produceLoop()
+			continue
+		}
+		sim.clients.allocateProducerID(func(id int64) {
+			p.producerID = id
+			p.produceLoop()
+		})
+	}
+	for _, l := range topic.partitions {
+		sim.oneShot.spawnLoop(l)
+	}
+	sim.consumers.start()
+	for i := range sim.config.readers {
+		r := &reader{sim: sim, id: 100 + i, logs: topic.partitions}
+		sim.clients.readers = append(sim.clients.readers, r)
+		r.readLoop()
+	}
+}
+
+// createLowReplicaTopic adds, for a third of the seeds, a topic with one or two replicas and
+// clients for it. A sole voter commits alone, and no peer has the data that it loses in a crash.
+func (sc *scenario) createLowReplicaTopic() {
+	sim := sc.sim
+	rnd := rand.New(rand.NewPCG(sim.seed, 6))
+	if sim.violation != nil || rnd.IntN(3) > 0 {
+		return
+	}
+	topic := sim.topics.requestNamed("few", 1, 1+rnd.IntN(2), nil)
+	if !sim.loop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.liveness.hasLeaders(topic) }) {
+		sim.failf("liveness", "the topic with few replicas does not come up")
+		return
+	}
+	sim.clients.startProducer(topic.partitions[0])
+	r := &reader{sim: sim, id: 100 + len(sim.clients.readers), logs: topic.partitions}
+	sim.clients.readers = append(sim.clients.readers, r)
+	r.readLoop()
+}
+
+// runFaultPhase injects faults while clients work, and creates another topic at a random time. A
+// jointExitFault ends the phase early.
+func (sc *scenario) runFaultPhase() {
+	sim := sc.sim
+	if sim.violation != nil {
+		return
+	}
+	sim.faults.start()
+	sim.lifecycle.scheduleChanges()
+	sim.topics.alterRetentionLoop()
+	sim.loop.after(electionTimeout, sim.wrongClock.hideCorrectClocks)
+	sim.topics.scheduleTopicDeletion()
+	sim.reassigner.changeLoop()
+	sim.upgrade.scheduleFinish()
+	sim.recordDeleter.requestLoop()
+	sim.access.changeLoop()
+	sim.corruptor.corruptLoop()
+	sim.undeleter.deleteUndeleteLoop()
+	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength), func() { sim.topics.requestTopic(1+sim.rnd.IntN(3), 3) })
+	length := sim.config.faultPhaseLength
+	if sim.clients.hasIdlePeriods {
+		sim.loop.after(sim.randomDuration(0, electionTimeout), sim.clients.startIdlePeriod)
+		length += 2 * idlePeriodMax
+	}
+	sc.plannedFaultEnd = sim.loop.now + length
+	sim.loop.await(length, func() bool { return sim.jointExit.done })
+	sim.clients.idleUntil = 0
+}
+
+// healQuorum stops the faults and returns how long the pending requests then take to finish. One
+// node may stay unavailable, provided that every group keeps a majority.
+func (sc *scenario) healQuorum() time.Duration {
+	sim := sc.sim
+	if sim.violation != nil {
+		return 0
+	}
+	sim.faults.stop()
+	sim.faultPhaseOver = true
+	for _, n := range sim.nodes {
+		n.healthySince = sim.loop.now
+	}
+	sim.absentNode = sc.makeNodeAbsent()
+	for _, n := range sim.nodes {
+		if n != sim.absentNode || n.up {
+			n.start()
+		}
+	}
+	for _, p := range sim.clients.producers {
+		p.stopped = true
+	}
+	for _, r := range sim.clients.readers {
+		r.stopped = true
+	}
+	began := sim.loop.now
+	if !sim.liveness.awaitIdle() {
+		sim.failf("liveness", "not over %v after a quorum has healed: %s", progressTimeout, sim.liveness.pendingWork())
+	}
+	return sim.loop.now - began
+}
+
+// makeNodeAbsent makes one node unavailable in half of the simulations, if the others form a quorum
+// without it. It returns the node, or nil.
+func (sc *scenario) makeNodeAbsent() *node {
+	sim := sc.sim
+	if sim.chance(500) && !sim.jointExit.done {
+		return nil
+	}
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if l := sim.randomLeader(); l != nil && sim.chance(700) {
+		n = l
+	}
+	if sim.jointExit.done {
+		n = sim.jointExit.leader
+	}
+	if !sim.membership.hasQuorumWithout(n) {
+		return nil
+	}
+	switch {
+	case !n.up:
+		n.keepDown = true
+		sim.logf("node %d stays down", n.id)
+	case sim.chance(250):
+		n.crash()
+		n.keepDown = true
+		sim.logf("node %d goes down for good", n.id)
+	case sim.chance(333):
+		sim.network.isolate(n)
+		sim.logf("node %d is cut off for good", n.id)
+	case sim.chance(500):
+		n.disk.stall(forever)
+		sim.logf("node %d's disk stalls for good", n.id)
+	default:
+		n.pause()
+		sim.logf("node %d is paused for good", n.id)
+	}
+	return n
+}
+
+// healAll starts all nodes and waits until the replicas of each group have converged.
+func (sc *scenario) healAll() {
+	sim := sc.sim
+	if sim.violation != nil {
+		return
+	}
+	sim.faults.stop()
+	sim.absentNode = nil
+	for _, n := range sim.nodes {
+		n.keepDown = false
+		if n.up && (n.hadIOError || n.hasFailedReplica()) {
+			n.crash() // an operator would restart a node with a failed replica
+		}
+		n.start()
+	}
+	if !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "not alike %v after everybody has healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	}
+	if !sim.loop.await(reassignTimeout, func() bool {
+		return sim.liveness.pendingReassignment() == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
+	}) && sim.violation == nil {
+		sim.failf("liveness", "not settled %v after everybody has healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.divergence())
+	}
+	for _, g := range sim.groups() {
+		sim.machines.checkVoters(g)
+	}
+}
+
+// pauseHealthyLeader pauses a leader of a healthy cluster for about an election timeout, in some
+// simulations. Unless another leader is elected meanwhile it must keep leading (see checkStepDown),
+// because its own missed ticks do not mean that its followers were silent.
+func (sc *scenario) pauseHealthyLeader() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(pauseLeaderPerMille) {
+		return
+	}
+	sim.loop.runUntil(sim.loop.now + healthyAfter + 2*electionTimeout)
+	groups := sim.groups()
+	n := sim.leaderOf(groups[sim.rnd.IntN(len(groups))])
+	if n == nil || sim.violation != nil {
+		return
+	}
+	n.pause()
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(electionTimeout, 3*electionTimeout/2))
+	n.resume()
+	if !sim.loop.await(progressTimeout, sim.liveness.idle) || !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.divergence() == "" }) {
+		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	}
+}
+
+const pauseLeaderPerMille = 200
+
+// quiescenceCheckPerMille is the share of simulations that run checkQuiescence.
+const quiescenceCheckPerMille = 400
+
+// quiesceTimeout is how long the groups of a healthy cluster may take to quiesce after clients
+// stop. It allows for the leaders' idle timeout, the slowest clock and pending leader balancing.
+const quiesceTimeout = 12 * electionTimeout
+
+// checkQuiescence lets all partitions quiesce and then injects one fault. Every group must have a
+// leader and store new records within progressTimeout.
+func (sc *scenario) checkQuiescence() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(quiescenceCheckPerMille) {
+		return
+	}
+	if sim.chance(500) { // lose messages while the groups quiesce
+		sim.network.makeLossy()
+		sim.loop.runUntil(sim.loop.now + sim.randomDuration(idlePeriodMin, idlePeriodMax))
+		sim.faults.stop()
+	}
+	if !sim.loop.await(quiesceTimeout, func() bool { return sim.liveness.unquiescedReplica() == "" }) {
+		sim.failf("liveness", "not quiet %v after clients have stopped: %s", quiesceTimeout, sim.liveness.unquiescedReplica())
+		return
+	}
+	sc.disturbQuiescedCluster()
+	for _, p := range sim.clients.producers {
+		if slices.Contains(sim.groups(), p.log.group) { // skip producers of deleted topics
+			p.stopped = false
+			p.produceLoop()
+		}
+	}
+	sim.loop.runUntil(sim.loop.now + electionTimeout)
+	for _, p := range sim.clients.producers {
+		p.stopped = true
+	}
+	if sim.absentNode == nil {
+		sim.faults.stop()
+	}
+	if !sim.loop.await(progressTimeout, sim.liveness.idle) {
+		sim.failf("liveness", "not over %v after quiet groups were startled: %s", progressTimeout, sim.liveness.pendingWork())
+	}
+	// Let the groups quiesce without the absent node. It must still catch up when it returns.
+	if sim.absentNode != nil && sim.seed%2 == 0 {
+		sim.loop.await(quiesceTimeout, sim.liveness.leadersQuiesced)
+	}
+	sc.healAll()
+}
+
+// disturbQuiescedCluster injects one fault, usually at a leader.
+func (sc *scenario) disturbQuiescedCluster() {
+	sim := sc.sim
+	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
+	if l := sim.randomLeader(); l != nil && sim.chance(700) {
+		n = l
+	}
+	if !sim.membership.hasQuorumWithout(n) {
+		return
+	}
+	for _, m := range sim.nodes {
+		m.healthySince = sim.loop.now
+	}
+	switch sim.rnd.IntN(6) {
+	case 0:
+		n.crash()
+		sim.recordFault(crash, "node %d loses power while groups are quiet, and stays down", n.id)
+		n.keepDown, sim.absentNode = true, n
+		if sim.chance(500) {
+			sim.faults.reportPeerExit(n)
+		}
+	case 1:
+		sim.network.isolate(n)
+		sim.recordFault(nodeIsolated, "node %d is cut off while groups are quiet", n.id)
+		sim.absentNode = n
+	case 2:
+		n.pause()
+		sim.absentNode = n
+		sim.recordFault(pause, "node %d is paused while groups are quiet", n.id)
+	case 3: // restart before the peers notice
+		n.crash()
+		sim.recordFault(crash, "node %d loses power while groups are quiet", n.id)
+		n.restartLater(electionTimeout / 4)
+	case 4:
+		m := sim.randomOtherNode(n)
+		sim.recordFault(peerExitMisreported, "node %d hears, wrongly, that node %d has ended", m.id, n.id)
+		m.core.Gone(n.id)
+	default: // lose messages that would wake the groups
+		sim.network.makeLossy()
+	}
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(0, 3*electionTimeout))
+}
+
+// balanceCheckPerMille is the share of simulations that run checkLeaderBalancing.
+const balanceCheckPerMille = 200
+
+// checkLeaderBalancing observes a healthy cluster for three controller minutes. Only the controller
+// moves leaders then, and it must not move a group's leader twice in a minute.
+//
+// The check is skipped if ControlsMax is lowered. The peer queue then drops control messages when
+// several groups quiesce together, and a follower that misses one starts an election.
+func (sc *scenario) checkLeaderBalancing() {
+	sim := sc.sim
+	if sim.violation != nil || !sim.chance(balanceCheckPerMille) || sim.limits.peer.ControlsMax > 0 {
+		return
+	}
+	minute := time.Duration(sim.lifecycle.minuteTicks) * tickInterval
+	// A minute on the fastest clock.
+	shortestMinute := time.Duration(float64(minute) * 100 / (100 + driftPercentMax))
+	leaders, movedAt := map[raftcore.GroupID]leaderInfo{}, map[raftcore.GroupID]time.Duration{}
+	for end := sim.loop.now + 3*minute + 2*electionTimeout; sim.loop.now < end && sim.violation == nil; {
+		for _, g := range sim.groups() {
+			n := sim.leaderOf(g)
+			if n == nil {
+				continue
+			}
+			now, before := (leaderInfo{node: n.id, incarnation: n.incarnation}), leaders[g]
+			leaders[g] = now
+			if before == now || before == (leaderInfo{}) {
+				continue
+			}
+			if last, movedBefore := movedAt[g]; movedBefore && sim.loop.now-last < shortestMinute-transferSlack {
+				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v", g, sim.loop.now-last, minute)
+			}
+			movedAt[g] = sim.loop.now
+			sim.recordFault(leaderRebalanced, "")
+		}
+		sim.loop.runUntil(sim.loop.now + awaitStep)
+	}
+}
+
+// transferSlack allows for the delay between a leadership transfer request and its visible effect.
+const transferSlack = electionTimeout / 2
+
+// checkCleanup checks that snapshot installation left only keys of the current generation, and that
+// each node's in-memory metadata matches the log.
+func (sc *scenario) checkCleanup() {
+	sim := sc.sim
+	if sim.violation != nil {
+		return
+	}
+	var where *node
+	clean := func() bool {
+		i := slices.IndexFunc(sim.nodes, func(n *node) bool { return n.up && n.hasStaleKeys() })
+		if i >= 0 {
+			where = sim.nodes[i]
+		}
+		return i < 0
+	}
+	if !sim.loop.await(cleanupTimeout, clean) && sim.violation == nil {
+		sim.failf("keys of other generations stay", "on node %d", where.id)
+	}
+	for _, n := range sim.nodes {
+		n.checkMetadataInMemory()
+	}
+}
+
+// cleanupTimeout is the time after which a replica drops a stalled snapshot, plus a margin.
+const cleanupTimeout = 40 * electionTimeout
+
+func (n *node) hasStaleKeys() bool {
+	for _, g := range n.core.Table().Groups() {
+		v, err := n.mem.View()
+		if err != nil {
+			return false
+		}
+		s, err := store.Inspect(v, g)
+		if err != nil && !errors.Is(err, store.ErrTombstone) {
+			n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
+		}
+		if err == nil && s.Strays {
+			return true
+		}
+	}
+	return false
+}

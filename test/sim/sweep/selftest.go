@@ -1,0 +1,133 @@
+package sweep
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/sim/planted"
+)
+
+// Selftest checks that the simulator detects each mutation within o.Seeds seeds, and that the same
+// seeds pass without mutations.
+func Selftest(o Options, out io.Writer) error {
+	bugs, err := planted.Bugs()
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "mrsim-selftest-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	binary, err := BuildPlanted(dir, bugs)
+	if err != nil {
+		return err
+	}
+	var needed []uint64
+	last := o.From
+	for _, b := range bugs {
+		if o.Bug != "" && o.Bug != b.Name {
+			continue
+		}
+		began := time.Now()
+		mutated := o
+		mutated.Binary, mutated.Bug = binary, b.Name
+		found, seeds, err := Find(mutated)
+		if err != nil {
+			return fmt.Errorf("%s: %w", b.Name, err)
+		}
+		if found == nil {
+			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n", b.Name, seeds, time.Since(began).Round(time.Second), b.Text)
+			continue
+		}
+		last, needed = max(last, found.Seed), append(needed, seeds)
+		fmt.Fprintf(out, "%-28s %5d seeds %5.1f s  %s\n", b.Name, seeds, time.Since(began).Seconds(), found.Violation)
+	}
+	return verifyBaseline(o, out, binary, len(bugs), needed, last)
+}
+
+// verifyBaseline reruns the seeds up to last without mutations, and prints the summary.
+func verifyBaseline(o Options, out io.Writer, binary string, bugs int, needed []uint64, last uint64) error {
+	if o.Bug != "" {
+		bugs = 1
+	}
+	clean := o
+	clean.Binary, clean.Bug, clean.Seeds = binary, "", last-o.From+1
+	t := NewTotal(o)
+	if err := runWorkers(clean, func(r Result) bool { t.Add(r); return true }); err != nil {
+		return err
+	}
+	if err := t.Err(); err != nil {
+		return fmt.Errorf("without any bug: %w", err)
+	}
+	if missing := t.neverFired(); len(missing) > 0 && clean.Seeds >= 100 {
+		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.Seeds, strings.Join(missing, ","))
+	}
+	if len(needed) < bugs {
+		return fmt.Errorf("%d of %d planted bugs found", len(needed), bugs)
+	}
+	slices.Sort(needed)
+	fmt.Fprintf(out, "%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
+		len(needed), bugs, needed[len(needed)/2], needed[len(needed)-1], clean.Seeds)
+	return nil
+}
+
+// Find runs seeds until one fails. It returns that result, or nil, and the number of seeds needed.
+func Find(o Options) (found *Result, seeds uint64, err error) {
+	err = runWorkers(o, func(r Result) bool {
+		if r.Violation == "" {
+			return true
+		}
+		if found == nil || r.Seed < found.Seed {
+			found = &r
+		}
+		return false
+	})
+	if found == nil {
+		return nil, o.Seeds, err
+	}
+	return found, found.Seed - o.From + 1, err
+}
+
+// BuildPlanted builds mrsim with the given mutations into dir, from the project that contains the
+// current directory. It returns the binary's path.
+func BuildPlanted(dir string, bugs []planted.Bug) (string, error) {
+	root, err := ProjectRoot()
+	if err != nil {
+		return "", err
+	}
+	overlay, err := planted.Overlay(root, dir, bugs)
+	if err != nil {
+		return "", err
+	}
+	binary := filepath.Join(dir, "mrsim-planted")
+	cmd := exec.Command("go", "build", "-overlay", overlay, "-o", binary, "./test/sim")
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("the planted bugs do not compile: %w\n%s", err, text)
+	}
+	return binary, nil
+}
+
+// ProjectRoot returns the nearest directory with a go.mod, at or above the current one.
+func ProjectRoot() (string, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	for ; ; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			return dir, nil
+		}
+		if dir == filepath.Dir(dir) {
+			return "", errors.New("no go.mod here or above: the planted bugs are changes of the project's source, so run this in a checkout")
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package sweep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+)
+
+// Options selects the seeds of a sweep and the worker processes that run them.
+type Options struct {
+	Seeds, From uint64        // number of seeds, and the first one
+	Jobs        int           // number of worker processes
+	Bug         string        // name of the mutation to activate; empty for none
+	Binary      string        // worker executable; empty means the current one
+	SeedTimeout time.Duration // 0 means SeedTimeoutDefault
+	FaultNames  []string      // one for each element of Result.Fired
+}
+
+// Run runs a range of seeds in worker processes and reports progress periodically. It stops early
+// after failuresMax failures or when ctx is done.
+//
+// It needs processes because etcd/raft takes its timeouts from a global random source, so a process
+// can run only one simulation at a time.
+func Run(ctx context.Context, o Options, out, progress io.Writer) error {
+	began := time.Now()
+	lastProgress := began
+	t := NewTotal(o)
+	err := runWorkers(o, func(r Result) bool {
+		t.Add(r)
+		if r.Violation != "" {
+			fmt.Fprintf(out, "seed %d: %s\n", r.Seed, r.Violation)
+		}
+		if now := time.Now(); now.Sub(lastProgress) >= progressInterval {
+			lastProgress = now
+			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n", t.seeds, o.Seeds, now.Sub(began).Round(time.Second), len(t.failed))
+		}
+		return len(t.failed) < failuresMax && ctx.Err() == nil
+	})
+	if ctx.Err() != nil && t.seeds < o.Seeds {
+		err = errors.Join(err, fmt.Errorf("interrupted after %d of %d seeds", t.seeds, o.Seeds))
+	}
+	t.Print(out, time.Since(began))
+	return errors.Join(err, t.Err())
+}
+
+const progressInterval = 30 * time.Second
+
+// failuresMax is the number of failed seeds that ends a sweep. More would add little information.
+const failuresMax = 20
+
+// runWorkers distributes the seeds to workers and passes each result to onResult, one at a time,
+// until it returns false.
+func runWorkers(o Options, onResult func(Result) bool) error {
+	seeds, results := make(chan uint64), make(chan Result)
+	stop := make(chan struct{})
+	var feeding, working sync.WaitGroup
+	feeding.Go(func() {
+		defer close(seeds)
+		for s := o.From; s < o.From+o.Seeds; s++ {
+			select {
+			case seeds <- s:
+			case <-stop:
+				return
+			}
+		}
+	})
+	errs := make([]error, o.Jobs)
+	for i := range errs {
+		working.Go(func() { errs[i] = RunWorker(o, seeds, results) })
+	}
+	go func() {
+		working.Wait()
+		close(results)
+	}()
+	stopped := false
+	for r := range results {
+		if !stopped && !onResult(r) {
+			stopped = true
+			close(stop)
+		}
+	}
+	if !stopped { // all workers have finished or died; unblock the feeder
+		close(stop)
+	}
+	feeding.Wait()
+	return errors.Join(errs...)
+}

@@ -1,0 +1,237 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// workload holds the simulated producers and readers, and pauses them during idle periods.
+type workload struct {
+	sim            *simulation
+	producers      []*producer
+	readers        []*reader
+	allocatedIDs   map[int64]bool // producer IDs
+	acked          uint64
+	hasIdlePeriods bool
+	idleUntil      time.Duration // end of the current idle period
+}
+
+// allocateProducerID requests a producer ID, retrying until it gets one, and passes it to then.
+func (wl *workload) allocateProducerID(then func(int64)) {
+	sim := wl.sim
+	done := false
+	var send func()
+	send = func() {
+		if done {
+			return
+		}
+		sim.proposeMetadata(nil, metadata.AllocatingProducers(1, sim.upgrade.initialVersion, "sim"), func(res actors.ProposeResult) {
+			r, ok := res.Outcome.Value.(*metadata.ProducerRange)
+			if res.Err != nil || !ok || done {
+				return
+			}
+			done = true
+			if wl.allocatedIDs[r.First] {
+				sim.failf("a producer id is given out twice", "%d", r.First)
+			}
+			wl.allocatedIDs[r.First] = true
+			sim.loop.after(sim.randomDuration(0, clientDelayMax), func() { then(r.First) })
+		})
+		sim.loop.after(electionTimeout, send)
+	}
+	send()
+}
+
+// startProducer adds an idempotent producer that appends to l until the topic is deleted or the
+// fault phase ends.
+func (wl *workload) startProducer(l *partitionLog) {
+	if wl.sim.faultPhaseOver {
+		return
+	}
+	p := &producer{sim: wl.sim, id: len(wl.producers) + 1, log: l}
+	wl.producers = append(wl.producers, p)
+	wl.allocateProducerID(func(id int64) {
+		p.producerID = id
+		p.produceLoop()
+	})
+}
+
+// scheduleEndReads makes each reader ask n for the end offset of g several times, at random
+// moments.
+func (wl *workload) scheduleEndReads(n *node, g raftcore.GroupID, within time.Duration, times int) {
+	for _, r := range wl.readers {
+		i := slices.IndexFunc(r.logs, func(l *partitionLog) bool { return l.group == g })
+		for range times {
+			if i >= 0 && !r.stopped {
+				wl.sim.loop.after(wl.sim.randomDuration(0, within), func() { r.readEndAt(n, r.logs[i]) })
+			}
+		}
+	}
+}
+
+// generateMetadataLoad proposes metadata commands throughout the fault phase, so that lagging
+// replicas need snapshots. It never retries, because retries would pile up on a slow group.
+func (wl *workload) generateMetadataLoad() {
+	sim := wl.sim
+	if !sim.faults.enabled || !sim.config.snapshots.enabled() {
+		return
+	}
+	if wl.snapshotChunks() < loadChunksMax {
+		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
+	}
+	sim.loop.after(sim.randomDuration(0, sim.config.snapshots.commandIntervalMax), wl.generateMetadataLoad)
+}
+
+// A metadata snapshot includes the log, which is retained during a transfer, so snapshots grow
+// while their streams keep breaking. The load is capped so that a snapshot can be sent within
+// progressTimeout at up to 40 ms per chunk.
+const (
+	loadChunksMax  = 120
+	loadEntryBytes = 32 // snapshot bytes per entry from generateMetadataLoad
+)
+
+// snapshotChunks estimates the number of chunks in a snapshot of the metadata group.
+func (wl *workload) snapshotChunks() int {
+	n := wl.sim.leaderOf(raftcore.MetadataGroup)
+	if n == nil {
+		return 0
+	}
+	s := n.status(raftcore.MetadataGroup)
+	return (int(s.Last) - int(s.FirstIndex)) * loadEntryBytes / wl.sim.config.snapshots.chunkBytes
+}
+
+// Clients do nothing during an idle period, so that groups quiesce in the fault phase. The shortest
+// period is barely long enough for that.
+const (
+	idlePeriodMin = 2 * electionTimeout
+	idlePeriodMax = 6 * electionTimeout
+)
+
+// randomHasIdlePeriods enables idle periods for half of the seeds.
+func randomHasIdlePeriods(seed uint64) bool { return rand.New(rand.NewPCG(seed, 4)).IntN(2) == 0 }
+
+// startIdlePeriod pauses all clients for a random time and schedules the next idle period.
+func (wl *workload) startIdlePeriod() {
+	sim := wl.sim
+	if !sim.faults.enabled {
+		return
+	}
+	d := sim.randomDuration(idlePeriodMin, idlePeriodMax)
+	wl.idleUntil = sim.loop.now + d
+	sim.logf("clients do nothing for %v", d)
+	sim.loop.after(d+sim.randomDuration(electionTimeout/2, 2*electionTimeout), wl.startIdlePeriod)
+}
+
+// afterThinkTime calls f after a client's think time, but not before the current idle period ends.
+func (wl *workload) afterThinkTime(think time.Duration, f func()) {
+	wl.sim.loop.after(max(think, wl.idleUntil-wl.sim.loop.now), f)
+}
+
+// oneShotProducers runs short-lived producers that append one batch each, like mrctl, against
+// partitions with a small producer table. Some delay a retry until their producer state has
+// expired.
+type oneShotProducers struct {
+	sim       *simulation
+	rnd       *rand.Rand // nil if disabled
+	limits    partition.Limits
+	producers []*producer
+	lastID    int64 // latest producer ID; above any that the metadata group allocates
+}
+
+const (
+	firstOneShotProducerID = 1 << 40
+	firstOneShotClientID   = 1000
+	producerExpiry         = 2 * time.Second
+	oneShotPendingMax      = 16 // Per partition, so that the retries finish within progressTimeout.
+	longBackoffPerMille    = 300
+)
+
+// newOneShotProducers enables one-shot producers for a third of the seeds, and chooses the
+// partition limits.
+func newOneShotProducers(sim *simulation, seed uint64) oneShotProducers {
+	rnd := rand.New(rand.NewPCG(seed, 10))
+	blocks := 1 + int(seed%4)
+	if rnd.IntN(3) > 0 {
+		return oneShotProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
+	}
+	return oneShotProducers{sim: sim, rnd: rnd, lastID: firstOneShotProducerID,
+		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerExpiry.Milliseconds(), BlockRows: blocks}}
+}
+
+// spawnLoop starts one producer after another on a partition, until the fault phase ends.
+func (s *oneShotProducers) spawnLoop(l *partitionLog) {
+	sim := s.sim
+	if s.rnd == nil || sim.faultPhaseOver || sim.violation != nil {
+		return
+	}
+	if s.countPending(l) < oneShotPendingMax {
+		p := &producer{sim: sim, id: firstOneShotClientID + len(s.producers), log: l, producerID: s.newID(), stopped: true, lastStoredAt: sim.loop.now}
+		s.producers = append(s.producers, p)
+		p.addBatch()
+	}
+	sim.loop.after(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() { s.spawnLoop(l) })
+}
+
+// countPending counts the producers on l whose batch is not yet acknowledged.
+func (s *oneShotProducers) countPending(l *partitionLog) (n int) {
+	for _, p := range s.producers {
+		if p.log == l && len(p.queue) > 0 {
+			n++
+		}
+	}
+	return n
+}
+
+func (s *oneShotProducers) newID() int64 {
+	s.lastID++
+	return s.lastID
+}
+
+func (s *oneShotProducers) randomDuration(lo, hi time.Duration) time.Duration {
+	return lo + time.Duration(s.rnd.Int64N(int64(hi-lo)))
+}
+
+// retryBackoff returns how long the producer waits before it resends its batches.
+func (p *producer) retryBackoff() time.Duration {
+	if s := &p.sim.oneShot; p.id >= firstOneShotClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
+		p.sim.recordFault(retryDelayed, "")
+		return s.randomDuration(producerExpiry, 2*producerExpiry)
+	}
+	return p.sim.randomDuration(time.Millisecond, 50*time.Millisecond)
+}
+
+// firstSentAgo returns the age in milliseconds that a retried batch reports. It overestimates, to
+// allow for clock drift and network delay.
+func (b *batch) firstSentAgo(now time.Duration) int64 {
+	if b.attempt < 2 {
+		return 0
+	}
+	return ((now-b.firstSent)*(100+2*driftPercentMax)/100 + clientSlowMax).Milliseconds()
+}
+
+// resetIfExpired reports whether p has been idle long enough for the partition to have dropped its
+// session, or all but its last batch, which makes the retry of an earlier batch a gap. If so, the
+// outcome of p's batches is unknown, and p continues under a new producer ID.
+func (p *producer) resetIfExpired(v raftcore.Verdict) bool {
+	s := &p.sim.oneShot
+	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.queue[0].attempt < 2) || s.rnd == nil {
+		return false
+	}
+	idle := p.sim.loop.now - p.lastStoredAt
+	if b := p.queue[0]; b.seq == 0 { // a first batch expires by its reported age plus network delay
+		idle = time.Duration(b.firstSentAgo(p.sim.loop.now))*time.Millisecond + producerExpiry/5
+	}
+	if idle < producerExpiry*(100-driftPercentMax)/100 {
+		return false
+	}
+	p.sim.recordFault(producerExpired, "")
+	p.producerID, p.epoch, p.seq, p.queue, p.stalled = s.newID(), 0, 0, nil, false
+	return true
+}
