@@ -136,7 +136,7 @@ test-long: deps cc ## run all tests with the race detector and a new seed, after
 	TEST_LONG=1 TEST_SEED=$(SEED) $(RACE) $(ARGS) $(CONCURRENT)
 
 test-race: cc ## run the quick tests of the concurrent packages with the race detector; needs a C compiler
-	$(RACE) $(ARGS) ./node/... ./router/... ./actors ./transport/... ./client/... ./raftcore/store/...
+	$(RACE) $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (11 minutes; SHORT=1 for half; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat $(PYTHON)/kafka=python3-kafka \

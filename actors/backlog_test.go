@@ -88,9 +88,9 @@ func TestNobodyCampaignsWhileTheLogIsBehind(t *testing.T) {
 	r := follower(t, b)
 	since := b.given()
 	b.begun(since)
-	pass(b, electionTicksDefault+1)
+	pass(b, ElectionTicksDefault+1)
 	r.tell(&Campaign{})
-	for range 3 * electionTicksDefault {
+	for range 3 * ElectionTicksDefault {
 		r.ticks.add()
 		r.tell(tick{})
 		if out := r.run(); count(out, preVote) != 0 {

@@ -30,9 +30,14 @@ type Machine interface {
 	Bounds() (logStart, highWatermark raftcore.Offset)
 }
 
+// Default durations, in ticks, that replicas and the Controller share.
+const (
+	ElectionTicksDefault = 10
+	MinuteTicksDefault   = 600
+)
+
 // Default limits of a replica.
 const (
-	electionTicksDefault = 10
 	entryBytesMaxDefault = 8 << 20
 	cacheBytesDefault    = 16 << 20 // per group, as much as one commit; what a follower needs beyond it comes from the store
 )
@@ -127,7 +132,7 @@ type ReplicaConfig struct {
 
 func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	if c.ElectionTicks == 0 {
-		c.ElectionTicks = electionTicksDefault
+		c.ElectionTicks = ElectionTicksDefault
 	}
 	if c.EntryBytesMax == 0 {
 		c.EntryBytesMax = entryBytesMaxDefault
@@ -143,6 +148,6 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	}
 	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, turnMessagesMax)
 	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, shortEntriesBytesMax)
-	c.MinuteTicks = cmp.Or(c.MinuteTicks, minuteTicksDefault)
+	c.MinuteTicks = cmp.Or(c.MinuteTicks, MinuteTicksDefault)
 	return c
 }

@@ -16,7 +16,7 @@ import (
 // an error. It never retires itself: it cannot know whether its peers are intact.
 //
 //	a corrupt log entry   the Repairer fetches it from a peer (repairer.go)
-//	any other corruption  the Controller replaces the replica when that is safe (controller_damage.go)
+//	any other corruption  the Controller replaces the replica when that is safe (internal/controller)
 //
 // A replica that needs a corrupt value to continue panics with the *store.DamageError. The Router
 // starts it again after a repair, or marks it so that it never runs again.

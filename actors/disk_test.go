@@ -22,7 +22,7 @@ func TestADiskThatTakesNothingOfWhatWasAppliedHasStalled(t *testing.T) {
 	if ends[0].Err != nil || r.status().Stalled {
 		t.Fatalf("the append ends with %v; %+v", ends[0].Err, r.status())
 	}
-	for range electionTicksDefault {
+	for range ElectionTicksDefault {
 		r.ticks.add()
 		r.tell(tick{})
 		r.run()
@@ -50,17 +50,17 @@ func TestADiskThatWritesForOthersHasNotStalledHoweverLongAWriteWaits(t *testing.
 		}
 		return n
 	}
-	const both = 2 * 5 * electionTicksDefault // followers
-	if n := beats(5*electionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
+	const both = 2 * 5 * ElectionTicksDefault // followers
+	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
 		t.Fatalf("%d heartbeats in %d ticks, %d handovers, stalled: %v", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 	progress := uint64(0)
 	log.Progress = func() uint64 { progress++; return progress }
-	if n := beats(5*electionTicksDefault, false); n != both {
+	if n := beats(5*ElectionTicksDefault, false); n != both {
 		t.Fatalf("%d heartbeats while commits wait for a disk that gets on with something else, want %d", n, both)
 	}
 	log.Progress = nil
-	if beats(electionTicksDefault+1, false); !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
+	if beats(ElectionTicksDefault+1, false); !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
 		t.Fatalf("nothing was written for an election timeout: %d handovers, stalled: %v", r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 }

@@ -30,7 +30,7 @@ func (g *group) allQuiet() bool {
 func TestAQuietGroupSaysNothingAndTakesAnAppendAtOnce(t *testing.T) {
 	g := newSleepers(t)
 	before, term := g.sent, g.nodes[1].status().Term
-	g.tick(50 * electionTicksDefault)
+	g.tick(50 * ElectionTicksDefault)
 	if n := g.sent - before; n != 0 || !g.allQuiet() {
 		t.Fatalf("%d messages while it was quiet; quiet still: %v", n, g.allQuiet())
 	}
@@ -78,7 +78,7 @@ func TestALeaderIsToldWhenNewsOfTheLastCommitAreLost(t *testing.T) {
 	if !g.nodes[1].status().Quiet || g.nodes[3].status().Quiet {
 		t.Fatalf("quiet: leader %v, who has not heard of the commit %v", g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
 	}
-	g.tick(electionTicksDefault - 2)
+	g.tick(ElectionTicksDefault - 2)
 	if st := g.nodes[3].status(); !g.allQuiet() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
 		t.Errorf("%+v", st)
 	}
@@ -150,7 +150,7 @@ func TestALeaderDoesNotGoQuietWhileSomethingIsToBeDone(t *testing.T) {
 			g := newSleepers(t)
 			before := g.nodes[1].counters.QuietStarts.Load()
 			hinder(g)
-			g.tick(6 * electionTicksDefault)
+			g.tick(6 * ElectionTicksDefault)
 			if n := g.nodes[1].counters.QuietStarts.Load() - before; n != 0 {
 				t.Errorf("it went quiet %d times", n)
 			}
@@ -201,7 +201,7 @@ func TestAFollowerDoesNotGoQuietUnderALeaderThatIsSuspectedInTheSameTurn(t *test
 		g.nodes[id].tell(&Quiesce{From: 1, Term: st.Term, Commit: st.Commit})
 		g.nodes[id].tell(&Suspect{Node: 1})
 	}
-	g.tick(5 * electionTicksDefault)
+	g.tick(5 * ElectionTicksDefault)
 	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
 		t.Errorf("they have no other leader: %+v", st)
 	}
@@ -216,7 +216,7 @@ func TestAQuietLeaderLooksAfterAMemberThatIsSuspected(t *testing.T) {
 		t.Error("a stranger wakes it")
 	}
 	g.nodes[1].tell(&Suspect{Node: 3})
-	g.tick(3 * electionTicksDefault)
+	g.tick(3 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Errorf("%+v", st)
 	}
@@ -239,7 +239,7 @@ func TestALeaderDoesNotWaitForAMemberThatIsGoneAndLooksAfterItWhenItIsBack(t *te
 		t.Fatalf("%+v", st)
 	}
 	before := g.sent
-	g.tick(5 * electionTicksDefault)
+	g.tick(5 * ElectionTicksDefault)
 	if n := g.sent - before; n != 0 {
 		t.Fatalf("%d messages while it was quiet", n)
 	}
@@ -296,7 +296,7 @@ func TestALeaderWithoutAMajorityDoesNotGoQuiet(t *testing.T) {
 		g.gone[id], g.cut[id] = true, true
 		g.nodes[1].tell(&Suspect{Node: id})
 	}
-	g.tick(6 * electionTicksDefault)
+	g.tick(6 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
 		t.Errorf("%+v", st)
 	}

@@ -319,7 +319,7 @@ func TestASnapshotThatDoesNotGoOnIsGivenUpOnBothSides(t *testing.T) {
 	g := behind(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
-	g.tick(snapshotIdleTimeouts*electionTicksDefault + 5)
+	g.tick(snapshotIdleTimeouts*ElectionTicksDefault + 5)
 	if n := g.nodes[1].counters.SnapshotsFailed.Load(); n != 1 {
 		t.Fatalf("%d reported as failed, want 1", n)
 	}

@@ -117,7 +117,7 @@ func TestATransferThatNobodyTakesEndsAfterAnElectionTimeoutAndTheLeaderGoesOn(t 
 	end := r.transfer(Transfer{To: 2})
 	ms, held := proposals(t, "a")
 	r.tell(ms...)
-	r.live(electionTicksDefault - 1)
+	r.live(ElectionTicksDefault - 1)
 	if end.ended || held[0].ended {
 		t.Fatal("it ended early")
 	}
@@ -137,7 +137,7 @@ func TestAppendsThatWaitedForATransferAreStoredHoweverManyTheyAre(t *testing.T) 
 	r.transfer(Transfer{To: 2})
 	ms, held := proposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*turnMessagesMax)...)
 	r.tell(ms...)
-	r.live(electionTicksDefault + 3)
+	r.live(ElectionTicksDefault + 3)
 	for i, res := range held {
 		if !res.ended || res.Err != nil {
 			t.Fatalf("append %d: %+v", i, res)
@@ -370,7 +370,7 @@ func TestALeaderShowsNobodyAsSilentWhileAllAnswerItsHeartbeats(t *testing.T) {
 		}
 	}
 	g.cut[3] = true
-	g.tick(2 * electionTicksDefault)
+	g.tick(2 * ElectionTicksDefault)
 	if !g.nodes[1].status().UnderReplicated() {
 		t.Error("a member that is cut off is not shown as silent")
 	}

@@ -113,7 +113,7 @@ func TestAMemberThatDoesNotAcknowledgeIsGivenUpInItsTraceSoonAfterTheCommit(t *t
 	if f := rec.named(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) { // its first entry's as well
 		t.Fatalf("commits ended as %q", f)
 	}
-	for range tracedTimeouts*electionTicksDefault + 1 {
+	for range tracedTimeouts*ElectionTicksDefault + 1 {
 		r.ticks.add()
 		r.tell(tick{}, inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
 		r.run()

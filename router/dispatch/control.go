@@ -6,6 +6,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/controller"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -18,7 +19,7 @@ func (r *reports) startController(ctx actor.Context) {
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTicks(), r.cfg.Replica.Logger
 	cfg.Board, cfg.Counters, cfg.LedPerReportMax = &r.cfg.Tables.Findings, r.cfg.Replica.Counters, r.cfg.Limits.LedPerReportMax
-	r.controller = ctx.SpawnPrefix(actors.ControllerProps(cfg, r.cfg.Props...), "controller")
+	r.controller = ctx.SpawnPrefix(controller.Props(cfg, r.cfg.Props...), "controller")
 }
 
 // watch gives the Controller its tick, with what this node knows.
@@ -26,7 +27,7 @@ func (r *reports) watch(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
-	w := &actors.Watch{Meta: r.meta, Silence: live.silence, SilenceMax: live.max, Leaving: live.leaving, Absent: slices.Concat(live.silent, live.returned), Version: r.cfg.Replica.Gate.Version()}
+	w := &controller.Watch{Meta: r.meta, Silence: live.silence, SilenceMax: live.max, Leaving: live.leaving, Absent: slices.Concat(live.silent, live.returned), Version: r.cfg.Replica.Gate.Version()}
 	if len(r.meta.Deleted()) > 0 {
 		w.Time = voterClock{r.cfg.clock, r.cfg.Replica.Node, r.cfg.Tables}.time(nodesOf(r.meta))
 	}
@@ -37,7 +38,7 @@ func (r *reports) watch(ctx actor.Context, live *Liveness) {
 }
 
 // askTransfer passes on that a group should be led elsewhere, to whoever leads it.
-func (r *Router) askTransfer(ctx actor.Context, m *actors.AskTransfer) {
+func (r *Router) askTransfer(ctx actor.Context, m *controller.AskTransfer) {
 	if m.Node != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.Node, &raftv1.Control{
 			Kind: raftv1.Control_KIND_TRANSFER, GroupId: uint64(m.Group), ReplicaId: uint64(m.To), Term: m.Term})
@@ -79,7 +80,7 @@ func (r *Router) control(ctx actor.Context, from raftcore.NodeID, c *raftv1.Cont
 		r.cfg.Tables.Leaders.learn(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
-			r.askTransfer(ctx, &actors.AskTransfer{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
+			r.askTransfer(ctx, &controller.AskTransfer{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
 				Term: c.GetTerm(), To: raftcore.ReplicaID(c.GetReplicaId())})
 		}
 	}

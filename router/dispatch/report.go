@@ -6,6 +6,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/controller"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -54,7 +55,7 @@ func (r *reports) report(ctx actor.Context) {
 
 func (r *reports) reported(ctx actor.Context, from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if r.controller != nil {
-		ctx.Send(r.controller, &actors.Reported{From: from, Report: rep})
+		ctx.Send(r.controller, &controller.Reported{From: from, Report: rep})
 	}
 }
 

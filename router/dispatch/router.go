@@ -8,6 +8,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/controller"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -73,9 +74,9 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.frame(ctx, m)
 	case *actors.ClockTick:
 		r.tick(ctx, m)
-	case *actors.AskTransfer:
+	case *controller.AskTransfer:
 		r.askTransfer(ctx, m)
-	case *actors.AskRaise:
+	case *controller.AskRaise:
 		r.raise(ctx, m)
 	case *Lost:
 		r.lost(ctx, m)

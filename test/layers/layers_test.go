@@ -44,6 +44,7 @@ var rooms = []room{
 	{at: "raftcore/coordinator", ours: "raftcore raftcore/store proto/..."},
 	{at: "raftcore/recovery", ours: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{at: "actors", ours: "raftcore/... proto/...", tests: "test/rot"},
+	{at: "internal/controller", ours: "actors raftcore raftcore/metadata proto/...", tests: "raftcore/store"},
 	{at: "transport", ours: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", tests: "transport/guard/guardtest transport/tlsfiles/issue"}, // measure: it counts like every room; of Raft it knows nothing
 	{at: "transport/packing", ours: "", tests: "proto/..."},
 	{at: "transport/dial", ours: "transport/packing"}, // how nodes are reached, whoever calls: below all that do
@@ -59,7 +60,7 @@ var rooms = []room{
 	{at: "router/tokens", ours: "", tests: "proto/decodetest"}, // others' log-ins: it knows none of ours
 	{at: "router/outgoing", ours: "raftcore/store transport/packing"},
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
-	{at: "router/dispatch", ours: "router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
+	{at: "router/dispatch", ours: "internal/controller router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
 	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
 	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
@@ -121,7 +122,7 @@ type fence struct {
 }
 
 var fences = []fence{
-	{imports: "github.com/asynkron/protoactor-go/...", only: "actors router/dispatch node test/sim", tests: true,
+	{imports: "github.com/asynkron/protoactor-go/...", only: "actors internal/controller router/dispatch node test/sim", tests: true,
 		because: "the rest must not know that there are actors"},
 	{imports: "go.etcd.io/raft/v3/...", only: "raftcore/... actors", tests: true,
 		because: "Raft is raftcore's business; actors pass raftpb messages on"},
@@ -157,7 +158,7 @@ var purities = []pure{
 		imports: "time os net/... log/... context math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "key layout, log and in-memory store run in the simulator"},
-	{at: "actors", except: "actors/steady.go", // has the process's steady time for clocks that tell only the date; the simulator's has its own
+	{at: "actors internal/controller", except: "actors/steady.go", // has the process's steady time for clocks that tell only the date; the simulator's has its own
 		imports: "os net/... math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "actors run in the simulator; the node injects clock, randomness and disk"},

@@ -11,7 +11,7 @@ import (
 )
 
 // healthReasons finds what `mrctl cluster health` and `node can-stop` can say is wrong, as patterns: the first argument
-// of reasonList's add in router, and the field What of a Finding in actors and of a HealthReason in router.
+// of reasonList's add in router, and the field What of a Finding in the controller and of a HealthReason in router.
 func healthReasons(t *testing.T, tree *tree) []string {
 	t.Helper()
 	var all []string
@@ -26,7 +26,7 @@ func healthReasons(t *testing.T, tree *tree) []string {
 		all = append(all, pattern)
 	}
 	for _, f := range tree.files {
-		if f.test || f.dir != "router/api" && f.dir != "actors" {
+		if f.test || f.dir != "router/api" && f.dir != "internal/controller" {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {

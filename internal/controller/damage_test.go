@@ -1,9 +1,10 @@
-package actors
+package controller
 
 import (
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -67,7 +68,7 @@ func TestADamagedReplicaIsNotReplacedWhereItMayBeNeeded(t *testing.T) {
 }
 
 func TestAFailedReplicaIsRememberedWhileItsNodeTellsOfOthers(t *testing.T) {
-	c := &controller{cfg: ControllerConfig{Node: 1, ElectionTicks: rigElectionTicks}, term: 5}
+	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: rigElectionTicks}, term: 5}
 	c.forget(5)
 	c.w = &Watch{Meta: damagedOn3(t, raftcore.Version4).machine.State()}
 	report := func(count uint32, replicas ...uint64) {

@@ -1,10 +1,11 @@
-package actors
+package controller
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -38,12 +39,12 @@ func TestDeletedTopicsGoWhenTheirTimeIsOverByTheClocksOfMostNodes(t *testing.T) 
 	r.layAside("old", 1000, 0)
 	r.layAside("young", 2000, 0)
 	r.layAside("undated", 0, 0)
-	r.time = Time{Millis: 10 * day, Known: true}
+	r.time = actors.Time{Millis: 10 * day, Known: true}
 	r.tick(50)
 	if got := r.waiting(); len(got) != 3 {
 		t.Fatalf("gone though no majority of clocks agrees: %v are left", got)
 	}
-	r.time = Time{Millis: 1000 + day, Known: true, Agreed: true}
+	r.time = actors.Time{Millis: 1000 + day, Known: true, Agreed: true}
 	r.tick(50)
 	if got := r.waiting(); !slices.Equal(got, []string{"young", "undated"}) {
 		t.Fatalf("left are %v", got)
@@ -89,7 +90,7 @@ func TestTheOldestDeletedTopicsMakeRoomOnADiskThatIsNearlyFull(t *testing.T) {
 	if got := r.waiting(); len(got) != 7 || slices.Contains(got, there[0]) {
 		t.Fatalf("left are %v; the oldest on the full disk is %s", got, there[0])
 	}
-	r.tick(len(there) * minuteTicksDefault)
+	r.tick(len(there) * actors.MinuteTicksDefault)
 	if got := r.waiting(); !slices.Equal(got, elsewhere) {
 		t.Fatalf("left are %v, want %v", got, elsewhere)
 	}

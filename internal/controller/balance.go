@@ -1,4 +1,4 @@
-package actors
+package controller
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -14,7 +15,7 @@ import (
 type leadersPlan struct {
 	*survey
 
-	findings []Finding
+	findings []actors.Finding
 }
 
 // balance moves leaders from the node with the most to nodes with at least two fewer. It waits until it has heard of everybody
@@ -164,7 +165,7 @@ func (l *leadersPlan) movable(from, to raftcore.NodeID) (found *groupNews, repli
 func (l *leadersPlan) explain() {
 	for _, n := range slices.Sorted(maps.Keys(l.stuck)) {
 		s := l.stuck[n]
-		f := Finding{
+		f := actors.Finding{
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicas, n, s.example),
 			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, low on disk space, or already in the same Raft group", n, s.reason),
@@ -180,7 +181,7 @@ func (l *leadersPlan) explain() {
 	}
 }
 
-func (l *leadersPlan) find(f Finding) {
+func (l *leadersPlan) find(f actors.Finding) {
 	if len(l.findings) < findingsMax {
 		l.findings = append(l.findings, f)
 	}
@@ -214,7 +215,7 @@ func (l *leadersPlan) explainLag(news *groupNews) {
 			continue
 		}
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
-		l.find(Finding{
+		l.find(actors.Finding{
 			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
 			Why:  fmt.Sprintf(why, news.node, lagPatience),
 			Try:  fmt.Sprintf("check the lag: mrctl group describe %d. If the lag is not shrinking, check the disk and load of node %d; the replica catches up automatically once the node is fast enough", id, n),

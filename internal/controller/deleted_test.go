@@ -1,10 +1,11 @@
-package actors
+package controller
 
 import (
 	"log/slog"
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -69,8 +70,8 @@ func TestGroupsMoveWhileManyDeletionsAreConfirmed(t *testing.T) {
 }
 
 func TestTheControllerForgetsGroupsThatWereDeleted(t *testing.T) {
-	c := &controller{cfg: ControllerConfig{Node: 1, ElectionTicks: rigElectionTicks, LedPerReportMax: ledPerReportMax, Counters: &Counters{}, Logger: slog.New(slog.DiscardHandler)}}
-	c.watch(nil, &Watch{Meta: metadata.Empty(), Metadata: &Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
+	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: rigElectionTicks, LedPerReportMax: ledPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
+	c.watch(nil, &Watch{Meta: metadata.Empty(), Metadata: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
 	for n := range raftcore.NodeID(2) { // its leadership has moved once
 		c.reported(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},

@@ -1,4 +1,4 @@
-package actors
+package controller
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -29,7 +30,7 @@ type clusterRig struct {
 	meta    *actor.PID
 	parent  *actor.PID
 	machine *metadata.Machine
-	board   FindingBoard
+	board   actors.FindingBoard
 	leads   bool
 	term    uint64
 	voters  []raftcore.NodeID // of the metadata group
@@ -44,7 +45,7 @@ type clusterRig struct {
 	asked   []*AskTransfer                               // of slow leaders
 	log     []string                                     // commands and transfers
 	by      raftcore.Version                             // of the entries
-	time    Time                                         // by the clocks of most nodes
+	time    actors.Time                                  // by the clocks of most nodes
 }
 
 type rigLed struct {
@@ -77,15 +78,15 @@ func newClusterRig(t *testing.T, replaceAfter int, racks ...string) *clusterRig 
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	opts := []actor.PropsOption{actor.WithDispatcher(r.disp)}
 	r.meta = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
-		if m, ok := ctx.Message().(*Propose); ok {
+		if m, ok := ctx.Message().(*actors.Propose); ok {
 			r.propose(m)
 		}
 	}, opts...))
 	r.parent = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *actor.Started:
-			r.control = ctx.Spawn(ControllerProps(ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
-				ElectionTicks: rigElectionTicks, Board: &r.board, Counters: &Counters{}, Logger: silent}, opts...))
+			r.control = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
+				ElectionTicks: rigElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
 		case *AskTransfer:
 			r.transfer(m)
 		}
@@ -110,7 +111,7 @@ func (r *clusterRig) command(c *metav1.Command) raftcore.Outcome {
 	return r.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: r.by, Payloads: [][]byte{payload}}, new(store.Batch))[0]
 }
 
-func (r *clusterRig) propose(m *Propose) {
+func (r *clusterRig) propose(m *actors.Propose) {
 	var c metav1.Command
 	if err := proto.Unmarshal(m.Payload, &c); err != nil {
 		r.t.Fatal(err)
@@ -122,7 +123,7 @@ func (r *clusterRig) propose(m *Propose) {
 	case *metav1.Command_GroupSettled:
 		r.log = append(r.log, fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
 	}
-	m.Reply.Proposed(ProposeResult{Outcome: out})
+	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
 }
 
 func (r *clusterRig) transfer(m *AskTransfer) {
@@ -174,7 +175,7 @@ func (r *clusterRig) tick(n int) {
 			r.silence[node]++
 		}
 		r.steer()
-		st := &Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.term, Voters: r.voters}
+		st := &actors.Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.term, Voters: r.voters}
 		if r.leads {
 			st.Role = raftcore.Leader
 		}
@@ -286,4 +287,18 @@ func (r *clusterRig) logged(what string) (n int) {
 		}
 	}
 	return n
+}
+
+// queueDispatcher runs mailboxes on the test's goroutine, in the order in which they were scheduled.
+type queueDispatcher struct{ queue []func() }
+
+func (d *queueDispatcher) Schedule(f func()) { d.queue = append(d.queue, f) }
+func (d *queueDispatcher) Throughput() int   { return 1 << 30 }
+
+func (d *queueDispatcher) run() {
+	for len(d.queue) > 0 {
+		f := d.queue[0]
+		d.queue = d.queue[1:]
+		f()
+	}
 }
