@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -15,7 +16,7 @@ import (
 // its vote or the extent of its log, so it is still a valid voter, and each corrupt value reads as
 // an error. It never retires itself: it cannot know whether its peers are intact.
 //
-//	a corrupt log entry   the Repairer fetches it from a peer (repairer.go)
+//	a corrupt log entry   the Repairer fetches it from a peer (internal/repairer)
 //	any other corruption  the Controller replaces the replica when that is safe (internal/controller)
 //
 // A replica that needs a corrupt value to continue panics with the *store.DamageError. The Router
@@ -136,3 +137,27 @@ func (b *Board) ShowRepair(r RepairStatus) {
 
 // Retired reports whether the replica is marked as corrupt and never runs again.
 func (s *Status) Retired() bool { return s.Failure != "" && s.Damage != "" && s.Repair == NoRepair }
+
+// RepairState describes the repair of a replica's corrupt log entries.
+type RepairState uint8
+
+// The states of a repair.
+const (
+	NoRepair      RepairState = iota // no entry is known to be corrupt
+	Repairing                        // entries are being fetched from peers
+	RepairStalled                    // no peer has them: the Controller may replace the replica
+)
+
+// RepairStatus is the Repairer's report on one group. The Router passes it on to the replica.
+type RepairStatus struct {
+	Group raftcore.GroupID
+	State RepairState
+	// File and Generation locate a corrupt entry. They are zero with NoRepair.
+	File       string
+	Generation uint64
+}
+
+// IsRepairMessage reports whether an envelope is for the Repairer instead of a replica.
+func IsRepairMessage(e *raftv1.Envelope) bool {
+	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST || e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE
+}

@@ -1,5 +1,5 @@
-// Package actors holds the actors of a node: Replica (one per group), LogWriter (one per disk), Clock
-// and Repairer. The Controller is in internal/controller.
+// Package actors holds the actors of a node: Replica (one per group), LogWriter (one per disk) and
+// Clock. The Controller is in internal/controller, and the Repairer in internal/repairer.
 //
 // A Replica owns one raftcore.Core and is its loop: the mailbox is the select. Messages are stepped as they
 // come; when the mailbox has drained, one turn flushes what they asked for:

@@ -6,6 +6,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/repairer"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -18,11 +19,11 @@ import (
 // toRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on first use.
 func (r *roster) toRepairer(ctx actor.Context, msg any) {
 	if r.repairer == nil {
-		cfg := actors.RepairerConfig{
+		cfg := repairer.Config{
 			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, Sources: r.repairSources, ElectionTicks: r.electionTicks(),
 			Counters: r.cfg.Replica.Counters, Logger: r.cfg.Replica.Logger,
 		}
-		r.repairer = ctx.SpawnPrefix(actors.RepairerProps(cfg, r.cfg.Props...), "repairer")
+		r.repairer = ctx.SpawnPrefix(repairer.Props(cfg, r.cfg.Props...), "repairer")
 	}
 	ctx.Send(r.repairer, msg)
 }
@@ -56,7 +57,7 @@ func (r *roster) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, 
 func (r *roster) repair(ctx actor.Context, d *store.DamageError) bool {
 	entry, ok := d.Entry()
 	if ok {
-		r.toRepairer(ctx, &actors.Repair{Entry: entry, Damage: d})
+		r.toRepairer(ctx, &repairer.Repair{Entry: entry, Damage: d})
 	}
 	return ok
 }

@@ -45,6 +45,7 @@ var rooms = []room{
 	{at: "raftcore/recovery", ours: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{at: "actors", ours: "raftcore/... proto/...", tests: "test/rot"},
 	{at: "internal/controller", ours: "actors raftcore raftcore/metadata proto/...", tests: "raftcore/store"},
+	{at: "internal/repairer", ours: "actors raftcore raftcore/store proto/..."},
 	{at: "transport", ours: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", tests: "transport/guard/guardtest transport/tlsfiles/issue"}, // measure: it counts like every room; of Raft it knows nothing
 	{at: "transport/packing", ours: "", tests: "proto/..."},
 	{at: "transport/dial", ours: "transport/packing"}, // how nodes are reached, whoever calls: below all that do
@@ -60,7 +61,7 @@ var rooms = []room{
 	{at: "router/tokens", ours: "", tests: "proto/decodetest"}, // others' log-ins: it knows none of ours
 	{at: "router/outgoing", ours: "raftcore/store transport/packing"},
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
-	{at: "router/dispatch", ours: "internal/controller router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
+	{at: "router/dispatch", ours: "internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
 	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
 	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
@@ -122,9 +123,9 @@ type fence struct {
 }
 
 var fences = []fence{
-	{imports: "github.com/asynkron/protoactor-go/...", only: "actors internal/controller router/dispatch node test/sim", tests: true,
+	{imports: "github.com/asynkron/protoactor-go/...", only: "actors internal/controller internal/repairer router/dispatch node test/sim", tests: true,
 		because: "the rest must not know that there are actors"},
-	{imports: "go.etcd.io/raft/v3/...", only: "raftcore/... actors", tests: true,
+	{imports: "go.etcd.io/raft/v3/...", only: "raftcore/... actors internal/repairer", tests: true,
 		because: "Raft is raftcore's business; actors pass raftpb messages on"},
 	{imports: "github.com/cockroachdb/pebble/v2/...", only: "raftcore/store/pebble*.go raftcore/store/damage.go node", // damage.go tells Pebble's checksums from other errors
 		because: "store is the only room that touches disk; node may hand it a file system"},
@@ -158,7 +159,7 @@ var purities = []pure{
 		imports: "time os net/... log/... context math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "key layout, log and in-memory store run in the simulator"},
-	{at: "actors internal/controller", except: "actors/steady.go", // has the process's steady time for clocks that tell only the date; the simulator's has its own
+	{at: "actors internal/controller internal/repairer", except: "actors/steady.go", // has the process's steady time for clocks that tell only the date; the simulator's has its own
 		imports: "os net/... math/rand/... crypto/rand",
 		calls:   clocks,
 		because: "actors run in the simulator; the node injects clock, randomness and disk"},

@@ -1,4 +1,4 @@
-package actors
+package repairer
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -25,45 +26,21 @@ const (
 	repairStallTimeouts = 5
 )
 
-// RepairState describes the repair of a replica's corrupt log entries.
-type RepairState uint8
-
-// The states of a repair.
-const (
-	NoRepair      RepairState = iota // no entry is known to be corrupt
-	Repairing                        // entries are being fetched from peers
-	RepairStalled                    // no peer has them: the Controller may replace the replica
-)
-
-// RepairStatus is the Repairer's report on one group. The Router passes it on to the replica.
-type RepairStatus struct {
-	Group raftcore.GroupID
-	State RepairState
-	// File and Generation locate a corrupt entry. They are zero with NoRepair.
-	File       string
-	Generation uint64
-}
-
 // Repair asks the Repairer to repair a corrupt entry. It always responds with a RepairStatus.
 type Repair struct {
 	Entry  store.EntryRef
 	Damage *store.DamageError
 }
 
-// IsRepairMessage reports whether an envelope is for the Repairer instead of a replica.
-func IsRepairMessage(e *raftv1.Envelope) bool {
-	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST || e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE
-}
-
-// RepairerConfig holds the dependencies of a Repairer.
-type RepairerConfig struct {
-	Log    Log
-	Sender Sender
+// Config holds the dependencies of a Repairer.
+type Config struct {
+	Log    actors.Log
+	Sender actors.Sender
 	// Sources returns the other nodes that can be asked for an entry of a group. all is false if a
 	// node that may have the entry is down.
 	Sources       func(raftcore.GroupID) (nodes []raftcore.NodeID, all bool)
 	ElectionTicks int
-	Counters      *Counters
+	Counters      *actors.Counters
 	Logger        *slog.Logger
 }
 
@@ -76,7 +53,7 @@ type RepairerConfig struct {
 //
 // Invariant: each entry in corrupt is in exactly one of fresh, inFlight and retries.
 type repairer struct {
-	cfg RepairerConfig
+	cfg Config
 	now int // ticks
 
 	corrupt map[store.EntryRef]bool
@@ -102,8 +79,8 @@ type entryRequest struct {
 	deadline int
 }
 
-// RepairerProps returns the Props with which the Router spawns the Repairer.
-func RepairerProps(cfg RepairerConfig, opts ...actor.PropsOption) *actor.Props {
+// Props returns the Props with which the Router spawns the Repairer.
+func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor {
 		return &repairer{cfg: cfg, corrupt: map[store.EntryRef]bool{}, groups: map[raftcore.GroupID]*groupRepair{}}
 	}, opts...)
@@ -115,8 +92,10 @@ func (r *repairer) Receive(ctx actor.Context) {
 	case *Repair:
 		r.track(m)
 		r.report(ctx, m.Entry.Group)
-	case *Inbound:
-		defer m.done()
+	case *actors.Inbound:
+		if m.Done != nil {
+			defer m.Done()
+		}
 		for _, e := range m.Envelopes {
 			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
 				r.serve(m.From, e)
@@ -124,7 +103,7 @@ func (r *repairer) Receive(ctx actor.Context) {
 				r.restore(ctx, m.From, e)
 			}
 		}
-	case *ClockTick:
+	case *actors.ClockTick:
 		r.tick(ctx)
 	default:
 		return
@@ -288,11 +267,11 @@ func (r *repairer) tick(ctx actor.Context) {
 }
 
 func (r *repairer) report(ctx actor.Context, id raftcore.GroupID) {
-	status := &RepairStatus{Group: id}
+	status := &actors.RepairStatus{Group: id}
 	if g := r.groups[id]; g != nil {
-		status.State, status.File, status.Generation = Repairing, g.file, g.generation
+		status.State, status.File, status.Generation = actors.Repairing, g.file, g.generation
 		if r.now-g.progressed >= repairStallTimeouts*r.cfg.ElectionTicks {
-			status.State = RepairStalled
+			status.State = actors.RepairStalled
 		}
 	}
 	ctx.Send(ctx.Parent(), status)
