@@ -3,6 +3,7 @@ package actors
 import (
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -158,3 +159,99 @@ func (a *appends) proposeError(err error) error {
 	}
 	return ErrOverloaded
 }
+
+// mergeBuffers are what entries are encoded in: etcd/raft copies what it is given to propose.
+var mergeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// mergeRetainedBytes bounds a buffer that is kept.
+const mergeRetainedBytes = 4 << 20
+
+// merge encodes the waiting payloads into entries of at most EntryBytesMax each, in buf, and at most TurnMessagesMax of
+// them: more can have waited for a transfer, or for the time, and their overhead is bounded by that. Sequences follow on
+// from nextSeq, which moves only when the proposal has been taken.
+func (a *appends) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
+	var entries [][]byte
+	total := 0
+	for _, p := range waiting {
+		total += len(p.Payload)
+	}
+	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadMax(len(waiting)))
+	*buf = rest
+	e := raftcore.Entry{Origin: a.origin, FirstSeq: a.nextSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
+	size := 0
+	cut := func() {
+		encoded := e.AppendTo(rest)
+		entries, rest = append(entries, encoded), encoded[len(encoded):]
+		a.cfg.Counters.EntryAppends.Observe(len(e.Payloads))
+		e.FirstSeq += uint64(len(e.Payloads))
+		e.Payloads, size = e.Payloads[:0], 0
+	}
+	for _, p := range waiting {
+		if size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
+			cut()
+		}
+		e.Payloads = append(e.Payloads, p.Payload)
+		size += len(p.Payload)
+	}
+	cut()
+	return entries
+}
+
+// waiterQueue holds the replies of proposals that are in the log and not yet applied, in the order of their
+// sequences, which are contiguous: one leader proposes them one after the other in one term.
+type waiterQueue struct {
+	first   uint64 // sequence of replies[head]
+	replies []waiter
+	head    int
+}
+
+// waiter is a reply and when its proposal was made.
+type waiter struct {
+	ProposeReply
+	proposed int64
+}
+
+func (q *waiterQueue) push(seq uint64, r waiter) {
+	if q.head == len(q.replies) {
+		q.replies, q.head, q.first = q.replies[:0], 0, seq
+	}
+	q.replies = append(q.replies, r)
+}
+
+// take returns the reply that waits for seq, if there is one. Replies before it were passed over by the log: their
+// proposals can no longer be told from lost ones, and they end.
+func (q *waiterQueue) take(seq uint64) (w waiter, ok bool) {
+	if seq < q.first {
+		return w, false
+	}
+	for q.head < len(q.replies) && q.first < seq {
+		q.pop().Proposed(ProposeResult{Err: ErrOutcomeUnknown})
+	}
+	if q.head == len(q.replies) {
+		return w, false
+	}
+	return q.pop(), true
+}
+
+func (q *waiterQueue) pop() waiter {
+	r := q.replies[q.head]
+	q.replies[q.head] = waiter{}
+	q.head++
+	q.first++
+	if q.head == len(q.replies) {
+		q.replies, q.head = q.replies[:0], 0
+	} else if q.head > 1024 && q.head*2 > len(q.replies) {
+		n := copy(q.replies, q.replies[q.head:])
+		clear(q.replies[n:])
+		q.replies, q.head = q.replies[:n], 0
+	}
+	return r
+}
+
+func (q *waiterQueue) endAll(err error) {
+	for q.head < len(q.replies) {
+		q.pop().Proposed(ProposeResult{Err: err})
+	}
+}
+
+func (q *waiterQueue) len() int { return len(q.replies) - q.head }

@@ -28,7 +28,7 @@
 //	producers      those who have long been silent are forgotten      calls         the canonical RPCs of the Raft paper
 //	coordination   of consumer groups, by the leader of a coordinator
 //
-// Whatever can be under way belongs to a part, and each part answers three questions (parts.go): time has passed; is something of
+// Whatever can be under way belongs to a part, and each part answers three questions (replica.go): time has passed; is something of
 // yours under way; end, and answer everybody who waits. So nothing can be forgotten when a replica stops, or when its group
 // goes quiet, which quiescence decides: a quiet group takes no ticks. Parts are no actors: a replica has one mailbox and one turn,
 // and what happens in it happens at once. Where a part needs another, newReplica says so.
@@ -50,14 +50,14 @@
 // The disk is a peer (etcd/raft's AsyncStorageWrites): acknowledgements and votes wait in the responses of
 // an append until the LogWriter has synced it. A reply travels with its request and is released by whoever
 // makes it true. Every request ends. Answers with nothing to store wait only for what their own replica has stored before
-// (answers.go).
+// (disk.go).
 //
 // # Overload
 //
 // A node can have more to do than it gets done: thousands of elections at once, on processors that others use too. Late work
 // then must not make more of it, or it would never catch up. So a replica does not stand for election while the log is more
 // than an election timeout behind, what has nothing to store does not queue for it, and it takes all that waits in one commit,
-// votes first (answers.go, backlog.go, logwriter.go). Votes are never too old to be taken: a candidate on a busy node waits
+// votes first (disk.go, backlog.go, logwriter.go). Votes are never too old to be taken: a candidate on a busy node waits
 // for longer than its timeout, since its clock runs with its turns, and if all that is late were dropped, no election would
 // ever end.
 //

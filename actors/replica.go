@@ -232,3 +232,41 @@ func (r *Replica) fail(err error) {
 	r.cfg.Logger.Error("replica failed", "group", r.cfg.Group, "err", err)
 	r.publish()
 }
+
+// part is one concern of a replica. Everything that can be under way belongs to one, which answers for it.
+type part interface {
+	// age lets time pass. In most turns no tick has come, and ticks is 0.
+	age(ticks int)
+	// underWay says that something has begun and not ended: the group does not go quiet meanwhile.
+	underWay() bool
+	// end answers everybody who waits. Nothing follows it.
+	end()
+}
+
+// parts are in the order in which time passes for them. The disk is first: one of Raft's ticks lets it forget who was heard of
+// lately, and leadership goes to one of those when the disk has stalled. Raft's ticks follow, with candidacy: what comes after
+// asks it who leads. The handover is before steering, which begins some: no time has passed for those. Retention, producers and
+// coordination come last: their proposals are in the entries of the same turn.
+func (r *Replica) parts() [14]part {
+	return [...]part{
+		&r.disk, &r.candidacy, &r.appends, &r.handover, &r.reads, &r.settings, &r.readers,
+		&r.steering, &r.snapshotsOut, &r.snapshotsIn, &r.calls, &r.retention, &r.producers, &r.coordination,
+	}
+}
+
+// stopAndReport is a supervisor that never restarts: a panic is a broken invariant, and the state that broke
+// it must not serve again. The child is stopped and report is told, in the parent's turn.
+type stopAndReport struct {
+	report func(child *actor.PID, reason any)
+}
+
+// StopAndReport returns the supervisor for a parent of replicas. protoactor's default restarts.
+func StopAndReport(report func(child *actor.PID, reason any)) actor.SupervisorStrategy {
+	return &stopAndReport{report}
+}
+
+// HandleFailure is part of actor.SupervisorStrategy.
+func (s *stopAndReport) HandleFailure(_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any) {
+	sup.StopChildren(child)
+	s.report(child, reason)
+}
