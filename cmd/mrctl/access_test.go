@@ -2,13 +2,14 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
@@ -52,7 +53,7 @@ func (g *guarded) as(user, file, stdin string, args ...string) result {
 func (g *guarded) asRoot(args ...string) string {
 	g.Helper()
 	r := g.as("root", g.root, "", args...)
-	if r.code != exitDone {
+	if r.code != cli.ExitDone {
 		g.Fatalf("mrctl %v exits with %d: %s", args, r.code, r.stderr)
 	}
 	return r.stdout
@@ -71,26 +72,26 @@ func TestAUserMayWhatItWasMadeFor(t *testing.T) {
 		said       string
 		args       string
 	}{
-		{"shipping", shipping, exitDone, "appended 1 records", "append orders.eu"},
-		{"shipping", shipping, exitNotAllowed, "mrctl acl allow User:shipping read topic:orders.eu", "read orders.eu"},
-		{"billing", billing, exitDone, "", "read orders.eu --group billing.eu"},
-		{"billing", billing, exitNotAllowed, "mrctl acl allow User:billing write topic:NAME", "append orders.eu"},
-		{"billing", billing, exitNotAllowed, "User:billing is not authorized to read group:other", "read orders.eu --group other"},
-		{"billing", billing, exitNotAllowed, "mrctl acl allow User:billing describe cluster", "cluster health"},
-		{"billing", shipping, exitNotAllowed, "user or password is wrong", "topic list"},
-		{"", "", exitNotAllowed, "--user and --password-file", "cluster health"},
-		{"", "", exitDone, "you are not authenticated; use --user", "topic list"},
-		{"", "", exitDone, "you are not authenticated; use --user", "consumer list"},
+		{"shipping", shipping, cli.ExitDone, "appended 1 records", "append orders.eu"},
+		{"shipping", shipping, cli.ExitNotAllowed, "mrctl acl allow User:shipping read topic:orders.eu", "read orders.eu"},
+		{"billing", billing, cli.ExitDone, "", "read orders.eu --group billing.eu"},
+		{"billing", billing, cli.ExitNotAllowed, "mrctl acl allow User:billing write topic:NAME", "append orders.eu"},
+		{"billing", billing, cli.ExitNotAllowed, "User:billing is not authorized to read group:other", "read orders.eu --group other"},
+		{"billing", billing, cli.ExitNotAllowed, "mrctl acl allow User:billing describe cluster", "cluster health"},
+		{"billing", shipping, cli.ExitNotAllowed, "user or password is wrong", "topic list"},
+		{"", "", cli.ExitNotAllowed, "--user and --password-file", "cluster health"},
+		{"", "", cli.ExitDone, "you are not authenticated; use --user", "topic list"},
+		{"", "", cli.ExitDone, "you are not authenticated; use --user", "consumer list"},
 	} {
 		if r := g.as(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.code != tt.code || !strings.Contains(r.stderr, tt.said) {
 			t.Errorf("%s: mrctl %s: %+v, want %d and %q", tt.user, tt.args, r, tt.code, tt.said)
 		}
 	}
 	second := g.file("again", g.as("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
-	if r := g.as("shipping", shipping, "", "topic", "list"); r.code != exitNotAllowed {
+	if r := g.as("shipping", shipping, "", "topic", "list"); r.code != cli.ExitNotAllowed {
 		t.Errorf("the password before still holds: %+v", r)
 	}
-	if r := g.as("shipping", second, "", "topic", "list"); r.code != exitDone || !strings.Contains(r.stdout, "orders.eu") {
+	if r := g.as("shipping", second, "", "topic", "list"); r.code != cli.ExitDone || !strings.Contains(r.stdout, "orders.eu") {
 		t.Errorf("the new password: %+v", r)
 	}
 	g.asRoot("user", "delete", "shipping")
@@ -127,7 +128,7 @@ func TestRulesAreListedAsWhatMakesThem(t *testing.T) {
 	if left := g.asRoot("acl", "list"); left != "" {
 		t.Errorf("left:\n%s", left)
 	}
-	if r := g.as("root", g.root, "", "acl", "remove", "billing", "read", "topic:x"); r.code != exitFailed || !strings.Contains(r.stderr, "no matching ACL") {
+	if r := g.as("root", g.root, "", "acl", "remove", "billing", "read", "topic:x"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -163,17 +164,17 @@ func TestExplainNamesTheRuleThatDecides(t *testing.T) {
 		code       int
 		args, said string
 	}{
-		{exitDone, "billing read topic:orders.eu", "User:billing may read topic:orders.eu: allowed by the ACL [allow User:billing read 'topic:orders.*']"},
-		{exitNo, "User:billing read topic:orders.secret", "may not read topic:orders.secret: denied by the ACL [deny 'User:*' read topic:orders.secret]"},
-		{exitNo, "billing write topic:orders.eu", "To allow it, run: mrctl acl allow User:billing write topic:orders.eu"},
-		{exitDone, "root alter cluster", "super user (--admins)"},
+		{cli.ExitDone, "billing read topic:orders.eu", "User:billing may read topic:orders.eu: allowed by the ACL [allow User:billing read 'topic:orders.*']"},
+		{cli.ExitNo, "User:billing read topic:orders.secret", "may not read topic:orders.secret: denied by the ACL [deny 'User:*' read topic:orders.secret]"},
+		{cli.ExitNo, "billing write topic:orders.eu", "To allow it, run: mrctl acl allow User:billing write topic:orders.eu"},
+		{cli.ExitDone, "root alter cluster", "super user (--admins)"},
 	} {
 		r := g.as("root", g.root, "", append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
 		if r.code != tt.code || !strings.Contains(r.stdout, tt.said) {
 			t.Errorf("%s: %+v, want %d and %q", tt.args, r, tt.code, tt.said)
 		}
 	}
-	var e explained
+	var e security.Explanation
 	if err := json.Unmarshal([]byte(g.asRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.Rule.Resource != "topic:orders.*" || !e.Authorization {
 		t.Errorf("%+v, %v", e, err)
 	}
@@ -188,32 +189,7 @@ func TestAuthorizationSaysWhatWasChecked(t *testing.T) {
 	if said := g.asRoot("cluster", "authorization", "on"); !strings.Contains(said, "Authorization is enabled. The cluster verified") {
 		t.Errorf("on: %s", said)
 	}
-	if r := g.as("root", g.root, "", "cluster", "authorization", "maybe"); r.code != exitUsage {
+	if r := g.as("root", g.root, "", "cluster", "authorization", "maybe"); r.code != cli.ExitUsage {
 		t.Errorf("%+v", r)
-	}
-}
-
-func TestAPasswordIsAskedForWhereNobodyHasSaidIt(t *testing.T) {
-	answers := map[string]string{"New password for ada (leave empty to generate one): ": "x", "Repeat the password: ": "x", "Password for ada: ": "y"}
-	o := &options{output: "text", ask: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
-	from := &newPassword{o: o}
-	if password, made, err := from.get(t.Context(), "ada"); password != "x" || made || err != nil {
-		t.Errorf("%q, %v, %v", password, made, err)
-	}
-	answers["Repeat the password: "] = "other"
-	if _, _, err := from.get(t.Context(), "ada"); err == nil {
-		t.Error("two passwords that differ are taken")
-	}
-	answers["New password for ada (leave empty to generate one): "] = ""
-	if password, made, err := from.get(t.Context(), "ada"); len(password) < 20 || !made || err != nil {
-		t.Errorf("%q, %v, %v", password, made, err)
-	}
-	o.login.User = "ada"
-	if password, err := o.password(t.Context()); password != "y" || err != nil {
-		t.Errorf("%q, %v", password, err)
-	}
-	o.ask = func(context.Context, string) (string, error) { return "", errNoTerminal }
-	if _, err := o.password(t.Context()); exitCode(err) != exitUsage {
-		t.Errorf("nobody is there: %v", err)
 	}
 }

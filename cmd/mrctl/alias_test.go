@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestAliasProduceAndConsume(t *testing.T) {
@@ -20,7 +22,7 @@ func TestAliasProduceAndConsume(t *testing.T) {
 func TestAliasReplicationFactor(t *testing.T) {
 	c, dir := backedUp(t)
 	// Three nodes would accept the default, so a notice on stderr means that the flag was ignored.
-	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.code != exitDone || r.stderr != "" {
+	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.code != cli.ExitDone || r.stderr != "" {
 		t.Errorf("create: %+v", r)
 	}
 	if got := c.must("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
@@ -29,7 +31,7 @@ func TestAliasReplicationFactor(t *testing.T) {
 	// One node cannot hold the three replicas that the backup records.
 	small := start(t, 1)
 	small.must("", "restore", dir, "--replication-factor", "1")
-	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.code != exitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
+	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
 		t.Errorf("an explicit replication factor must not be lowered: %+v", r)
 	}
 }
@@ -51,7 +53,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 			t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
 		}
 	}
-	if r := c.run(nil, "read", "t", "--to", "earliest"); r.code != exitUsage {
+	if r := c.run(nil, "read", "t", "--to", "earliest"); r.code != cli.ExitUsage {
 		t.Errorf("--to earliest must be rejected like --to start: %+v", r)
 	}
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestLinesAreStoredCompressedAndReadAsTheyWere(t *testing.T) {
@@ -27,10 +29,10 @@ func TestWhatCannotBeCompressedYetIsStoredAllTheSameAndTold(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetPlainOnly(true)
 	r := c.run(strings.NewReader(numbers(100)), "append", "t", "--compress", "zstd")
-	if r.code != exitDone || !strings.Contains(r.stderr, "mrctl cluster finalize") || c.must("", "read", "t") != numbers(100) {
+	if r.code != cli.ExitDone || !strings.Contains(r.stderr, "mrctl cluster finalize") || c.must("", "read", "t") != numbers(100) {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.code != exitUsage || !strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
+	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
 		t.Errorf("%+v", r)
 	}
 }

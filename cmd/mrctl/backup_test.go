@@ -11,6 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // backedUp is a cluster with topics "a" and "b", and a backup of it.
@@ -80,7 +81,7 @@ func TestBackupsAsJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := c.run(nil, "backup", "verify", dir, "-o", "json")
-	if r.code != exitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
+	if r.code != cli.ExitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -93,18 +94,18 @@ func TestBackupsSayWhatIsWrongWithTheirExitCodes(t *testing.T) {
 		says string
 		args []string
 	}{
-		{exitUsage, "mrctl backup needs DIR", []string{"backup"}},
-		{exitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
-		{exitUsage, "--as must not be empty", []string{"restore", dir, "--topic", "a", "--as", ""}},
-		{exitUsage, "--replicas must be at least 1", []string{"restore", dir, "--replicas", "0"}},
-		{exitUsage, "--timeout must be positive", []string{"backup", "verify", dir, "--timeout", "0s"}},
-		{exitFailed, "the backup location is not empty", []string{"backup", dir}},
-		{exitFailed, "topic c does not exist in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
-		{exitFailed, "TOPIC_EXISTS", []string{"restore", dir}},
-		{exitFailed, "no such file", []string{"restore", dir + "2"}},
-		{exitFailed, "no such file", []string{"backup", "verify", dir + "2"}},
-		{exitFailed, "no manifest.json found", []string{"backup", "show", t.TempDir()}},
-		{exitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
+		{cli.ExitUsage, "mrctl backup needs DIR", []string{"backup"}},
+		{cli.ExitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
+		{cli.ExitUsage, "--as must not be empty", []string{"restore", dir, "--topic", "a", "--as", ""}},
+		{cli.ExitUsage, "--replicas must be at least 1", []string{"restore", dir, "--replicas", "0"}},
+		{cli.ExitUsage, "--timeout must be positive", []string{"backup", "verify", dir, "--timeout", "0s"}},
+		{cli.ExitFailed, "the backup location is not empty", []string{"backup", dir}},
+		{cli.ExitFailed, "topic c does not exist in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
+		{cli.ExitFailed, "TOPIC_EXISTS", []string{"restore", dir}},
+		{cli.ExitFailed, "no such file", []string{"restore", dir + "2"}},
+		{cli.ExitFailed, "no such file", []string{"backup", "verify", dir + "2"}},
+		{cli.ExitFailed, "no manifest.json found", []string{"backup", "show", t.TempDir()}},
+		{cli.ExitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
 	} {
 		r := c.run(nil, tt.args...)
 		if r.code != tt.want || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
@@ -142,7 +143,7 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		})
 		var out, stderr bytes.Buffer
 		args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
-		if code := run(ctx, args, nil, &out, &stderr); code != exitFailed || !strings.Contains(stderr.String(), tt.says) || out.Len() > 0 {
+		if code := run(ctx, args, nil, &out, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.says) || out.Len() > 0 {
 			t.Errorf("%s: exit %d: %s%s", name, code, out.String(), stderr.String())
 		}
 		tt.c.cluster.SetFault(nil)
@@ -165,7 +166,63 @@ func TestAnInterruptedRestoreNamesTheTopicThatItWasCreating(t *testing.T) {
 	})
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"}, nil, &out, &stderr)
-	if code != exitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
+	if code != cli.ExitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
 		t.Errorf("exit %d: %s%s", code, out.String(), stderr.String())
+	}
+}
+
+func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
+	c, dir := backedUp(t)
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("HOME", t.TempDir())
+	for _, tt := range []struct {
+		says string
+		args []string
+	}{
+		{`invalid --every "soon": the value must be a duration of at least 1s`, []string{"backup", dir, "--every", "soon"}},
+		{`invalid --keep "0": the number of backups to keep must be`, []string{"backup", dir, "--keep", "0"}},
+		{`"s3:" has no valid bucket name; use s3://BUCKET/PATH`, []string{"backup", "s3:"}},
+		{`"s3://" has no valid bucket name`, []string{"restore", "s3://"}},
+		{"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", []string{"backup", "verify", "s3://b/p/"}},
+		{"no such file", []string{"backup", "show", "s3://backups", "--s3-credentials", filepath.Join(dir, "no")}},
+		{`--until: invalid time "soon"`, []string{"restore", dir, "--until", "soon"}},
+		{"is in the future", []string{"restore", dir, "--until", "2126-01-01"}},
+		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
+	} {
+		if r := c.run(nil, tt.args...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
+			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.says)
+		}
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
+		t.Errorf("%+v", r)
+	}
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
+		t.Errorf("%+v", r)
+	}
+	if _, err := os.Stat(dir); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPointsAreShownAndOneOfThemRestored(t *testing.T) {
+	c, dir := start(t, 1), filepath.Join(t.TempDir(), "backup")
+	c.cluster.CreateTopic("a", 1)
+	for range 3 {
+		c.must(numbers(5), "append", "a")
+		c.must("", "backup", dir, "--keep", "2")
+	}
+	if out := strings.Join(strings.Fields(c.must("", "backup", "show", dir)), " "); !strings.Contains(out, "POINT TOPICS RECORDS") || !strings.Contains(out, " 1 10 ") || !strings.Contains(out, " 1 15 ") {
+		t.Error(out)
+	}
+	if out := c.must("", "backup", "verify", dir, "-o", "json"); !strings.Contains(out, `"points":2`) || !strings.Contains(out, `"ok":true`) {
+		t.Error(out)
+	}
+	to := start(t, 1)
+	if out := to.must("", "restore", dir, "--replicas", "1", "-o", "json"); !strings.Contains(out, `"records":15`) {
+		t.Error(out)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
@@ -27,10 +29,10 @@ func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
 
 	to := startGuarded(t)
 	r := to.as("root", to.root, "", "restore", dir)
-	if r.code != exitDone || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
+	if r.code != cli.ExitDone || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
 		t.Fatalf("%+v", r)
 	}
-	if r := to.as("ada", ada, "a chair\n", "append", "orders"); r.code != exitDone {
+	if r := to.as("ada", ada, "a chair\n", "append", "orders"); r.code != cli.ExitDone {
 		t.Errorf("ada with the password that she had: %+v", r)
 	}
 	if want, got := from.asRoot("acl", "list"), to.asRoot("acl", "list"); want != got {
@@ -43,13 +45,13 @@ func TestUsersAndRulesComeBackWithTheirPasswords(t *testing.T) {
 	// What was taken back since does not come back by itself.
 	from.asRoot("acl", "remove", "User:eve", "read", "topic:orders")
 	from.asRoot("topic", "delete", "orders")
-	if r := from.as("root", from.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
+	if r := from.as("root", from.root, "", "restore", dir); r.code != cli.ExitDone || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
 		t.Errorf("%+v", r)
 	}
 	if rules := from.asRoot("acl", "list"); strings.Contains(rules, "eve") {
 		t.Errorf("a rule that was taken back is there again:\n%s", rules)
 	}
-	if r := from.as("root", from.root, "", "restore", dir, "--users", "add"); r.code != exitDone || !strings.Contains(from.asRoot("acl", "list"), "eve") {
+	if r := from.as("root", from.root, "", "restore", dir, "--users", "add"); r.code != cli.ExitDone || !strings.Contains(from.asRoot("acl", "list"), "eve") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -64,17 +66,17 @@ func TestWhoIsNoAdminGetsNoKeys(t *testing.T) {
 		g.asRoot("acl", "allow", "User:keeper", "describe", on)
 	}
 	r := g.as("keeper", keeper, "", "backup", dir)
-	if r.code != exitDone || !strings.Contains(r.stderr, "without their SCRAM credentials") {
+	if r.code != cli.ExitDone || !strings.Contains(r.stderr, "without their SCRAM credentials") {
 		t.Fatalf("%+v", r)
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
 		t.Errorf("%v: %s", err, b)
 	}
 	to := startGuarded(t)
-	if r := to.as("root", to.root, "", "restore", dir); r.code != exitDone || !strings.Contains(r.stderr, "restored without a password") {
+	if r := to.as("root", to.root, "", "restore", dir); r.code != cli.ExitDone || !strings.Contains(r.stderr, "restored without a password") {
 		t.Errorf("%+v", r)
 	}
-	if r := to.as("keeper", keeper, "", "topic", "list"); r.code != exitNotAllowed {
+	if r := to.as("keeper", keeper, "", "topic", "list"); r.code != cli.ExitNotAllowed {
 		t.Errorf("a user without a password logs in: %+v", r)
 	}
 }

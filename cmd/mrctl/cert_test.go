@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // made is what mrctl cert prints as JSON.
@@ -77,7 +78,7 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: the key's file has mode %v: %v", tc.name, info.Mode(), err)
 		}
-		if r := c.run(nil, args...); r.code != exitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
+		if r := c.run(nil, args...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("%s once more: %+v", tc.name, r)
 		}
 	}
@@ -86,7 +87,7 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 	c := &ctl{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
-	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != exitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
+	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("without a CA: %+v", r)
 	}
 	c.must("", "cert", "ca", dir, "--days", "400")
@@ -101,9 +102,9 @@ func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 		"the CA expires at":            {"client", dir, "x", "--days", "500"},
 		`"host:1" is not a host name`:  {"node", dir, "1", "host:1"},
 	} {
-		code := exitUsage
+		code := cli.ExitUsage
 		if strings.HasPrefix(want, "the CA") || strings.HasPrefix(want, `"host`) {
-			code = exitFailed
+			code = cli.ExitFailed
 		}
 		if r := c.run(nil, append([]string{"cert"}, args...)...); r.code != code || !strings.Contains(r.stderr, want) {
 			t.Errorf("%v: %+v, want %q", args, r, want)
@@ -115,11 +116,11 @@ func TestTLSSettingsThatCannotBeUsedAreAUsageErrorAndPlaintextIsSaid(t *testing.
 	c := start(t, 1)
 	dir := t.TempDir()
 	c.must("", "cert", "ca", dir)
-	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != exitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
+	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
 		t.Errorf("half a pair: %+v", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != exitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
+	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
 		t.Errorf("TLS to plaintext: %+v", r)
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestEveryShellThatCanBeCompletedGetsAScript(t *testing.T) {
 	for shell, want := range map[string]string{"bash": "__start_mrctl", "zsh": "#compdef mrctl", "fish": "complete -c mrctl"} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != exitDone || !strings.Contains(out.String(), want) || errs.Len() > 0 {
+		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != cli.ExitDone || !strings.Contains(out.String(), want) || errs.Len() > 0 {
 			t.Errorf("%s: exit %d, %q is not in %d bytes, stderr %q", shell, code, want, out.Len(), errs.String())
 		}
 		path, err := exec.LookPath(shell)
@@ -41,7 +43,7 @@ func TestCompletionKnowsCommandsAndFlags(t *testing.T) {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), append([]string{"__complete"}, tt.args...), nil, &out, &errs)
 		for _, want := range tt.want {
-			if code != exitDone || !strings.Contains("\n"+out.String(), "\n"+want) {
+			if code != cli.ExitDone || !strings.Contains("\n"+out.String(), "\n"+want) {
 				t.Errorf("%q: exit %d, %q is not offered:\n%s%s", tt.args, code, want, out.String(), errs.String())
 			}
 		}

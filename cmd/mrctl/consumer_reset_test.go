@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func words(s string) string { return strings.Join(strings.Fields(s), " ") }
@@ -27,7 +29,7 @@ func TestAConsumerGroupIsBroughtElsewhereInATopic(t *testing.T) {
 		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
-		if r.code != exitDone || !strings.Contains(words(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
+		if r.code != cli.ExitDone || !strings.Contains(words(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
 			t.Errorf("%s: %+v", step.args, r)
 		}
 	}
@@ -42,7 +44,7 @@ func TestOnlyGroupsWithoutMembersAreResetAndDeleted(t *testing.T) {
 	c.cluster.SetConsumerGroup(billing())
 	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
-		if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
+		if r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
@@ -50,7 +52,7 @@ func TestOnlyGroupsWithoutMembersAreResetAndDeleted(t *testing.T) {
 	if out := words(c.must("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
 		t.Error(out)
 	}
-	if r := c.run(nil, "consumer", "delete", "g"); r.code != exitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+	if r := c.run(nil, "consumer", "delete", "g"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -65,7 +67,7 @@ func TestAResetNeedsATopicAndAPosition(t *testing.T) {
 		"g --topic t --to end --partition -1": "--partition -1 is not a valid",
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)
-		if r.code != exitUsage || !strings.Contains(r.stderr, want) {
+		if r.code != cli.ExitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -56,7 +57,7 @@ func TestConsumerGroupsAreListedAndDescribed(t *testing.T) {
 
 func TestAnUnknownConsumerGroupIsNamed(t *testing.T) {
 	c := start(t, 1)
-	if r := c.run(nil, "consumer", "describe", "nobody"); r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
+	if r := c.run(nil, "consumer", "describe", "nobody"); r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 )
 
 func TestAMoveLeavesFewerCopiesOnlyWhereThatIsSaid(t *testing.T) {
@@ -12,13 +15,13 @@ func TestAMoveLeavesFewerCopiesOnlyWhereThatIsSaid(t *testing.T) {
 	c.must("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 	on := func(want string) {
 		t.Helper()
-		var desc topicDescription
+		var desc topic.Description
 		if err := json.Unmarshal([]byte(c.must("", "topic", "describe", "t", "-o", "json")), &desc); err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
 			t.Fatalf("it is not on %s: %+v, %v", want, desc, err)
 		}
 	}
 	r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
-	if r.code != exitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
+	if r.code != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
 		t.Fatalf("%+v", r)
 	}
 	c.must("", "partition", "move", "t", "0", "--to", "3,2,1")
@@ -35,10 +38,10 @@ func TestATopicsReplicasAreAltered(t *testing.T) {
 	c := start(t, 3)
 	c.must("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 	r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
-	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.code != exitDone || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
+	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.code != cli.ExitDone || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
 		t.Fatalf("%+v, want %s", r, want)
 	}
-	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.code != exitUsage {
+	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.code != cli.ExitUsage {
 		t.Fatalf("%+v", r)
 	}
 	c.must("", "partition", "move", "t", "1", "--to", "3,2,1") // more than it is meant to have
@@ -52,7 +55,7 @@ func TestATopicIsGivenMorePartitionsAndNeverFewer(t *testing.T) {
 		t.Error(out)
 	}
 	c.must("x\n", "append", "t", "--partition", "4")
-	for n, want := range map[string]int{"5": exitDone, "4": exitFailed, "0": exitUsage} {
+	for n, want := range map[string]int{"5": cli.ExitDone, "4": cli.ExitFailed, "0": cli.ExitUsage} {
 		if r := c.run(nil, "topic", "alter", "t", "--partitions", n); r.code != want {
 			t.Errorf("%s partitions: %+v", n, r)
 		}
@@ -63,11 +66,11 @@ func TestAMoveIsTakenBackOnlyByItself(t *testing.T) {
 	c := start(t, 3)
 	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	for _, more := range [][]string{{"--to", "1"}, {"--fewer-copies"}} {
-		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.code != exitUsage || !strings.Contains(r.stderr, "--cancel") {
+		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
 			t.Errorf("with %v: %+v", more, r)
 		}
 	}
-	if r := c.run(nil, "partition", "move", "t", "0"); r.code != exitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
+	if r := c.run(nil, "partition", "move", "t", "0"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
 		t.Errorf("%+v", r)
 	}
 	if said := c.must("", "partition", "move", "t", "0", "--cancel"); !strings.Contains(said, "NOT MOVING") || !strings.Contains(said, "[1 2 3]") {

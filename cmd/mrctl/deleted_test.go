@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // endless is input that calls f at its hundredth read, and never ends.
@@ -31,7 +32,7 @@ func TestAnAppendToATopicThatIsDeletedMeanwhileSaysSo(t *testing.T) {
 		return clienttest.None
 	})
 	stdin := &endless{f: func() { c.cluster.DeleteTopic("t") }}
-	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.code != exitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
+	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
 		t.Errorf("%+v", r)
 	}
 }

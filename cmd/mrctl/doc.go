@@ -12,4 +12,7 @@
 // binary-safe JSON.
 //
 // mrctl keeps no local state: it has no configuration file and stores no offsets locally.
+//
+// This package only assembles the command tree. Each family of commands has a package under
+// internal, and internal/cli holds the global flags, the connection and the exit codes.
 package main

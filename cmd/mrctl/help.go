@@ -1,13 +1,10 @@
 package main
 
 import (
-	"strings"
-
 	"github.com/spf13/cobra"
-)
 
-// examples formats command lines for the Example field of a command.
-func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
 
 // builtinExamples holds the examples for the commands that cobra provides, by command path.
 var builtinExamples = map[string]string{
@@ -25,7 +22,7 @@ func addBuiltins(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	eachCommand(root, func(cmd *cobra.Command) {
 		if line, ok := builtinExamples[cmd.CommandPath()]; ok {
-			cmd.Example = examples(line)
+			cmd.Example = cli.Examples(line)
 		}
 	})
 }

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // commandTree returns all commands as run sets them up.
 func commandTree() *cobra.Command {
-	root := newRoot(&options{stdout: &stdout{Writer: io.Discard}, stderr: &together{Writer: io.Discard}})
+	root := newRoot(cli.NewOptions(version, io.Discard, io.Discard))
 	addBuiltins(root)
 	finish(root)
 	return root

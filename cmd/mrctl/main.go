@@ -13,6 +13,14 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cluster"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/consumer"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
 )
 
 func main() {
@@ -26,31 +34,30 @@ func main() {
 
 // run is main without the process.
 func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer) int {
-	o := &options{stdout: &stdout{Writer: out}, stderr: &together{Writer: stderr}}
-	o.ask = o.askTerminal
+	o := cli.NewOptions(version, out, stderr)
 	root := newRoot(o)
 	root.SetArgs(args)
 	root.TraverseChildren = hasTwoPasswords(root, args)
 	root.SetIn(stdin)
-	root.SetOut(o.stdout)
-	root.SetErr(o.stderr)
+	root.SetOut(o.Stdout)
+	root.SetErr(o.Stderr)
 	addBuiltins(root) // after SetOut, because the completion command keeps the writer
 	finish(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return exitDone
+		return cli.ExitDone
 	}
-	code := exitCode(err)
-	if !errors.Is(err, errNo) {
+	code := cli.ExitCode(err)
+	if !errors.Is(err, cli.ErrNo) {
 		fmt.Fprintf(stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
 		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
-	if code == exitUnreachable {
-		fmt.Fprintf(stderr, "mrctl: %s\n", o.askedWhom(cmd))
+	if code == cli.ExitUnreachable {
+		fmt.Fprintf(stderr, "mrctl: %s\n", o.AskedWhom(cmd))
 	}
-	if code == exitUsage {
+	if code == cli.ExitUsage {
 		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
 	}
 	return code
@@ -60,10 +67,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 // that of who asks, as usual.
 func hasTwoPasswords(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
-	return err == nil && cmd.Flags().Lookup(passwordFlag) != root.PersistentFlags().Lookup(passwordFlag) && cmd.Flags().Lookup(passwordFlag) != nil
+	return err == nil && cmd.Flags().Lookup(security.PasswordFlag) != root.PersistentFlags().Lookup(security.PasswordFlag) && cmd.Flags().Lookup(security.PasswordFlag) != nil
 }
 
-func newRoot(o *options) *cobra.Command {
+func newRoot(o *cli.Options) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "mrctl",
 		Short: "Produce and consume records, and administer a multiraftd cluster",
@@ -72,7 +79,7 @@ func newRoot(o *options) *cobra.Command {
 mrctl connects to the client (gRPC) addresses of the nodes, not to their Kafka
 addresses. Results are written to stdout; progress, warnings and errors are written to
 stderr.`,
-		Example: examples(
+		Example: cli.Examples(
 			"mrctl topic create orders",
 			"echo hello | mrctl produce orders",
 			"mrctl consume orders",
@@ -81,35 +88,41 @@ stderr.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
-		RunE:          needCommand,
+		RunE:          cli.NeedCommand,
 		Version:       versionString(),
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cliutil.Flag(cmd, foreign(cmd, err))) })
-	o.bind(root.PersistentFlags())
-	root.AddCommand(newTopic(o), newAppend(o), newRead(o), newConsumer(o), newCluster(o), newNode(o), newPartition(o), newGroup(o),
-		newUser(o), newACL(o), newBackup(o), newRestore(o), newTrace(o), newCert(o), newVersion(o))
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.Usage(cliutil.Flag(cmd, foreign(cmd, err))) })
+	o.Bind(root.PersistentFlags())
+	root.AddCommand(
+		topic.NewCommand(o),
+		records.NewAppendCommand(o),
+		records.NewReadCommand(o),
+		consumer.NewCommand(o),
+		cluster.NewCommand(o),
+		cluster.NewNodeCommand(o),
+		cluster.NewPartitionCommand(o),
+		cluster.NewGroupCommand(o),
+		security.NewUserCommand(o),
+		security.NewACLCommand(o),
+		backup.NewCommand(o),
+		backup.NewRestoreCommand(o),
+		trace.NewCommand(o),
+		security.NewCertCommand(o),
+		newVersion(o),
+	)
 	return root
-}
-
-// needCommand is what a command does that only groups others.
-func needCommand(cmd *cobra.Command, _ []string) error {
-	cmd.SetOut(cmd.ErrOrStderr()) // stdout is for data
-	if err := cmd.Help(); err != nil {
-		return err
-	}
-	return usage(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
 }
 
 // finish makes every complaint about arguments a usage error, also of what cobra brings along, whose groups print
 // their help as if it had been asked for.
 func finish(cmd *cobra.Command) {
 	if !cmd.Runnable() {
-		cmd.RunE = needCommand
+		cmd.RunE = cli.NeedCommand
 	}
 	if rule := cmd.Args; rule != nil {
 		check := cliutil.Args(rule)
-		cmd.Args = func(cmd *cobra.Command, args []string) error { return usage(check(cmd, args)) }
+		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.Usage(check(cmd, args)) }
 	}
 	cmd.SuggestFor = otherWords[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {

@@ -2,10 +2,13 @@
 
 package main
 
-import "github.com/multiraftd/multiraftd/cmd/internal/mangen"
+import (
+	"github.com/multiraftd/multiraftd/cmd/internal/mangen"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
 
 func init() {
-	root := newRoot(&options{})
+	root := newRoot(&cli.Options{})
 	addBuiltins(root)
 	mangen.Main(root)
 }

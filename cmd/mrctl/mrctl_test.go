@@ -15,6 +15,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -51,7 +54,7 @@ func (c *ctl) run(stdin io.Reader, args ...string) result {
 func (c *ctl) must(stdin string, args ...string) string {
 	c.Helper()
 	r := c.run(strings.NewReader(stdin), args...)
-	if r.code != exitDone {
+	if r.code != cli.ExitDone {
 		c.Fatalf("mrctl %v exits with %d: %s", args, r.code, r.stderr)
 	}
 	return r.stdout
@@ -122,7 +125,7 @@ func TestReceiptsNameEveryRecordOnce(t *testing.T) {
 	if next != 3000 {
 		t.Fatalf("receipts for %d records", next)
 	}
-	var j receiptLine
+	var j records.Receipt
 	if err := json.Unmarshal([]byte(c.must("x", "append", "t", "--receipt", "-o", "json")), &j); err != nil || j.Offset != 3000 || j.Count != 1 {
 		t.Fatalf("%+v, %v", j, err)
 	}
@@ -193,7 +196,7 @@ func TestAReadFromAnOffsetLeavesOutPartitionsThatEndBeforeIt(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"--from", "11"}, {"--from", "8", "--partition", "0"}} {
-		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.code != exitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
+		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
 			t.Errorf("read %v: %+v", args, r)
 		}
 	}
@@ -220,7 +223,7 @@ func TestAFollowingReadFromAnOffsetWaitsForPartitionsThatEndBeforeIt(t *testing.
 			t.Errorf("line %d is %q, want %q", i, lines.Text(), want)
 		}
 	}
-	if code := <-ended; code != exitDone {
+	if code := <-ended; code != cli.ExitDone {
 		t.Errorf("exit %d: %s", code, stderr.String())
 	}
 }
@@ -233,39 +236,39 @@ func TestExitCodesSayWhatHappened(t *testing.T) {
 		want int
 		args []string
 	}{
-		{exitUsage, []string{}},
-		{exitUsage, []string{"topic"}},
-		{exitUsage, []string{"nonsense"}},
-		{exitUsage, []string{"--nonsense"}},
-		{exitUsage, []string{"topic", "create"}},
-		{exitUsage, []string{"topic", "list", "extra"}},
-		{exitUsage, []string{"completion"}},
-		{exitUsage, []string{"completion", "tcsh"}},
-		{exitUsage, []string{"topic", "list", "-o", "xml"}},
-		{exitUsage, []string{"append", "t", "--key", "a", "--key-separator", ":"}},
-		{exitUsage, []string{"append", "t", "--rate", "fast"}},
-		{exitUsage, []string{"read", "t", "--from", "yesterday"}},
-		{exitUsage, []string{"read", "t", "--print", "colour"}},
-		{exitUsage, []string{"group", "describe", "one"}},
-		{exitUsage, []string{"topic", "list", "--addr", "nowhere"}},
-		{exitFailed, []string{"topic", "describe", "nope"}},
-		{exitFailed, []string{"append", "nope"}},
-		{exitFailed, []string{"append", "t", "--partition", "7"}},
-		{exitFailed, []string{"read", "t", "--partition", "7"}},
-		{exitFailed, []string{"read", "t", "--from", "7"}},
-		{exitFailed, []string{"topic", "create", "u", "--partitions", "1", "--replicas", "3"}},
-		{exitUnreachable, []string{"topic", "list", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
-		{exitDone, []string{"cluster", "health"}},
-		{exitDone, []string{"--help"}},
-		{exitDone, []string{"completion", "bash"}},
-		{exitDone, []string{"version"}},
+		{cli.ExitUsage, []string{}},
+		{cli.ExitUsage, []string{"topic"}},
+		{cli.ExitUsage, []string{"nonsense"}},
+		{cli.ExitUsage, []string{"--nonsense"}},
+		{cli.ExitUsage, []string{"topic", "create"}},
+		{cli.ExitUsage, []string{"topic", "list", "extra"}},
+		{cli.ExitUsage, []string{"completion"}},
+		{cli.ExitUsage, []string{"completion", "tcsh"}},
+		{cli.ExitUsage, []string{"topic", "list", "-o", "xml"}},
+		{cli.ExitUsage, []string{"append", "t", "--key", "a", "--key-separator", ":"}},
+		{cli.ExitUsage, []string{"append", "t", "--rate", "fast"}},
+		{cli.ExitUsage, []string{"read", "t", "--from", "yesterday"}},
+		{cli.ExitUsage, []string{"read", "t", "--print", "colour"}},
+		{cli.ExitUsage, []string{"group", "describe", "one"}},
+		{cli.ExitUsage, []string{"topic", "list", "--addr", "nowhere"}},
+		{cli.ExitFailed, []string{"topic", "describe", "nope"}},
+		{cli.ExitFailed, []string{"append", "nope"}},
+		{cli.ExitFailed, []string{"append", "t", "--partition", "7"}},
+		{cli.ExitFailed, []string{"read", "t", "--partition", "7"}},
+		{cli.ExitFailed, []string{"read", "t", "--from", "7"}},
+		{cli.ExitFailed, []string{"topic", "create", "u", "--partitions", "1", "--replicas", "3"}},
+		{cli.ExitUnreachable, []string{"topic", "list", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
+		{cli.ExitDone, []string{"cluster", "health"}},
+		{cli.ExitDone, []string{"--help"}},
+		{cli.ExitDone, []string{"completion", "bash"}},
+		{cli.ExitDone, []string{"version"}},
 	} {
 		if r := c.run(strings.NewReader("x\n"), tt.args...); r.code != tt.want || r.code > 0 && (r.stderr == "" || r.stdout != "") {
 			t.Errorf("mrctl %v: exit %d, want %d: %s", tt.args, r.code, tt.want, r.stderr)
 		}
 	}
 	c.cluster.StopNode(2)
-	if r := c.run(nil, "cluster", "health", "-o", "json"); r.code != exitNo || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
+	if r := c.run(nil, "cluster", "health", "-o", "json"); r.code != cli.ExitNo || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
@@ -275,12 +278,12 @@ func TestAnAppendWhoseFateIsOpenExitsWith3(t *testing.T) {
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != exitUnknown || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitUnknown || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 	c.cluster.SetRetryAfter(5 * time.Second) // a retry in flight at the timeout would have an unknown outcome
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != exitFailed {
+	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitFailed {
 		t.Errorf("%+v", r)
 	}
 }
@@ -289,9 +292,9 @@ func TestALineAboveTheLimitIsRefusedAfterThoseBeforeIt(t *testing.T) {
 	c := start(t, 1)
 	c.cluster.SetRecordBytesMax(1000)
 	c.cluster.CreateTopic("t", 1)
-	for _, size := range []int{1001, lineBufferBytes + 1, 3 * lineBufferBytes} {
+	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
 		r := c.run(strings.NewReader("ok\n"+strings.Repeat("x", size)+"\nnever\n"), "append", "t")
-		if r.code != exitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
+		if r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
 			t.Errorf("%d bytes: %+v", size, r)
 		}
 	}
@@ -314,7 +317,7 @@ func TestAReadEndsQuietlyWithItsReader(t *testing.T) {
 	c.cluster.CreateTopic("t", 2)
 	c.must(numbers(10), "append", "t", "--partition", "0")
 	for _, args := range [][]string{{"read", "t"}, {"read", "t", "--follow"}, {"read", "t", "--follow", "--partition", "0"}} {
-		if r := c.unread(nil, args...); r.code != exitDone || r.stderr != "" {
+		if r := c.unread(nil, args...); r.code != cli.ExitDone || r.stderr != "" {
 			t.Errorf("mrctl %v: %+v", args, r)
 		}
 	}
@@ -322,11 +325,11 @@ func TestAReadEndsQuietlyWithItsReader(t *testing.T) {
 
 func TestAVerdictDoesNotDependOnItsReader(t *testing.T) {
 	c := start(t, 2)
-	if r := c.unread(nil, "cluster", "health"); r.code != exitDone {
+	if r := c.unread(nil, "cluster", "health"); r.code != cli.ExitDone {
 		t.Errorf("healthy: %+v", r)
 	}
 	c.cluster.StopNode(2)
-	if r := c.unread(nil, "cluster", "health"); r.code != exitNo {
+	if r := c.unread(nil, "cluster", "health"); r.code != cli.ExitNo {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
@@ -335,18 +338,18 @@ func TestAnAppendWhoseReceiptsNobodyReadsIsDoneOnlyWithAllOfStdin(t *testing.T) 
 	t.Parallel()
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	all := readWhole(strings.NewReader(numbers(3000)))
+	all := records.ReadWhole(strings.NewReader(numbers(3000)))
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		testkit.Eventually(t, "stdin is read to its end", all.ended.Load) // before the first receipt
+		testkit.Eventually(t, "stdin is read to its end", all.Ended.Load) // before the first receipt
 		return clienttest.None
 	})
-	if r := c.unread(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != exitDone || !strings.Contains(r.stderr, "appended 3000 records") {
+	if r := c.unread(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != cli.ExitDone || !strings.Contains(r.stderr, "appended 3000 records") {
 		t.Errorf("all of it: %+v", r)
 	}
 	in, feed := io.Pipe()
 	defer feed.Close()
 	go fmt.Fprintln(feed, "one") // and more to come
-	if r := c.unread(in, "append", "t", "--receipt"); r.code != exitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
+	if r := c.unread(in, "append", "t", "--receipt"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
 		t.Errorf("a part of it: %+v", r)
 	}
 }
@@ -363,7 +366,7 @@ func TestAnInterruptEndsAnAppendThatWaitsForInput(t *testing.T) {
 	}()
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", c.cluster.Addrs()[0], "append", "t"}, in, &out, &stderr)
-	if code != exitFailed && code != exitUnknown {
+	if code != cli.ExitFailed && code != cli.ExitUnknown {
 		t.Errorf("exit %d: %s", code, stderr.String())
 	}
 }
@@ -385,7 +388,7 @@ func TestTablesAndJSONHaveTheirColumns(t *testing.T) {
 			t.Errorf("mrctl %s: %s", args, out)
 		}
 	}
-	var desc topicDescription
+	var desc topic.Description
 	if err := json.Unmarshal([]byte(c.must("", "topic", "describe", "orders", "-o", "json")), &desc); err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
 		t.Errorf("describe: %+v, %v", desc, err)
 	}

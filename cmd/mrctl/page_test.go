@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestThePageOnMrctlHasEachCommandAndNoOther(t *testing.T) {
@@ -38,7 +40,7 @@ func TestThePageOnMrctlHasEachCommandAndNoOther(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(newRoot(&options{stdout: &stdout{Writer: io.Discard}, stderr: &together{Writer: io.Discard}}))
+	walk(newRoot(cli.NewOptions(version, io.Discard, io.Discard)))
 	for name := range rows { // each is a finding: the order does not matter
 		t.Errorf("docs/mrctl.md has a row for %s, which is no command", name)
 	}

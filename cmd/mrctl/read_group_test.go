@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // committed is how far group g has come in partition 0 of "t".
@@ -67,7 +69,7 @@ func (c *ctl) readLines(n int, args ...string) string {
 	}()
 	var stderr bytes.Buffer
 	code := run(context.WithoutCancel(c.Context()), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
-	if err := w.Close(); code != exitDone || stderr.Len() > 0 || err != nil {
+	if err := w.Close(); code != cli.ExitDone || stderr.Len() > 0 || err != nil {
 		c.Errorf("mrctl %q exits with %d: %s%v", args, code, stderr.String(), err)
 	}
 	return <-got
@@ -103,7 +105,7 @@ func TestAReadOfAGroupSaysWhatItCantDo(t *testing.T) {
 		"--group g --from 0":      "mrctl consumer reset",
 		"--group=":                "needs a consumer group name",
 	} {
-		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {
+		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 )
 
 func TestAFollowingReadWaitsForAnOffsetThatNobodyHas(t *testing.T) {
@@ -31,7 +33,7 @@ func TestAFollowingReadWaitsForAnOffsetThatNobodyHas(t *testing.T) {
 				t.Errorf("%v: %q, want %q", args, lines.Text(), want)
 			}
 		}
-		if code := <-ended; code != exitDone || stderr.Len() > 0 {
+		if code := <-ended; code != cli.ExitDone || stderr.Len() > 0 {
 			t.Errorf("%v: exit %d: %s", args, code, stderr.String())
 		}
 	}
@@ -53,7 +55,7 @@ func (w *onFirstWrite) Write(p []byte) (int, error) {
 func TestAReadFromTheStartGoesOnWhereRetentionHasMovedIt(t *testing.T) {
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	record := strings.Repeat("x", 2*readBufferBytes) // printed before the next one is asked for
+	record := strings.Repeat("x", 2*records.ReadBufferBytes) // printed before the next one is asked for
 	for range 5 {
 		c.must(record+"\n", "append", "t", "--batch-bytes", "1")
 	}
@@ -71,7 +73,7 @@ func TestAReadFromTheStartGoesOnWhereRetentionHasMovedIt(t *testing.T) {
 		}
 	}}
 	code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"}, nil, &stdout, &stderr)
-	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != exitDone || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
+	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != cli.ExitDone || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
 		t.Errorf("exit %d, %d bytes, %q, want %q", code, stdout.Len(), stderr.String(), want)
 	}
 }
@@ -97,7 +99,7 @@ func TestAFollowingReadEndsWithItsReaderThoughNothingMoreComes(t *testing.T) {
 	if err := in.Close(); err != nil { // as head does
 		t.Error(err)
 	}
-	if code := <-ended; code != exitDone {
+	if code := <-ended; code != cli.ExitDone {
 		t.Errorf("exit %d", code)
 	}
 }

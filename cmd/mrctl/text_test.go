@@ -1,15 +1,11 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
-	"errors"
-	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"unicode/utf16"
-	"unicode/utf8"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // inUTF16 is text as Windows saves it, little-endian, with or without a mark.
@@ -32,7 +28,7 @@ func TestTextAsPeopleAndWindowsSaveItIsStoredAsUTF8(t *testing.T) {
 	} {
 		c := start(t, 1)
 		c.cluster.CreateTopic("t", 1)
-		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.code != exitDone || r.stderr != "appended 3 records\n" {
+		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.code != cli.ExitDone || r.stderr != "appended 3 records\n" {
 			t.Errorf("%s: %+v", name, r)
 		}
 		if got := c.must("", "read", "t", "--print", "offset,key,value"); got != want {
@@ -48,7 +44,7 @@ func TestWhatIsNoTextIsRefusedAsTextWithItsLine(t *testing.T) {
 		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": inUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
-		if r.code != exitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
+		if r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -71,7 +67,7 @@ func TestBytesStayWhatTheyAreAndWhatIsSeldomMeantIsTold(t *testing.T) {
 		for _, args := range [][]string{{}, {"--input", "bytes"}} {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
 			said, _, _ := strings.Cut(r.stderr, "appended ")
-			if wants := tt.told != "" && len(args) == 0; r.code != exitDone || !strings.Contains(said, tt.told) && wants || !wants && said != "" || strings.Count(said, "\n") > 1 {
+			if wants := tt.told != "" && len(args) == 0; r.code != cli.ExitDone || !strings.Contains(said, tt.told) && wants || !wants && said != "" || strings.Count(said, "\n") > 1 {
 				t.Errorf("%q %v: %+v, want %q", tt.stdin, args, r, tt.told)
 			}
 		}
@@ -89,10 +85,10 @@ func TestKeysOfUTF16AreRefusedBeforeAnythingIsStoredUnlessTheyAreMeant(t *testin
 	c := start(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	stdin := inUTF16("k:v\nk:w\n", "\xff\xfe")
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != exitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != exitDone {
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != cli.ExitDone {
 		t.Errorf("as it is meant: %+v", r)
 	}
 }
@@ -106,67 +102,7 @@ func TestASeparatorCanBeATab(t *testing.T) {
 	if got := c.must("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("got %q", got)
 	}
-	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != exitDone || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
+	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != cli.ExitDone || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("another separator: %+v", r)
 	}
-}
-
-// FuzzSeparator: what has no escape is what it was, and a line can have whatever is accepted.
-func FuzzSeparator(f *testing.F) {
-	for _, s := range []string{`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		got, err := parseSeparator(s)
-		switch {
-		case err != nil && got != "", err == nil && (got == "" || strings.Contains(got, "\n")):
-			t.Errorf("%q is %q, %v", s, got, err)
-		case err == nil && !strings.Contains(s, `\`) && got != s:
-			t.Errorf("%q is %q", s, got)
-		}
-	})
-}
-
-func TestEscapesInASeparator(t *testing.T) {
-	for typed, want := range map[string]string{`\t`: "\t", `\\t`: `\t`, `\`: `\`, `\\`: `\\`, `\|`: `\|`, `\x1F`: "\x1f", `\x1`: `\x1`, `a\tb`: "a\tb", `\\n`: `\n`} {
-		if got, err := parseSeparator(typed); err != nil || got != want {
-			t.Errorf("%s is %q, %v, want %q", typed, got, err, want)
-		}
-	}
-}
-
-// FuzzText: text comes out as UTF-8 and without a mark, however it arrives, and what was UTF-8 is what it was.
-func FuzzText(f *testing.F) {
-	f.Add([]byte("a\r\nb\n"), byte(3))
-	f.Add([]byte("\xef\xbb\xbfa\n"), byte(1))
-	f.Add([]byte(inUTF16("grün\n", "\xff\xfe")), byte(0))
-	f.Add([]byte("\xfe\xff\x00a\x00\n"), byte(7))
-	f.Add([]byte("\xef"), byte(0))
-	f.Fuzz(func(t *testing.T, input []byte, chunk byte) {
-		r := &textReader{in: bufio.NewReader(&chopped{input, 1 + int(chunk)})}
-		got, err := io.ReadAll(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if want := bytes.TrimPrefix(input, markUTF8); !r.recoded && !bytes.Equal(got, want) {
-			t.Errorf("%q is read as %q", input, got)
-		}
-		if r.recoded && !utf8.Valid(got) {
-			t.Errorf("%q is recoded as %q", input, got)
-		}
-		line, err := r.line(got)
-		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNoText) {
-			t.Errorf("%q: %q, %v", got, line, err)
-		}
-	})
-}
-
-func TestALineThatIsTypedIsTakenAtOnce(t *testing.T) {
-	in, typist := io.Pipe()
-	s := newSource(in, 100, inputText, "", io.Discard)
-	go fmt.Fprint(typist, "a\n")
-	if line, err := s.next(); err != nil || string(line) != "a" {
-		t.Errorf("%q, %v", line, err)
-	}
-	typist.Close()
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
@@ -15,7 +17,7 @@ import (
 // shapes parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
 func shapes(t *testing.T, list string) map[string]string {
 	t.Helper()
-	var topics []topicLine
+	var topics []topic.Summary
 	if err := json.Unmarshal([]byte(list), &topics); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +40,7 @@ func TestTopicCreateDefaults(t *testing.T) {
 		c := start(t, tt.nodes)
 		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
 		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
-		if r.code != exitDone || words(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
+		if r.code != cli.ExitDone || words(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
 			t.Errorf("%+v: %+v", tt, r)
 		}
 		if got := c.must("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
@@ -68,7 +70,7 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 				t.Fatal(err)
 			}
 			g := &guarded{T: t, addr: cluster.Nodes[1].ClientAddr()}
-			if r := g.as("", "", "", "topic", "create", "manual"); r.code != exitDone {
+			if r := g.as("", "", "", "topic", "create", "manual"); r.code != cli.ExitDone {
 				t.Fatalf("%+v", r)
 			}
 			if got := shapes(t, g.as("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
@@ -85,10 +87,10 @@ func TestTopicCreateCannotCountNodes(t *testing.T) {
 	g := startGuarded(t)
 	password := g.file("app", g.asRoot("user", "create", "app", "--generate"))
 	g.asRoot("acl", "allow", "User:app", "create", "topic:t")
-	if r := g.as("app", password, "", "topic", "create", "t"); r.code != exitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
+	if r := g.as("app", password, "", "topic", "create", "t"); r.code != cli.ExitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
 		t.Errorf("without --replicas: %+v", r)
 	}
-	if r := g.as("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != exitDone {
+	if r := g.as("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != cli.ExitDone {
 		t.Errorf("with --replicas: %+v", r)
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 )
 
 func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
@@ -11,10 +14,10 @@ func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
 	c.must("", "cluster", "keep-deleted", "24h")
 	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.must("a\nb\n", "append", "t")
-	if r := c.run(nil, "topic", "delete", "t"); r.code != exitDone || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
+	if r := c.run(nil, "topic", "delete", "t"); r.code != cli.ExitDone || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("%+v", r)
 	}
-	var list []deletedLine
+	var list []topic.DeletedSummary
 	if err := json.Unmarshal([]byte(c.must("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].Ends == "" {
 		t.Fatalf("%v %+v", err, list)
 	}
@@ -22,7 +25,7 @@ func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
 	if got := c.must("", "read", "t"); got != "a\nb\n" {
 		t.Errorf("read %q", got)
 	}
-	if r := c.run(nil, "topic", "undelete", "t"); r.code != exitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
+	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
 		t.Errorf("again: %+v", r)
 	}
 }
@@ -34,7 +37,7 @@ func TestADeletedTopicWhoseNameIsInUseTakesAnother(t *testing.T) {
 		c.must("", "topic", "delete", "t")
 	}
 	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	if r := c.run(nil, "topic", "undelete", "t"); r.code != exitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
+	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
 		t.Fatalf("%+v", r)
 	}
 	if said := c.must("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(said, "u") {
@@ -62,11 +65,11 @@ func TestATopicIsDeletedNowForGood(t *testing.T) {
 	if said := c.must("", "topic", "list", "--deleted"); strings.Contains(said, "\nt ") {
 		t.Errorf("left:\n%s", said)
 	}
-	if r := c.run(nil, "topic", "delete", "t", "--now"); r.code != exitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
+	if r := c.run(nil, "topic", "delete", "t", "--now"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 		t.Errorf("%+v", r)
 	}
 	for _, args := range [][]string{{"topic", "delete"}, {"topic", "delete", "--id", "1"}, {"topic", "delete", "t", "--id", "1", "--now"}, {"topic", "undelete"}, {"cluster", "keep-deleted", "-1h"}, {"cluster", "keep-deleted", "never"}} {
-		if r := c.run(nil, args...); r.code != exitUsage {
+		if r := c.run(nil, args...); r.code != cli.ExitUsage {
 			t.Errorf("%v: %+v", args, r)
 		}
 	}

@@ -10,38 +10,11 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
 	"github.com/multiraftd/multiraftd/node"
 )
-
-func TestATraceIsDrawnAsATreeWithTheTimeOfEachSpan(t *testing.T) {
-	tree := &traceTree{ID: strings.Repeat("ab", 16), Spans: []traceSpan{
-		{ID: "5", Parent: "1", Name: "commit", Process: "node 1", Start: 1_000, Duration: 500_000, Attributes: map[string]any{"multiraft.quorum": "1,3"}},
-		{ID: "1", Parent: "ff", Name: "append receive", Process: "node 1", Start: 0, Duration: 1_000_000},
-		{ID: "2", Parent: "1", Name: "replicate", Process: "node 1", Start: 500_000, Duration: 500_000, Failure: "not acknowledged in time"},
-		{ID: "3", Parent: "2", Name: "log write", Process: "node 12", Start: 600_000, Duration: 100, Links: []traceLink{{strings.Repeat("cd", 16), "1"}}},
-		{ID: "4", Parent: "2", Name: "answer", Process: "node 12", Start: 700_000, Duration: -5},
-		{ID: "8", Parent: "9", Name: "circle", Process: "node 1", Start: 700_000, Duration: 1},
-		{ID: "9", Parent: "8", Name: "circle", Process: "node 1", Start: 700_000, Duration: 1},
-	}}
-	tree.sort()
-	var out bytes.Buffer
-	if err := tree.draw(&out, 20); err != nil {
-		t.Fatal(err)
-	}
-	want := `trace abababababababababababababababab: 1ms, 7 spans, node 1, node 12
-began 1970-01-01T00:00:00Z
-append receive  node 1     1ms |████████████████████|
-├ commit        node 1   500µs |██████████          | quorum=1,3
-└ replicate     node 1   500µs |          ██████████| FAILED: not acknowledged in time
-  ├ log write   node 12  100ns |            ▏       | see trace cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd
-  └ answer      node 12   -5ns |              ▏     |
-circle          node 1     1ns |              ▏     |
-└ circle        node 1     1ns |              ▏     |
-`
-	if out.String() != want {
-		t.Errorf("got\n%s\nwant\n%s", &out, want)
-	}
-}
 
 func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 	t.Parallel()
@@ -62,7 +35,7 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 		code := run(t.Context(), append([]string{"--addr", n.ClientAddr()}, args...), strings.NewReader(stdin), &out, &errs)
 		return result{code, out.String(), errs.String()}
 	}
-	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.code != exitDone {
+	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.code != cli.ExitDone {
 		t.Fatal(r)
 	}
 	if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
@@ -70,7 +43,7 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 	}
 	r := ctl("v\n", "append", "t", "--trace")
 	id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
-	if r.code != exitDone || id == nil || r.stdout != "" {
+	if r.code != cli.ExitDone || id == nil || r.stdout != "" {
 		t.Fatalf("%+v", r)
 	}
 	r = ctl("", "trace", strings.ToUpper(id[1]))
@@ -79,14 +52,14 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 			t.Errorf("no %q in\n%s", name, r.stdout)
 		}
 	}
-	var tree traceTree
+	var tree trace.Tree
 	if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
 		t.Errorf("as JSON %+v", r)
 	}
 	for _, c := range []struct {
 		id   string
 		code int
-	}{{strings.Repeat("1", 32), exitFailed}, {"abc", exitUsage}, {strings.Repeat("0", 32), exitUsage}} {
+	}{{strings.Repeat("1", 32), cli.ExitFailed}, {"abc", cli.ExitUsage}, {strings.Repeat("0", 32), cli.ExitUsage}} {
 		if r := ctl("", "trace", c.id); r.code != c.code || r.stdout != "" || r.stderr == "" {
 			t.Errorf("trace %s: %+v, want exit %d", c.id, r, c.code)
 		}
@@ -97,13 +70,13 @@ func TestOnlyTheFirstBatchesOfACommandAreTraced(t *testing.T) {
 	c := start(t, 1)
 	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	r := c.run(strings.NewReader(strings.Repeat("x\n", 200)), "append", "t", "--trace", "--batch-bytes", "70")
-	if n := strings.Count(r.stderr, "trace "); r.code != exitDone || n != tracesMax {
-		t.Errorf("%d traces, want %d: %+v", n, tracesMax, r)
+	if n := strings.Count(r.stderr, "trace "); r.code != cli.ExitDone || n != records.TracesMax {
+		t.Errorf("%d traces, want %d: %+v", n, records.TracesMax, r)
 	}
-	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.code != exitUsage {
+	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.code != cli.ExitUsage {
 		t.Errorf("--otlp-endpoint without --trace: %+v", r)
 	}
-	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.code != exitUsage {
+	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.code != cli.ExitUsage {
 		t.Errorf("an endpoint without a port: %+v", r)
 	}
 }
@@ -139,7 +112,7 @@ func TestATraceComesFromJaegerWithItsClientsSpans(t *testing.T) {
 		}
 	}
 	for _, id := range []string{strings.Repeat("1", 32), strings.Repeat("2", 32)} {
-		if r := ask(id); r.code != exitFailed || r.stdout != "" {
+		if r := ask(id); r.code != cli.ExitFailed || r.stdout != "" {
 			t.Errorf("%+v", r)
 		}
 	}

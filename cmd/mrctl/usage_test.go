@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
@@ -26,7 +28,7 @@ func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
 		"append":                  "mrctl append needs TOPIC",
 	} {
 		r := c.run(strings.NewReader(""), strings.Fields(line)...)
-		if r.code != exitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
+		if r.code != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
 			t.Errorf("mrctl %s: %+v, want %q", line, r, want)
 		}
 	}

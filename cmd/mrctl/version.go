@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/buildinfo"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 // version is set by the build: -ldflags "-X main.version=v1.2.3".
@@ -19,21 +20,21 @@ func versionLine(version string) string {
 	return fmt.Sprintf("mrctl %s (%s)\n", version, runtime.Version())
 }
 
-func newVersion(o *options) *cobra.Command {
+func newVersion(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the mrctl version",
-		Example: examples("mrctl version"),
+		Example: cli.Examples("mrctl version"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.validate(); err != nil {
+			if err := o.Validate(); err != nil {
 				return err
 			}
 			v := struct {
 				Version string `json:"version"`
 				Go      string `json:"go"`
 			}{versionString(), runtime.Version()}
-			return o.print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprint(w, versionLine(v.Version)) })
+			return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprint(w, versionLine(v.Version)) })
 		},
 	}
 }

@@ -77,7 +77,12 @@ var rooms = []room{
 	{at: "cmd/internal/buildinfo", ours: ""},
 	{at: "cmd/internal/mangen", ours: ""}, // pages from commands, whoever's
 	{at: "cmd/multiraftd", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
-	{at: "cmd/mrctl", ours: "internal/topicdefaults cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
+	{at: "cmd/mrctl", ours: "cmd/mrctl/internal/... cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen client", tests: "proto/... node client/backup client/clienttest transport/tlsfiles transport/tlsfiles/issue test/testkit/nodes"},
+	{at: "cmd/mrctl/internal/output", ours: "proto/..."},
+	{at: "cmd/mrctl/internal/flagvalue", ours: "cmd/internal/cliutil client"},
+	{at: "cmd/mrctl/internal/cli", ours: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles"},
+	// The command families share the three packages above, and never import each other.
+	{at: "cmd/mrctl/internal/...", ours: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output internal/topicdefaults cmd/internal/cliutil proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "client/clienttest"},
 	{at: "cmd/mrbench", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
 	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
 	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},

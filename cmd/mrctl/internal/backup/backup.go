@@ -1,0 +1,346 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+)
+
+// backupOptions are what `mrctl backup` is told.
+type backupOptions struct {
+	*cli.Options
+	config backup.Options
+	at     placeFlags
+	every  string
+	keep   string
+}
+
+const backupHelp = `Back up topics with their records and settings, the committed offsets of consumer
+groups, and users with their ACLs. The destination is a directory or an S3-compatible
+object store. The cluster stays online during the backup.
+
+With --keep N, each backup copies only the new records and adds a restore point, which
+is a time that you can restore to. mrctl keeps the last N restore points. With --every
+1h, mrctl runs a backup every hour until you stop the command. Failed backups are
+retried.
+
+--incremental adds only the new records to an earlier backup of the same cluster. Unless
+you pass --incremental, --keep or --every, the destination must be new or empty.
+
+Records that arrive in a partition after mrctl starts copying that partition are not
+included. If a backup fails or is interrupted, mrctl removes the partial files and
+leaves any earlier backup unchanged.`
+
+// NewCommand returns the "mrctl backup" command.
+func NewCommand(o *cli.Options) *cobra.Command {
+	b := &backupOptions{Options: o}
+	cmd := &cobra.Command{
+		Use:   "backup " + whereBackupsAre + " [--every 1h] [--keep 48] [--topic NAME]... [--incremental]",
+		Short: "Back up topics, committed offsets, users and ACLs to a directory or S3",
+		Long:  backupHelp,
+		Example: cli.Examples(
+			"mrctl backup /var/backups/multiraftd",
+			"mrctl backup /var/backups/multiraftd --incremental",
+			"mrctl backup s3://backups/prod --every 1h --keep 48",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&b.every, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
+	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
+	f.StringArrayVar(&b.config.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
+	f.BoolVar(&b.config.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
+	f.BoolVar(&b.config.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
+	f.BoolVar(&b.config.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
+	b.at.bind(cmd.PersistentFlags())
+	cmd.AddCommand(newBackupVerify(o, &b.at), newBackupShow(o, &b.at), newBackupRehearse(o, &b.at))
+	return cmd
+}
+
+func (b *backupOptions) run(cmd *cobra.Command, where string) error {
+	var err error
+	if b.config.Keep, err = parseKeep(b.keep); err != nil {
+		return cli.Usage(fmt.Errorf("invalid --keep %q: %w", b.keep, err))
+	}
+	place, err := b.at.open(where)
+	if err != nil {
+		return err
+	}
+	if !cmd.Flags().Changed("every") {
+		res, err := b.make(cmd.Context(), cmd, place)
+		if err != nil {
+			return err
+		}
+		return printBackup(b.Options, cmd, where, res)
+	}
+	every, err := flagvalue.ParseInterval(b.every)
+	if err != nil {
+		return cli.Usage(fmt.Errorf("invalid --every %q: %w", b.every, err))
+	}
+	if b.config.Keep == 0 {
+		b.config.Keep = backup.KeepAll
+	}
+	if err := b.Validate(); err != nil {
+		return err
+	}
+	return (&keeper{backupOptions: b, cmd: cmd, every: every, where: where, place: place, now: time.Now, wait: waitUntil}).run(cmd.Context())
+}
+
+// parseKeep reads how many points are kept; 0 = nobody has said.
+func parseKeep(s string) (int, error) {
+	switch text := strings.ToLower(strings.TrimSpace(s)); text {
+	case "":
+		return 0, nil
+	case "all":
+		return backup.KeepAll, nil
+	default:
+		if n, err := strconv.ParseUint(text, 10, 20); err == nil && n > 0 {
+			return int(n), nil
+		}
+	}
+	return 0, errors.New("the number of backups to keep must be a positive integer, such as 48, or \"all\"")
+}
+
+// backupView is a backup for those who asked; the lists are of what is in DIR now.
+type backupView struct {
+	Dir     string            `json:"dir"`
+	ID      string            `json:"backup_id"`
+	Cluster string            `json:"cluster_id"`
+	Began   time.Time         `json:"began"`
+	Ended   time.Time         `json:"ended"`
+	Topics  []backupTopicView `json:"topics"`
+	// ConsumerGroups is of how many the backup knows how far they had come.
+	ConsumerGroups int `json:"consumer_groups"`
+	// Points is how many points in time can be restored, Users how many users are in the latest.
+	Points int `json:"points"`
+	Users  int `json:"users"`
+}
+
+type backupTopicView struct {
+	Name       string `json:"name"`
+	ID         uint64 `json:"id"`
+	Partitions int    `json:"partitions"`
+	Records    int64  `json:"records"`
+	Bytes      int64  `json:"bytes"`
+}
+
+func viewOf(dir string, all *backup.Manifest) backupView {
+	m := all.Latest()
+	v := backupView{Dir: dir, ID: m.ID, Cluster: m.Cluster, Began: m.Began, Ended: m.Ended, Topics: []backupTopicView{}, ConsumerGroups: len(m.ConsumerGroups()), Points: max(len(all.Points), 1)}
+	if m.Access != nil {
+		v.Users = len(m.Access.Users)
+	}
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		v.Topics = append(v.Topics, backupTopicView{t.Name, t.ID, len(t.Partitions), t.Records(), t.Bytes()})
+	}
+	return v
+}
+
+// backupAdded is a backup with what was new in it.
+type backupAdded struct {
+	backupView
+	Topics  []topicAdded `json:"topics"`
+	Notes   []string     `json:"notes"`
+	Seconds float64      `json:"seconds,omitempty"`
+}
+
+type topicAdded struct {
+	backupTopicView
+	NewRecords int64 `json:"new_records"`
+	NewBytes   int64 `json:"new_bytes"`
+}
+
+func addedView(dir string, res *backup.Result) *backupAdded {
+	v := &backupAdded{backupView: viewOf(dir, res.Manifest), Topics: []topicAdded{}, Notes: output.OrEmpty(res.Notes)}
+	for _, t := range v.backupView.Topics {
+		added := res.Added[t.ID]
+		v.Topics = append(v.Topics, topicAdded{t, added.Records, added.Bytes})
+	}
+	return v
+}
+
+func printBackup(o *cli.Options, cmd *cobra.Command, dir string, res *backup.Result) error {
+	v := addedView(dir, res)
+	for _, n := range res.Notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), n)
+	}
+	if v.ConsumerGroups > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "consumer groups in the backup: %d\n", v.ConsumerGroups)
+	}
+	if v.Users > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
+	}
+	if len(res.Manifest.Points) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.Points, stamp(res.Manifest.Points[0].Ended))
+	}
+	return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
+		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
+		for _, t := range v.Topics {
+			fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\n", t.Name, t.Partitions, t.Records, t.Bytes, t.NewRecords, t.NewBytes)
+		}
+	})
+}
+
+func newBackupVerify(o *cli.Options, at *placeFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "verify " + whereBackupsAre,
+		Short: "Check every file of a backup for corruption; exit with code 1 on any problem",
+		Long: `Check every file of a backup for corruption, and exit with code 1 on any problem. This
+command does not contact a cluster.`,
+		Example: cli.Examples("mrctl backup verify /var/backups/multiraftd"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.Validate(); err != nil {
+				return err
+			}
+			place, err := at.open(args[0])
+			if err != nil {
+				return err
+			}
+			var progress backup.Progress
+			done := showProgress(cmd.ErrOrStderr(), &progress)
+			m, problems, err := backup.VerifyIn(cmd.Context(), place, &progress)
+			done()
+			if err != nil {
+				return err
+			}
+			v := struct {
+				OK       bool     `json:"ok"`
+				Problems []string `json:"problems"`
+				backupView
+			}{len(problems) == 0, []string{}, viewOf(args[0], m)}
+			for _, p := range problems {
+				v.Problems = append(v.Problems, p.Error())
+			}
+			err = o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
+				if v.OK {
+					fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tSTATUS")
+					for _, t := range v.Topics {
+						fmt.Fprintf(w, "%s\t%d\t%d\t%d\tOK\n", t.Name, t.Partitions, t.Records, t.Bytes)
+					}
+				}
+				for _, p := range v.Problems {
+					fmt.Fprintln(w, p)
+				}
+			})
+			if err == nil && !v.OK {
+				err = fmt.Errorf("verification of %s failed: %w (problems: %d)", args[0], backup.ErrDamaged, len(problems))
+			}
+			return err
+		},
+	}
+}
+
+func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
+	var maxAge string
+	cmd := &cobra.Command{
+		Use:     "show " + whereBackupsAre + " [--max-age 2h]",
+		Short:   "Show the contents and restore points of a backup without verifying it",
+		Example: cli.Examples("mrctl backup show s3://backups/prod --max-age 2h"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.Validate(); err != nil {
+				return err
+			}
+			var age time.Duration
+			var err error
+			if cmd.Flags().Changed("max-age") {
+				if age, err = flagvalue.ParseInterval(maxAge); err != nil {
+					return cli.Usage(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
+				}
+			}
+			place, err := at.open(args[0])
+			if err != nil {
+				return err
+			}
+			all, err := backup.LoadFrom(cmd.Context(), place)
+			if err != nil {
+				return err
+			}
+			m := all.Latest()
+			shown := struct {
+				*backup.Manifest
+				ConsumerGroups int            `json:"consumer_groups"`
+				Points         []backup.Point `json:"points,omitempty"`
+			}{m, len(m.ConsumerGroups()), all.Points}
+			hideKeys(m, shown.Points)
+			err = o.Print(cmd.OutOrStdout(), shown, func(w io.Writer) {
+				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster, m.ID, m.Began.Format(time.RFC3339),
+					m.Ended.Format(time.RFC3339), shown.ConsumerGroups)
+				if len(all.Points) > 0 {
+					fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
+					for i := range all.Points {
+						fmt.Fprintf(w, "%s\t%d\t%d\n", stamp(all.Points[i].Ended), len(all.Points[i].Topics), all.Points[i].Records())
+					}
+					fmt.Fprintln(w)
+				}
+				fmt.Fprintln(w, "TOPIC\tPARTITION\tSTART-OFFSET\tEND-OFFSET\tBYTES\tREPLICAS\tRETENTION\tRETENTION-BYTES")
+				for i := range m.Topics {
+					t := &m.Topics[i]
+					for j := range t.Partitions {
+						p := &t.Partitions[j]
+						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End, p.Bytes(), t.Replicas,
+							flagvalue.AgeText(t.RetentionMillis), flagvalue.SizeText(t.RetentionBytes))
+					}
+				}
+			})
+			if old := time.Since(m.Began); err == nil && age > 0 && old > age {
+				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n", old.Round(time.Second), stamp(m.Began))
+				err = cli.ErrNo
+			}
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup is older than this `duration`, such as 2h")
+	return cmd
+}
+
+// hideKeys leaves out what one can guess passwords from.
+func hideKeys(m *backup.Manifest, points []backup.Point) {
+	m.Access = m.Access.WithoutKeys()
+	for i := range points {
+		points[i].Access = points[i].Access.WithoutKeys()
+	}
+}
+
+// showProgress says how far it is, once a second. What it returns ends that.
+func showProgress(out io.Writer, p *backup.Progress) (done func()) {
+	var last backup.State
+	at := time.Now()
+	return cli.Repeat(cli.ProgressInterval, func() {
+		s, now := p.State(), time.Now()
+		if s.Phase != last.Phase {
+			last = backup.State{Phase: s.Phase}
+		}
+		if s.Phase != "" {
+			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n", s.Phase, s.Partitions, s.PartitionsAll, s.Records,
+				doneText(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
+		}
+		last, at = s, now
+	})
+}
+
+func doneText(s backup.State) string {
+	if s.BytesTotal > 0 {
+		return fmt.Sprintf("%.1f of %.1f MB", float64(s.Bytes)/1e6, float64(s.BytesTotal)/1e6)
+	}
+	return fmt.Sprintf("%.1f MB", float64(s.Bytes)/1e6)
+}
+
+// saySpeed sums up what is done.
+func saySpeed(out io.Writer, what string, s backup.State, began time.Time) {
+	took := time.Since(began)
+	fmt.Fprintf(out, "%s %d records, %.1f MB, in %v: %.1f MB/s\n", what, s.Records, float64(s.Bytes)/1e6, took.Round(time.Millisecond), float64(s.Bytes)/1e6/took.Seconds())
+}

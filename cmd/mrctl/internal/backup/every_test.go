@@ -1,0 +1,137 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+func startCluster(t *testing.T) *clienttest.Cluster {
+	t.Helper()
+	c, err := clienttest.Start(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+// appendRecords appends n records to partition 0 of a topic.
+func appendRecords(t *testing.T, cluster *clienttest.Cluster, topic string, n int) {
+	t.Helper()
+	c, err := client.Open(client.Config{Addrs: cluster.Addrs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	p, err := c.NewProducer(t.Context(), topic, client.ProducerConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range n {
+		if _, err := p.Append(t.Context(), 0, client.Record{Value: fmt.Append(nil, i)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// night is a keeper whose clock jumps to whenever it waits for.
+type night struct {
+	keeper
+	out, said bytes.Buffer
+	clock     time.Time
+	waits     []time.Duration
+}
+
+// newNight makes backups into a folder each hour, until it has waited so often.
+func newNight(t *testing.T, c *clienttest.Cluster, dir string, hours int) *night {
+	n := &night{clock: time.Now()}
+	cmd := &cobra.Command{}
+	cmd.SetOut(&n.out)
+	cmd.SetErr(&n.said)
+	ctx, cancel := context.WithCancel(t.Context())
+	cmd.SetContext(ctx)
+	o := &cli.Options{Addrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, Output: "text"}
+	n.keeper = keeper{backupOptions: &backupOptions{Options: o, every: "1h", config: backup.Options{Keep: 4}}, cmd: cmd, every: time.Hour, where: dir, place: backup.Folder(dir),
+		now: func() time.Time { return n.clock },
+		wait: func(_ context.Context, until time.Time) {
+			if len(n.waits) == hours {
+				cancel()
+				return
+			}
+			n.waits = append(n.waits, max(0, until.Sub(n.clock)).Round(time.Minute))
+			if until.After(n.clock) {
+				n.clock = until
+			}
+		}}
+	return n
+}
+
+func TestABackupIsMadeEachHourAndTheLastFewAreKept(t *testing.T) {
+	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+	c.CreateTopic("a", 1)
+	appendRecords(t, c, "a", 10)
+	n := newNight(t, c, dir, 6)
+	if err := n.keeper.run(n.cmd.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if fmt.Sprint(n.waits) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
+		t.Errorf("waits: %v\n%s%s", n.waits, n.out.String(), n.said.String())
+	}
+	m, err := backup.Load(dir)
+	if err != nil || len(m.Points) != 4 {
+		t.Errorf("%+v, %v", m, err)
+	}
+	// One that is started again goes on in time, and makes none before.
+	n = newNight(t, c, dir, 1)
+	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.said.String(), "the next backup is due at") {
+		t.Errorf("%v, waits: %v\n%s", err, n.waits, n.said.String())
+	}
+}
+
+func TestABackupThatFailsIsTriedAgainUnlessItIsTheFirst(t *testing.T) {
+	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+	c.CreateTopic("a", 1)
+	away := true
+	c.SetFault(func(clienttest.Call) clienttest.Fault {
+		if away {
+			return clienttest.NoLeader
+		}
+		return clienttest.None
+	})
+	n := newNight(t, c, dir, 5)
+	n.Timeout = 50 * time.Millisecond
+	if err := n.keeper.run(n.cmd.Context()); err == nil || len(n.waits) != 1 {
+		t.Fatalf("the first: %v, waits: %v", err, n.waits)
+	}
+	away = false
+	n = newNight(t, c, dir, 5)
+	wait := n.wait
+	n.wait = func(ctx context.Context, until time.Time) {
+		wait(ctx, until)
+		away = len(n.waits) == 2 || len(n.waits) == 3
+		if n.Timeout = 10 * time.Second; away {
+			n.Timeout = 50 * time.Millisecond
+		}
+	}
+	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+		t.Errorf("%v, waits: %v\n%s%s", err, n.waits, n.out.String(), n.said.String())
+	}
+	if said := n.said.String(); strings.Count(said, "backup failed: ") != 2 || !strings.Contains(said, "retrying at") {
+		t.Error(said)
+	}
+}

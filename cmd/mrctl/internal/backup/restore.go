@@ -1,0 +1,221 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+)
+
+const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics with their partitions and
+settings, and appends each record exactly once, with its original key, value, headers,
+timestamp and offset.
+
+mrctl also restores the committed offsets of consumer groups. It skips consumer groups
+that have members in the target cluster. It also skips groups whose committed offsets in
+the target cluster differ from the backup.
+
+By default, users and ACLs are restored only if the target cluster has no ACLs and at
+most one user. Use --users to override that default.
+
+--until TIME does a point-in-time restore: mrctl restores only the data that the cluster
+stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
+2026-12-24T10:00:00Z, or in local time as "2026-12-24 10:00".
+
+mrctl verifies the whole backup before it changes anything. The topics to restore must
+not exist in the cluster yet. The exception is an interrupted restore of the same
+backup, which you resume by rerunning the command. mrctl then compares the restored
+records with the backup and appends the missing records.`
+
+// NewRestoreCommand returns the "mrctl restore" command.
+func NewRestoreCommand(o *cli.Options) *cobra.Command {
+	r := backup.RestoreOptions{}
+	var at placeFlags
+	var until, users string
+	cmd := &cobra.Command{
+		Use:   "restore " + whereBackupsAre + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
+		Short: "Restore topics, committed offsets, users and ACLs from a backup",
+		Long:  restoreHelp,
+		Example: cli.Examples(
+			"mrctl restore /var/backups/multiraftd",
+			"mrctl restore s3://backups/prod --until '2026-12-24 10:42'",
+			"mrctl restore s3://backups/prod --topic orders --as orders.old --replication-factor 1",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			f := cmd.Flags()
+			switch {
+			case f.Changed("as") && len(r.Topics) != 1:
+				return cli.Usage(errors.New("--as requires exactly one --topic"))
+			case f.Changed("as") && r.As == "":
+				return cli.Usage(errors.New("--as must not be empty"))
+			case f.Changed("replicas") && r.Replicas == 0:
+				return cli.Usage(errors.New("--replicas must be at least 1"))
+			}
+			var err error
+			if r.Users, err = parseUsers(users); err != nil {
+				return err
+			}
+			if r.Until, err = parseUntil(cmd, until); err != nil {
+				return err
+			}
+			if r.Place, err = at.open(args[0]); err != nil {
+				return err
+			}
+			c, err := o.Open(cmd.Context())
+			if err != nil {
+				return err
+			}
+			var progress backup.Progress
+			began := time.Now()
+			done := showProgress(cmd.ErrOrStderr(), &progress)
+			r.Timeout, r.Progress = o.Timeout, &progress
+			r.Note = func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }
+			restored, err := backup.Restore(cmd.Context(), c, r)
+			done()
+			if err = errors.Join(err, c.Close()); err != nil {
+				sayUnfinished(cmd.ErrOrStderr(), restored)
+				return err
+			}
+			saySpeed(cmd.ErrOrStderr(), "restored", progress.State(), began)
+			return printRestored(o, cmd, restored)
+		},
+	}
+	f := cmd.Flags()
+	at.bind(f)
+	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
+	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
+	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
+	cli.BindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
+	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
+	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
+	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the target cluster's version is too old to keep the original offsets")
+	return cmd
+}
+
+// parseUntil reads --until, and says how it was understood.
+func parseUntil(cmd *cobra.Command, until string) (time.Time, error) {
+	if !cmd.Flags().Changed("until") {
+		return time.Time{}, nil
+	}
+	t, err := flagvalue.ParseMoment(until, time.Local)
+	if err != nil {
+		return time.Time{}, cli.Usage(fmt.Errorf("--until: %w", err))
+	}
+	if t.After(time.Now()) {
+		return time.Time{}, cli.Usage(fmt.Errorf("--until %s is in the future (%s)", until, stamp(t)))
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", stamp(t))
+	return t, nil
+}
+
+func parseUsers(s string) (backup.UserPolicy, error) {
+	switch strings.ToLower(s) {
+	case "":
+		return backup.UsersIfNone, nil
+	case "add":
+		return backup.UsersAdded, nil
+	case "none":
+		return backup.UsersLeft, nil
+	}
+	return 0, cli.Usage(fmt.Errorf("--users must be add or none, not %q", s))
+}
+
+// sayUnfinished tells what an unfinished restore leaves behind.
+func sayUnfinished(out io.Writer, restored []backup.Restored) {
+	if len(restored) == 0 {
+		return
+	}
+	const toldMax = 5
+	names := ""
+	for i, r := range restored {
+		if i == toldMax {
+			names += fmt.Sprintf(" and %d more", len(restored)-toldMax)
+			break
+		}
+		names += " " + r.As
+		if r.ID == 0 {
+			names += " (possibly created)"
+		}
+	}
+	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
+}
+
+func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restored) error {
+	type renumberedView struct {
+		Partition uint32 `json:"partition"`
+		By        int64  `json:"by"`
+	}
+	type groupView struct {
+		Name string `json:"group"`
+		Left string `json:"left_alone,omitempty"` // why
+	}
+	type view struct {
+		Topic      string           `json:"topic"`
+		As         string           `json:"as"`
+		ID         uint64           `json:"id"`
+		Partitions int              `json:"partitions"`
+		Records    int64            `json:"records"`
+		WereThere  int64            `json:"were_there"`
+		Renumbered []renumberedView `json:"renumbered"`
+		Groups     []groupView      `json:"consumer_groups"`
+	}
+	views := []view{}
+	for _, r := range restored {
+		v := view{r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere, []renumberedView{}, []groupView{}}
+		for _, p := range r.Renumbered {
+			v.Renumbered = append(v.Renumbered, renumberedView(p))
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d was renumbered to start at offset 0: every offset is %d lower than in the backup\n", r.As, p.Partition, p.By)
+		}
+		for _, g := range r.Groups {
+			v.Groups = append(v.Groups, groupView(g))
+		}
+		views = append(views, v)
+	}
+	sayGroups(cmd.ErrOrStderr(), restored)
+	return o.Print(cmd.OutOrStdout(), views, func(w io.Writer) {
+		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITIONS\tRECORDS\tWERE-THERE")
+		for _, v := range views {
+			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\n", v.Topic, v.As, v.Partitions, v.Records, v.WereThere)
+		}
+	})
+}
+
+// sayGroups tells what has become of consumer groups, each once.
+func sayGroups(out io.Writer, restored []backup.Restored) {
+	const toldMax = 10
+	left := map[string]string{}
+	for _, r := range restored {
+		for _, g := range r.Groups {
+			left[g.Name] = g.Left
+		}
+	}
+	told, untold := 0, 0
+	for _, name := range slices.Sorted(maps.Keys(left)) {
+		switch {
+		case left[name] == "":
+			continue
+		case told == toldMax:
+			untold++
+			continue
+		}
+		told++
+		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", name, left[name])
+	}
+	if untold > 0 {
+		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", untold)
+	}
+	if n := len(left) - told - untold; n > 0 {
+		fmt.Fprintf(out, "consumer groups with restored offsets: %d\n", n)
+	}
+}

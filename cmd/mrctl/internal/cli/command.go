@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Examples formats command lines for the Example field of a command.
+func Examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
+
+// NeedCommand is what a command does that only groups others.
+func NeedCommand(cmd *cobra.Command, _ []string) error {
+	cmd.SetOut(cmd.ErrOrStderr()) // stdout is for data
+	if err := cmd.Help(); err != nil {
+		return err
+	}
+	return Usage(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
+}
+
+// BindReplicas defines --replicas and makes Kafka's --replication-factor another spelling of it.
+func BindReplicas(cmd *cobra.Command, replicas *uint32, usage string) {
+	cmd.Flags().Uint32Var(replicas, "replicas", 0, usage+"; alias: --replication-factor")
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "replication-factor" {
+			return "replicas"
+		}
+		return pflag.NormalizedName(name)
+	})
+}

@@ -1,0 +1,175 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+)
+
+const (
+	addrDefault = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
+	addrEnv     = "MULTIRAFT_ADDR"
+	tlsEnv      = "MULTIRAFT_TLS_" // CA, CERT, KEY and SERVER_NAME
+	// unreachableTimeout is how long a command goes on when no node answers at all: a person is waiting.
+	unreachableTimeout = 2 * time.Second
+)
+
+// Options are the flags of every command.
+type Options struct {
+	Addrs string
+	tls   tlsfiles.Paths
+
+	tlsServerName string
+	Login         cliutil.Login
+
+	Timeout time.Duration
+	Output  string
+
+	Stdout *output.Stdout                                             // what OutOrStdout returns
+	Stderr io.Writer                                                  // what ErrOrStderr returns
+	Ask    func(ctx context.Context, question string) (string, error) // who sits at the terminal, if somebody does
+
+	Version string // of mrctl, as the linker has set it; empty if it has not
+}
+
+// NewOptions returns the options for one run of mrctl. Bind attaches the global flags to them.
+func NewOptions(version string, stdout, stderr io.Writer) *Options {
+	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &together{Writer: stderr}, Version: version}
+	o.Ask = o.askTerminal
+	return o
+}
+
+// Bind defines the global flags.
+func (o *Options) Bind(flags *pflag.FlagSet) {
+	flags.StringVar(&o.Addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
+	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
+	o.Login.Bind(flags)
+	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
+	flags.StringVarP(&o.Output, "output", "o", "text", "output `format`: text or json")
+}
+
+// Validate checks --output and --timeout. Open calls it; a command that opens no client must too.
+func (o *Options) Validate() error {
+	if o.Output != "text" && o.Output != "json" {
+		return Usage(fmt.Errorf("-o must be text or json, not %q", o.Output))
+	}
+	if o.Timeout <= 0 {
+		return Usage(errors.New("--timeout must be positive"))
+	}
+	return nil
+}
+
+// Open returns a client for the cluster that the flags name. The caller closes it.
+func (o *Options) Open(ctx context.Context) (*client.Client, error) { return o.OpenTraced(ctx, nil) }
+
+// OpenTraced is Open with a tracer; nil = none.
+func (o *Options) OpenTraced(ctx context.Context, tracer client.Tracer) (*client.Client, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	var addrs []string
+	for a := range strings.SplitSeq(o.Addrs, ",") {
+		addrs = append(addrs, strings.TrimSpace(a))
+	}
+	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
+		return nil, Usage(err)
+	}
+	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)
+	if len(faults) > 0 {
+		return nil, Usage(errors.New(strings.Join(faults, "; ")))
+	}
+	password, err := o.password(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg := client.Config{Addrs: addrs, TLS: secure, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.logger(), Tracer: tracer}
+	c, err := client.Open(cfg)
+	if err != nil {
+		return nil, Usage(err)
+	}
+	return c, nil
+}
+
+// password returns that of --user, whoever has it.
+func (o *Options) password(ctx context.Context) (string, error) {
+	password, err := o.Login.Password()
+	if err != nil || password != "" || o.Login.User == "" {
+		return password, Usage(err)
+	}
+	password, err = o.Ask(ctx, "Password for "+o.Login.User+": ")
+	if errors.Is(err, ErrNoTerminal) {
+		return "", Usage(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD", err, o.Login.User))
+	}
+	return password, err
+}
+
+// TellLogin says why a list is empty, if that is because nobody has logged in: what somebody may not know of is left out of it.
+func (o *Options) TellLogin(ctx context.Context, c *client.Client) {
+	if o.Login.User != "" || o.tls.Cert != "" {
+		return
+	}
+	if _, err := c.ListUsers(ctx); errors.Is(err, client.NotAllowed) {
+		fmt.Fprintln(o.Stderr, "mrctl: the list may be incomplete because authorization is enabled and you are not authenticated; use --user and --password-file")
+	}
+}
+
+// AskedWhom says where the addresses come from that did not answer.
+func (o *Options) AskedWhom(cmd *cobra.Command) string {
+	switch {
+	case cmd.Flags().Changed("addr"):
+		return "check the node addresses that you passed with --addr"
+	case os.Getenv(addrEnv) != "":
+		return "check the node addresses in the environment variable " + addrEnv + ", or override them with --addr"
+	}
+	return "tried the default node addresses; to connect to different addresses, use --addr or set " + addrEnv
+}
+
+// logger says on stderr what the client has to say while it waits.
+func (o *Options) logger() *slog.Logger {
+	if o.Stderr == nil {
+		return nil
+	}
+	return slog.New(spoken{o.Stderr})
+}
+
+// Call runs f with a client and the time limit.
+func (o *Options) Call(cmd *cobra.Command, f func(ctx context.Context, c *client.Client) error) error {
+	c, err := o.Open(cmd.Context())
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
+	defer cancel()
+	return errors.Join(f(ctx, c), c.Close())
+}
+
+// Print writes v as JSON, or calls text with a writer that aligns columns separated by tabs.
+func (o *Options) Print(out io.Writer, v any, text func(w io.Writer)) error {
+	if o.Output == "json" {
+		enc := json.NewEncoder(out)
+		enc.SetEscapeHTML(false)
+		return enc.Encode(v)
+	}
+	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
+	text(w)
+	return w.Flush()
+}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+// FuzzAddrs: of a list of addresses every one is tried, and each is host:port.
+func FuzzAddrs(f *testing.F) {
+	for _, s := range []string{addrDefault, "", ",", "a:1,", " a:1 , b:2 ", "[::1]:1", "a", "a:", "a:1;b:2"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		o := Options{Addrs: s, Timeout: time.Second, Output: "text"}
+		c, err := o.Open(t.Context())
+		if err != nil {
+			var u usageError
+			if !errors.As(err, &u) {
+				t.Errorf("%q: %v", s, err)
+			}
+			return
+		}
+		for part := range strings.SplitSeq(s, ",") {
+			if part = strings.TrimSpace(part); part == "" || !strings.Contains(part, ":") {
+				t.Errorf("%q has address %q", s, part)
+			}
+		}
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestTheClientsLogIsToldInWords(t *testing.T) {
+	var stderr strings.Builder
+	o := Options{Stderr: &together{Writer: &stderr}}
+	o.logger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
+	o.logger().Info("multiraftd: the cluster is reachable again")
+	if want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"; stderr.String() != want {
+		t.Errorf("%q, want %q", stderr.String(), want)
+	}
+}
+
+func TestPasswordPromptsAtTerminal(t *testing.T) {
+	answers := map[string]string{"Password for ada: ": "y"}
+	o := &Options{Output: "text", Ask: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
+	o.Login.User = "ada"
+	if password, err := o.password(t.Context()); password != "y" || err != nil {
+		t.Errorf("%q, %v", password, err)
+	}
+	o.Ask = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
+	if _, err := o.password(t.Context()); ExitCode(err) != ExitUsage {
+		t.Errorf("nobody is there: %v", err)
+	}
+}

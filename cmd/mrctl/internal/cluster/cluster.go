@@ -1,0 +1,187 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewCommand returns the "mrctl cluster" command.
+func NewCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show cluster status and health, and change cluster-wide settings",
+		Example: cli.Examples(
+			"mrctl cluster health",
+			"mrctl cluster status",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newClusterStatus(o), newClusterHealth(o), newClusterFinalize(o), newClusterAuthorization(o), newClusterKeepDeleted(o))
+	return cmd
+}
+
+type clusterStatus struct {
+	ClusterID       string     `json:"cluster_id"`
+	MetadataLeader  uint64     `json:"metadata_leader"`
+	Nodes           []nodeLine `json:"nodes"`
+	Groups          uint32     `json:"groups"`
+	Leaderless      []uint64   `json:"leaderless"`
+	UnderReplicated []uint64   `json:"under_replicated"`
+	Version         uint32     `json:"version"`
+	Recovery        string     `json:"recovery"` // as multiraftd recover has called the latest one; empty = there was none
+}
+
+type nodeLine struct {
+	ID         uint64 `json:"id"`
+	ClientAddr string `json:"client_addr"`
+	PeerAddr   string `json:"peer_addr"`
+	Rack       string `json:"rack"`
+	Alive      bool   `json:"alive"`
+	Leaders    uint32 `json:"leaders"`
+	Replicas   uint32 `json:"replicas"`
+	Draining   bool   `json:"draining"`
+	Version    uint32 `json:"version"`
+}
+
+func statusOf(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
+	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeLine{}, Groups: st.GetGroups(),
+		Leaderless: output.OrEmpty(st.GetLeaderless()), UnderReplicated: output.OrEmpty(st.GetUnderReplicated()), Version: st.GetVersion(), Recovery: recoveryName(st.GetRecovery())}
+	for _, n := range st.GetNodes() {
+		s.Nodes = append(s.Nodes, nodeLine{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
+	}
+	return s
+}
+
+func (s *clusterStatus) text(w io.Writer) {
+	down := []uint64{}
+	for _, n := range s.Nodes {
+		if !n.Alive {
+			down = append(down, n.ID)
+		}
+	}
+	fmt.Fprintf(w, "Cluster ID:\t%s\n", s.ClusterID)
+	fmt.Fprintf(w, "Version:\t%d\n", s.Version)
+	if s.Recovery != "" {
+		fmt.Fprintf(w, "Recovery:\t%s\n", s.Recovery)
+	}
+	fmt.Fprintf(w, "Metadata leader:\t%s\n", output.OrNone(s.MetadataLeader))
+	fmt.Fprintf(w, "Raft groups:\t%d\n", s.Groups)
+	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)
+	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.Leaderless), s.Leaderless)
+	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicated), s.UnderReplicated)
+	nodeTable(w, s.Nodes)
+}
+
+func nodeTable(w io.Writer, nodes []nodeLine) {
+	fmt.Fprintln(w, "ID\tCLIENT-ADDR\tPEER-ADDR\tRACK\tALIVE\tLEADERS\tREPLICAS\tDRAINING\tVERSION")
+	for _, n := range nodes {
+		rack := n.Rack
+		if rack == "" {
+			rack = "-"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive, n.Leaders, n.Replicas, n.Draining, n.Version)
+	}
+}
+
+func newClusterStatus(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show the nodes and any leaderless or under-replicated Raft groups",
+		Example: cli.Examples(
+			"mrctl cluster status",
+			"mrctl cluster status -o json",
+		),
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				st, err := c.ClusterStatus(ctx)
+				if err != nil {
+					return err
+				}
+				s := statusOf(st)
+				return o.Print(cmd.OutOrStdout(), s, s.text)
+			})
+		},
+	}
+}
+
+type clusterHealth struct {
+	Healthy bool                  `json:"healthy"`
+	Reasons []output.HealthReason `json:"reasons"`
+	Notes   []output.HealthReason `json:"notes,omitempty"`
+}
+
+func (h *clusterHealth) text(w io.Writer) {
+	fmt.Fprintf(w, "Healthy:\t%t\n", h.Healthy)
+	output.ReasonsText(w, h.Reasons)
+	if len(h.Notes) > 0 {
+		fmt.Fprintln(w, "\nNotes:")
+		output.ReasonsText(w, h.Notes)
+	}
+}
+
+func newClusterHealth(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "health",
+		Short:   "Check cluster health and suggest fixes; exit with code 10 if unhealthy",
+		Example: cli.Examples("mrctl cluster health"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.ClusterHealth(ctx)
+				if err != nil {
+					return err
+				}
+				h := &clusterHealth{Healthy: resp.GetHealthy(), Reasons: output.ReasonsOf(resp.GetReasons()), Notes: output.ReasonsOf(resp.GetNotes())}
+				if err := o.Print(cmd.OutOrStdout(), h, h.text); err != nil {
+					return err
+				}
+				if !h.Healthy {
+					return cli.ErrNo
+				}
+				return nil
+			})
+		},
+	}
+}
+
+type finalized struct {
+	Version uint32 `json:"version"`
+}
+
+func (f *finalized) text(w io.Writer) {
+	fmt.Fprintf(w, "The cluster is finalized at version %d. Nodes can no longer be rolled back to an earlier release.\n", f.Version)
+}
+
+func newClusterFinalize(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "finalize",
+		Short: "Finalize an upgrade; nodes cannot be rolled back afterward",
+		Long: `Finalize an upgrade by raising the cluster version to the latest version that all nodes
+support. Run this command after every node has been upgraded.
+
+Finalizing cannot be undone: afterward, no node can be rolled back to an earlier
+release.`,
+		Example: cli.Examples("mrctl cluster finalize"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				v, err := c.FinalizeUpgrade(ctx)
+				if err != nil {
+					return err
+				}
+				f := &finalized{v}
+				return o.Print(cmd.OutOrStdout(), f, f.text)
+			})
+		},
+	}
+}

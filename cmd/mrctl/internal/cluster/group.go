@@ -1,0 +1,235 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewGroupCommand returns the "mrctl group" command.
+func NewGroupCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "group",
+		Short:   "Inspect Raft groups (for consumer groups, see mrctl consumer)",
+		Example: cli.Examples("mrctl group describe 1"),
+		Args:    cobra.NoArgs,
+		RunE:    cli.NeedCommand,
+	}
+	cmd.AddCommand(&cobra.Command{
+		Use:   "describe ID",
+		Short: "Show the state reported by each replica of a Raft group",
+		Long: `Show the state reported by each replica of a Raft group.
+
+Raft group 1 holds the cluster metadata. To find the Raft group of a partition, see the
+GROUP column of "mrctl topic describe".`,
+		Example: cli.Examples("mrctl group describe 1"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := strconv.ParseUint(args[0], 10, 64)
+			if err != nil {
+				return cli.Usage(fmt.Errorf("the Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.DescribeGroup(ctx, id)
+				if err != nil {
+					return err
+				}
+				g := groupOf(resp)
+				return o.Print(cmd.OutOrStdout(), g, g.text)
+			})
+		},
+	})
+	return cmd
+}
+
+type groupDescription struct {
+	Group     uint64        `json:"group"`
+	Topic     string        `json:"topic"`
+	Partition uint32        `json:"partition"`
+	Replicas  []replicaLine `json:"replicas"`
+	Lost      []lostRange   `json:"lost"`
+}
+
+// lostRange is what a recovery from a minority of disks may have cost.
+type lostRange struct {
+	Recovery string `json:"recovery"` // as multiraftd recover has called it
+	Sure     int64  `json:"sure_offset"`
+	End      int64  `json:"end_offset"`
+	Proven   int64  `json:"proven_offset"` // 0 = nothing proves a loss
+}
+
+func lostOf(lost []*multiraftv1.LostRange) []lostRange {
+	all := []lostRange{}
+	for _, l := range lost {
+		all = append(all, lostRange{recoveryName(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset()})
+	}
+	return all
+}
+
+// recoveryName is what multiraftd recover calls a recovery by its number: how many there have been, and a digest.
+func recoveryName(number uint64) string {
+	if number == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d-%08x", number>>32, uint32(number))
+}
+
+func (l *lostRange) text(w io.Writer) {
+	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.Sure, l.End)
+	if l.Proven > l.End {
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.Proven-1)
+	}
+	fmt.Fprintln(w)
+}
+
+type replicaLine struct {
+	Node          uint64   `json:"node"`
+	Replica       uint64   `json:"replica"`
+	Role          string   `json:"role"`
+	Term          uint64   `json:"term"`
+	Leader        uint64   `json:"leader"`
+	LastIndex     uint64   `json:"last_index"`
+	Commit        uint64   `json:"commit"`
+	Applied       uint64   `json:"applied"`
+	HighWatermark int64    `json:"high_watermark"`
+	LogStart      int64    `json:"log_start"`
+	Hash          string   `json:"hash"`         // of what is applied, in hexadecimal: 64 bits do not fit a JSON number
+	MachineHash   string   `json:"machine_hash"` // of what the state machine has stored; likewise
+	Version       uint32   `json:"version"`
+	Voters        []uint64 `json:"voters"`
+	Learners      []uint64 `json:"learners"`
+	Failure       string   `json:"failure"`
+
+	Quiet       bool           `json:"quiet"`
+	Mailbox     uint32         `json:"mailbox_messages"`
+	RecordBytes int64          `json:"record_bytes"`
+	Lagging     []uint64       `json:"lagging"`
+	Detail      *replicaDetail `json:"detail"` // null: it did not answer
+}
+
+type replicaDetail struct {
+	Vote       uint64       `json:"vote"`
+	Generation uint64       `json:"generation"`
+	Proposals  uint32       `json:"proposals_waiting"`
+	Reads      uint32       `json:"reads_waiting"`
+	Readers    uint32       `json:"readers_waiting"`
+	Unsynced   uint32       `json:"writes_unsynced"`
+	Sending    uint32       `json:"snapshots_sending"`
+	Receiving  bool         `json:"snapshot_receiving"`
+	Members    []memberLine `json:"members"`
+	Entries    []entryLine  `json:"entries"`
+}
+
+type memberLine struct {
+	Replica  uint64 `json:"replica"`
+	Node     uint64 `json:"node"`
+	Voter    bool   `json:"voter"`
+	State    string `json:"state"` // "unspecified" from any replica but the leader
+	Match    uint64 `json:"match"`
+	Next     uint64 `json:"next"`
+	Active   bool   `json:"active"`
+	Paused   bool   `json:"paused"`
+	Inflight uint32 `json:"inflight"`
+	Snapshot uint64 `json:"pending_snapshot"`
+}
+
+type entryLine struct {
+	Index   uint64 `json:"index"`
+	Term    uint64 `json:"term"`
+	Kind    string `json:"kind"`
+	Appends uint32 `json:"appends"`
+	Bytes   uint32 `json:"bytes"`
+	Time    int64  `json:"time_ms"`
+}
+
+func groupOf(g *multiraftv1.DescribeGroupResponse) *groupDescription {
+	d := &groupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaLine{}, Lost: lostOf(g.GetLost())}
+	for _, r := range g.GetReplicas() {
+		d.Replicas = append(d.Replicas, replicaLine{Node: r.GetNodeId(), Replica: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
+			Term: r.GetTerm(), Leader: r.GetLeader(), LastIndex: r.GetLastIndex(), Commit: r.GetCommit(), Applied: r.GetApplied(),
+			HighWatermark: r.GetHighWatermark(), LogStart: r.GetLogStart(), Hash: fmt.Sprintf("%016x", r.GetHash()),
+			MachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), Version: r.GetVersion(),
+			Voters: output.OrEmpty(r.GetVoters()), Learners: output.OrEmpty(r.GetLearners()), Failure: r.GetFailure(),
+			Quiet: r.GetQuiet(), Mailbox: r.GetMailboxMessages(), RecordBytes: r.GetRecordBytes(), Lagging: output.OrEmpty(r.GetLagging()), Detail: detailOf(r.GetDetail())})
+	}
+	return d
+}
+
+func detailOf(d *multiraftv1.ReplicaDetail) *replicaDetail {
+	if d == nil {
+		return nil
+	}
+	v := &replicaDetail{Vote: d.GetVote(), Generation: d.GetGeneration(), Proposals: d.GetProposalsWaiting(), Reads: d.GetReadsWaiting(),
+		Readers: d.GetReadersWaiting(), Unsynced: d.GetWritesUnsynced(), Sending: d.GetSnapshotsSending(), Receiving: d.GetSnapshotReceiving(),
+		Members: []memberLine{}, Entries: []entryLine{}}
+	for _, m := range d.GetMembers() {
+		v.Members = append(v.Members, memberLine{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
+			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot()})
+	}
+	for _, e := range d.GetEntries() {
+		v.Entries = append(v.Entries, entryLine{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
+	}
+	return v
+}
+
+func (d *groupDescription) text(w io.Writer) {
+	fmt.Fprintf(w, "GROUP\t%d\n", d.Group)
+	if d.Topic == "" {
+		fmt.Fprintf(w, "HOLDS\tmetadata\n\n")
+	} else {
+		fmt.Fprintf(w, "HOLDS\t%s/%d\n", d.Topic, d.Partition)
+		for i := range d.Lost {
+			d.Lost[i].text(w)
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintln(w, "NODE\tREPLICA\tROLE\tLEADER\tRAFT-TERM\tRAFT-INDEX\tRAFT-COMMIT\tRAFT-APPLIED-INDEX\tLOG-START-OFFSET\tHIGH-WATERMARK\tHASH\tVOTERS\tLEARNERS\tERRORS")
+	for _, r := range d.Replicas {
+		failure := r.Failure
+		if failure == "" {
+			failure = "-"
+		}
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.Node, r.Replica, r.Role, output.OrNone(r.Leader), r.Term, r.LastIndex,
+			r.Commit, r.Applied, r.LogStart, r.HighWatermark, r.Hash, output.List(r.Voters), output.List(r.Learners), failure)
+	}
+	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
+	for _, r := range d.Replicas {
+		if r.Detail == nil {
+			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.Node, r.Quiet, r.Mailbox)
+			continue
+		}
+		v := r.Detail
+		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.Node, r.Quiet, r.Mailbox, output.OrNone(v.Vote), v.Proposals, v.Reads, v.Readers, v.Unsynced,
+			v.Sending, v.Receiving, v.Generation)
+	}
+	for _, r := range d.Replicas {
+		if r.Role == "leader" && r.Detail != nil {
+			r.Detail.leaderText(w, r.Node)
+		}
+	}
+}
+
+// leaderText shows how far the members are, and the end of the log, as the leader sees them.
+func (v *replicaDetail) leaderText(w io.Writer, node uint64) {
+	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
+	for _, m := range v.Members {
+		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.Node, m.Replica, m.Voter, m.State, m.Match, m.Next, m.Active, m.Paused, m.Inflight, output.OrNone(m.Snapshot))
+	}
+	fmt.Fprintln(w, "\nLatest Raft log entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
+	for _, e := range v.Entries {
+		at := "-"
+		if e.Time != 0 {
+			at = time.UnixMilli(e.Time).UTC().Format("2006-01-02T15:04:05.000Z")
+		}
+		fmt.Fprintf(w, "%d\t%d\t%s\t%d\t%d\t%s\n", e.Index, e.Term, e.Kind, e.Appends, e.Bytes, at)
+	}
+}

@@ -1,0 +1,209 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewNodeCommand returns the "mrctl node" command.
+func NewNodeCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "node",
+		Short: "List, drain and remove nodes (brokers)",
+		Example: cli.Examples(
+			"mrctl node list",
+			"mrctl node drain 3",
+			"mrctl node remove 3",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newNodeList(o), newNodeDrain(o), newNodeRemove(o), newNodeCanStop(o))
+	return cmd
+}
+
+func newNodeList(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the nodes with their addresses, leader counts and replica counts",
+		Example: cli.Examples("mrctl node list"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				st, err := c.ClusterStatus(ctx)
+				if err != nil {
+					return err
+				}
+				nodes := statusOf(st).Nodes
+				return o.Print(cmd.OutOrStdout(), nodes, func(w io.Writer) { nodeTable(w, nodes) })
+			})
+		},
+	}
+}
+
+func nodeID(arg string) (uint64, error) {
+	id, err := strconv.ParseUint(arg, 10, 64)
+	if err != nil || id == 0 {
+		return 0, cli.Usage(fmt.Errorf("node ID must be a positive integer, not %q", arg))
+	}
+	return id, nil
+}
+
+type drained struct {
+	Node         uint64 `json:"node"`
+	Done         bool   `json:"done"`
+	ReplicasLeft uint32 `json:"replicas_left"`
+	LeadersLeft  uint32 `json:"leaders_left"`
+	Votes        bool   `json:"votes"`
+	Canceled     bool   `json:"canceled"`
+}
+
+func newNodeDrain(o *cli.Options) *cobra.Command {
+	var cancel bool
+	cmd := &cobra.Command{
+		Use:   "drain ID [--cancel]",
+		Short: "Move all partition leaders and replicas off a node",
+		Long: `Move all partition leaders and then all replicas off a node, and wait until the node is
+empty.
+
+If you interrupt the command, the drain continues in the cluster; rerun the command to
+watch the progress. --cancel stops the drain, but does not move back the replicas that
+have already moved.`,
+		Example: cli.Examples(
+			"mrctl node drain 3",
+			"mrctl node drain 3 --cancel",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := nodeID(args[0])
+			if err != nil {
+				return err
+			}
+			var resp *multiraftv1.DrainNodeResponse
+			err = o.Follow(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
+				var err error
+				if resp, err = c.DrainNode(ctx, id, cancel); err != nil {
+					return "", false, err
+				}
+				return drainText(resp, cancel), resp.GetDone() || cancel, nil
+			})
+			if err != nil {
+				return err
+			}
+			d := drained{id, resp.GetDone(), resp.GetReplicasLeft(), resp.GetLeadersLeft(), resp.GetVotes(), cancel}
+			return o.Print(cmd.OutOrStdout(), d, func(w io.Writer) {
+				status := "DRAINED"
+				if cancel {
+					status = "IN USE"
+				}
+				fmt.Fprintf(w, "NODE\tSTATUS\tREPLICAS\tLEADERS\n%d\t%s\t%d\t%d\n", id, status, d.ReplicasLeft, d.LeadersLeft)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the node accept replicas again")
+	return cmd
+}
+
+func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
+	switch {
+	case cancel:
+		return "drain canceled; the node accepts replicas again"
+	case r.GetDone():
+		return "drained; no replicas or leaders remain on the node"
+	}
+	s := fmt.Sprintf("%d replicas and %d leaders left to move off the node", r.GetReplicasLeft(), r.GetLeadersLeft())
+	if r.GetVotes() {
+		s += ", and the node is still a voter in the metadata Raft group"
+	}
+	if r.GetStuck() != "" {
+		s += "; " + r.GetStuck() + "; try: " + r.GetTry()
+	}
+	return s
+}
+
+func newNodeRemove(o *cli.Options) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "remove ID [--force]",
+		Short: "Permanently remove a node from the cluster",
+		Long: `Permanently remove a node from the cluster.
+
+Before you remove a node, drain it with "mrctl node drain". Removal fails while the node
+still hosts replicas or is a voter in the Raft group that stores the cluster metadata.
+If the node is permanently lost and cannot be drained, use --force.`,
+		Example: cli.Examples(
+			"mrctl node remove 3",
+			"mrctl node remove 3 --force",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := nodeID(args[0])
+			if err != nil {
+				return err
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				if err := c.RemoveNode(ctx, id, force); err != nil {
+					return err
+				}
+				v := struct {
+					Node    uint64 `json:"node"`
+					Removed bool   `json:"removed"`
+				}{id, true}
+				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "NODE\tSTATUS\n%d\tREMOVED\n", id) })
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "remove a permanently lost node even though it still has replicas")
+	return cmd
+}
+
+type canStop struct {
+	Node    uint64                `json:"node"`
+	CanStop bool                  `json:"can_stop"`
+	Reasons []output.HealthReason `json:"reasons"`
+}
+
+func newNodeCanStop(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "can-stop ID",
+		Short: "Check whether a node can be stopped safely; exit with code 10 if not",
+		Long: `Check whether every Raft group would stay available if the node stopped now. If a Raft
+group would become unavailable, print the reasons and exit with code 10.`,
+		Example: cli.Examples("mrctl node can-stop 2"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := nodeID(args[0])
+			if err != nil {
+				return err
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.CanStop(ctx, id)
+				if err != nil {
+					return err
+				}
+				v := canStop{id, resp.GetCanStop(), output.ReasonsOf(resp.GetReasons())}
+				if err := o.Print(cmd.OutOrStdout(), v, v.text); err != nil {
+					return err
+				}
+				if !v.CanStop {
+					return cli.ErrNo
+				}
+				return nil
+			})
+		},
+	}
+}
+
+func (v *canStop) text(w io.Writer) {
+	fmt.Fprintf(w, "Can stop:\t%t\n", v.CanStop)
+	output.ReasonsText(w, v.Reasons)
+}

@@ -1,0 +1,280 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewPartitionCommand returns the "mrctl partition" command.
+func NewPartitionCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "partition",
+		Short: "Reassign partition replicas and transfer leadership",
+		Example: cli.Examples(
+			"mrctl partition move orders 0 --to 2,3,4",
+			"mrctl partition transfer-leader orders 0 --to 3",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newPartitionMove(o), newPartitionTransfer(o))
+	return cmd
+}
+
+func partitionArg(arg string) (uint32, error) {
+	p, err := strconv.ParseUint(arg, 10, 32)
+	if err != nil {
+		return 0, cli.Usage(fmt.Errorf("partition must be a non-negative integer, not %q", arg))
+	}
+	return uint32(p), nil
+}
+
+func nodeIDs(list string) ([]uint64, error) {
+	var nodes []uint64
+	for part := range strings.SplitSeq(list, ",") {
+		id, err := nodeID(strings.TrimSpace(part))
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, id)
+	}
+	return nodes, nil
+}
+
+type moved struct {
+	Topic     string   `json:"topic"`
+	Partition uint32   `json:"partition"`
+	TargetID  uint64   `json:"target_id"`
+	Done      bool     `json:"done"`
+	Voters    []uint64 `json:"voters"`
+	Learners  []uint64 `json:"learners"`
+}
+
+func newPartitionMove(o *cli.Options) *cobra.Command {
+	var to string
+	var noWait, fewer, cancel bool
+	cmd := &cobra.Command{
+		Use:   "move TOPIC PARTITION --to NODE,NODE,... [--fewer-copies] [--no-wait] | --cancel",
+		Short: "Reassign a partition's replicas to the given nodes",
+		Long: `Reassign a partition's replicas to the given nodes, wait for the move to finish, and
+transfer leadership to the first node in the list.
+
+--to lists every node that should have a replica. To reduce the number of replicas below
+the topic's replication factor, you must also pass --fewer-copies.
+
+--cancel cancels a move in progress, even if the move is stuck, and waits until the
+partition is back on its original nodes.`,
+		Example: cli.Examples(
+			"mrctl partition move orders 0 --to 2,3,4",
+			"mrctl partition move orders 0 --cancel",
+		),
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			p, err := partitionArg(args[1])
+			switch {
+			case err != nil:
+				return err
+			case cancel && (to != "" || fewer):
+				return cli.Usage(errors.New("--cancel cannot be used with --to or --fewer-copies"))
+			case cancel:
+				return cancelMove(o, cmd, args[0], p, noWait)
+			case !cmd.Flags().Changed("to"):
+				return cli.Usage(fmt.Errorf("%s needs --to or --cancel", cmd.CommandPath()))
+			}
+			nodes, err := nodeIDs(to)
+			if err != nil {
+				return err
+			}
+			if !fewer {
+				if err := keepCopies(o, cmd, args[0], p, nodes); err != nil {
+					return err
+				}
+			}
+			return move(o, cmd, args[0], p, nodes, noWait)
+		},
+	}
+	cmd.Flags().StringVar(&to, "to", "", "comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the move to finish; rerun the command without this flag to watch the progress")
+	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "allow the move to reduce the number of replicas below the topic's replication factor")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress and return the partition to its original nodes")
+	return cmd
+}
+
+// cancelMove takes a move back. What was not under way any more stays where it is, and that is said.
+func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWait bool) error {
+	var resp *multiraftv1.MovePartitionResponse
+	status := "TAKEN BACK"
+	err := o.Follow(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+		var err error
+		if resp != nil {
+			resp, err = c.MoveProgress(ctx, topic, p, resp.GetTargetId())
+		} else if resp, err = c.CancelMove(ctx, topic, p); resp.GetDone() {
+			status = "NOT MOVING"
+		}
+		if err != nil {
+			return "", false, err
+		}
+		return moveText(resp), resp.GetDone() || noWait, nil
+	})
+	if err != nil {
+		return err
+	}
+	if !resp.GetDone() {
+		status = "GOING BACK"
+	}
+	return printMove(o, cmd, moved{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}, status)
+}
+
+func printMove(o *cli.Options, cmd *cobra.Command, m moved, status string) error {
+	return o.Print(cmd.OutOrStdout(), m, func(w io.Writer) {
+		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status, output.List(m.Voters))
+	})
+}
+
+// keepCopies refuses a move that leaves fewer copies than there are, unless the topic is meant to have no more. Nodes take it:
+// whoever calls them knows what they ask for.
+func keepCopies(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64) error {
+	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+		desc, err := c.Describe(ctx, topic, false, p)
+		if err != nil {
+			return err
+		}
+		now := desc.GetPartitions()[0].GetReplicas()
+		if len(nodes) >= len(now) {
+			return nil
+		}
+		topics, err := c.ListTopics(ctx)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == topic })
+		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
+			return nil
+		}
+		return cli.Usage(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d. In --to, list every node that should have a replica, or add --fewer-copies to confirm the reduction",
+			topic, p, len(now), now, len(nodes)))
+	})
+}
+
+func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64, noWait bool) error {
+	var resp *multiraftv1.MovePartitionResponse
+	err := o.Follow(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+		var err error
+		if resp == nil {
+			resp, err = c.MovePartition(ctx, topic, p, nodes)
+		} else {
+			resp, err = c.MoveProgress(ctx, topic, p, resp.GetTargetId())
+		}
+		if err != nil {
+			return "", false, err
+		}
+		return moveText(resp), resp.GetDone() || noWait, nil
+	})
+	if err != nil {
+		return err
+	}
+	if resp.GetDone() && !sameNodes(resp.GetVoters(), nodes) {
+		return fmt.Errorf("the move of partition %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
+	}
+	if resp.GetDone() {
+		prefer(o, cmd, topic, p, nodes[0])
+	}
+	m := moved{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}
+	status := "MOVED"
+	if !m.Done {
+		status = "MOVING"
+	}
+	return printMove(o, cmd, m, status)
+}
+
+// prefer hands leadership to the first node of a move. The move is over all the same when that node can't lead now.
+func prefer(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uint64) {
+	err := o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+		_, err := c.TransferLeader(ctx, topic, p, node)
+		return err
+	})
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: mrctl partition transfer-leader %s %d --to %d\n", topic, p, node, err, topic, p, node)
+		return
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the leader is node %d\n", topic, p, node)
+}
+
+func moveText(r *multiraftv1.MovePartitionResponse) string {
+	s := fmt.Sprintf("replicas on nodes %v", r.GetVoters())
+	if r.GetDone() {
+		return s
+	}
+	if len(r.GetLearners()) > 0 {
+		s += fmt.Sprintf(", new replicas are catching up on nodes %v", r.GetLearners())
+	}
+	if r.GetWaits() != "" {
+		s += ", waiting for " + r.GetWaits()
+	}
+	return s
+}
+
+func sameNodes(a, b []uint64) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	in := map[uint64]bool{}
+	for _, n := range a {
+		in[n] = true
+	}
+	for _, n := range b {
+		if !in[n] {
+			return false
+		}
+	}
+	return true
+}
+
+func newPartitionTransfer(o *cli.Options) *cobra.Command {
+	var to uint64
+	cmd := &cobra.Command{
+		Use:     "transfer-leader TOPIC PARTITION --to NODE",
+		Short:   "Transfer a partition's leadership to another replica",
+		Example: cli.Examples("mrctl partition transfer-leader orders 0 --to 3"),
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			p, err := partitionArg(args[1])
+			if err == nil && to == 0 {
+				err = cli.Usage(errors.New("--to must be a node ID of at least 1"))
+			}
+			if err != nil {
+				return err
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				leader, err := c.TransferLeader(ctx, args[0], p, to)
+				if err != nil {
+					return err
+				}
+				v := struct {
+					Topic     string `json:"topic"`
+					Partition uint32 `json:"partition"`
+					Leader    uint64 `json:"leader"`
+				}{args[0], p, leader}
+				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintf(w, "TOPIC\tPARTITION\tLEADER\n%s\t%d\t%d\n", args[0], p, leader)
+				})
+			})
+		},
+	}
+	cmd.Flags().Uint64Var(&to, "to", 0, "ID of the `node` that should become the leader; the node must have a replica (required)")
+	cliutil.Require(cmd, "to")
+	return cmd
+}

@@ -1,0 +1,189 @@
+package consumer
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewCommand returns the "mrctl consumer" command.
+func NewCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "consumer",
+		Short: "Manage consumer groups and their committed offsets",
+		Example: cli.Examples(
+			"mrctl consumer list",
+			"mrctl consumer describe billing",
+			"mrctl consumer reset billing --topic orders --to earliest",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newConsumerList(o), newConsumerDescribe(o), newConsumerReset(o), newConsumerDelete(o))
+	return cmd
+}
+
+type consumerLine struct {
+	Group       string `json:"group"`
+	State       string `json:"state"`
+	Members     uint32 `json:"members"`
+	Coordinator uint64 `json:"coordinator"`
+	LagSeconds  *int64 `json:"lag_seconds"` // in the partition where it is most, as of the last seconds; null: not known
+}
+
+func newConsumerList(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List consumer groups with their state, coordinator and lag",
+		Example: cli.Examples("mrctl consumer list"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				groups, err := c.ListConsumerGroups(ctx)
+				if err != nil {
+					return err
+				}
+				if len(groups) == 0 {
+					o.TellLogin(ctx, c)
+				}
+				lines := make([]consumerLine, 0, len(groups))
+				for _, g := range groups {
+					lines = append(lines, consumerLine{g.GetGroup(), stateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), seconds(g.LagMs)})
+				}
+				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
+					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS")
+					for _, l := range lines {
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.Members, l.Coordinator, known(l.LagSeconds))
+					}
+				})
+			})
+		},
+	}
+}
+
+func stateName(s multiraftv1.ConsumerGroupState) string {
+	return output.EnumName(s, "CONSUMER_GROUP_STATE_")
+}
+
+type consumerDescription struct {
+	Group       string                `json:"group"`
+	State       string                `json:"state"`
+	Coordinator uint64                `json:"coordinator"`
+	Members     []consumerMember      `json:"members"`
+	Partitions  []consumerPartition   `json:"partitions"`
+	Notes       []output.HealthReason `json:"notes"` // why it stays behind, and what to do
+}
+
+type consumerMember struct {
+	ID         string           `json:"id"`
+	Instance   string           `json:"instance"`
+	ClientID   string           `json:"client_id"`
+	Host       string           `json:"host"`
+	Partitions []partitionNamed `json:"partitions"`
+}
+
+type partitionNamed struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+}
+
+type consumerPartition struct {
+	Topic      string `json:"topic"`
+	Partition  uint32 `json:"partition"`
+	Committed  *int64 `json:"committed"`   // null: nothing yet
+	End        *int64 `json:"end"`         // null: not known, like all that follows from it
+	Lag        *int64 `json:"lag"`         // records
+	LagSeconds *int64 `json:"lag_seconds"` // for how long there has been a record that is not committed; 0 at the end
+	Cause      string `json:"cause"`       // no_member, not_fetching, not_committing, slow, unsettled; empty where it keeps up
+	Member     string `json:"member"`      // its id; empty: nobody reads it
+
+	CatchesUp *int64 `json:"catches_up_seconds"` // of one that is slow; null: never
+}
+
+func newConsumerDescribe(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe GROUP",
+		Short: "Show a consumer group's members, committed offsets and lag",
+		Long: `Show a consumer group's members, and its committed offset and lag in each partition.
+
+LAG is the number of records after the committed offset. LAG-SECONDS is how long the
+oldest of those records has been waiting. If the consumer group is not keeping up, the
+output includes the likely cause and a suggested fix.`,
+		Example: cli.Examples("mrctl consumer describe billing"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.DescribeConsumerGroup(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				g := consumerOf(resp)
+				return o.Print(cmd.OutOrStdout(), g, g.text)
+			})
+		},
+	}
+}
+
+func consumerOf(g *multiraftv1.DescribeConsumerGroupResponse) *consumerDescription {
+	d := &consumerDescription{Group: g.GetGroup(), State: stateName(g.GetState()), Coordinator: g.GetCoordinator(),
+		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.ReasonsOf(g.GetNotes())}
+	for _, m := range g.GetMembers() {
+		member := consumerMember{ID: m.GetMemberId(), Instance: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []partitionNamed{}}
+		for _, p := range m.GetPartitions() {
+			member.Partitions = append(member.Partitions, partitionNamed{p.GetTopic(), p.GetPartition()})
+		}
+		d.Members = append(d.Members, member)
+	}
+	for _, p := range g.GetPositions() {
+		d.Partitions = append(d.Partitions, consumerPartition{Topic: p.GetTopic(), Partition: p.GetPartition(), Committed: p.Committed, End: p.End, Lag: p.Lag,
+			LagSeconds: seconds(p.LagMs), Cause: causeName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: seconds(p.CatchesUpMs)})
+	}
+	return d
+}
+
+func seconds(millis *int64) *int64 {
+	if millis == nil {
+		return nil
+	}
+	s := *millis / 1000
+	return &s
+}
+
+func causeName(c multiraftv1.LagCause) string {
+	if c == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
+		return ""
+	}
+	return output.EnumName(c, "LAG_CAUSE_")
+}
+
+// text uses the columns of rpk group describe, as far as there are such.
+func (d *consumerDescription) text(w io.Writer) {
+	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", d.Group, d.State, d.Coordinator, len(d.Members))
+	if len(d.Members) > 0 {
+		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
+	}
+	for _, m := range d.Members {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", m.ID, output.OrDash(m.Instance), output.OrDash(m.ClientID), output.OrDash(m.Host), len(m.Partitions))
+	}
+	if len(d.Partitions) > 0 {
+		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
+	}
+	for _, p := range d.Partitions {
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, known(p.Committed), known(p.End), known(p.Lag), known(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
+	}
+	output.ReasonsText(w, d.Notes)
+}
+
+func known(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return fmt.Sprint(*n)
+}

@@ -1,0 +1,200 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+type resetOptions struct {
+	*cli.Options
+	group, topic string
+	partition    int64
+	to           string
+	dryRun       bool
+}
+
+func newConsumerReset(o *cli.Options) *cobra.Command {
+	r := &resetOptions{Options: o}
+	cmd := &cobra.Command{
+		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|@TIME [--dry-run]",
+		Short: "Reset the committed offsets of an inactive consumer group",
+		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
+partition. The consumer group must have no members, so stop its consumers first.
+
+The reset applies immediately, and mrctl prints the previous and the new offsets. To
+undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
+resumes at the first record at or after TIME. With a duration, such as --to 15m, the
+group resumes from 15 minutes ago.`,
+		Example: cli.Examples(
+			"mrctl consumer reset billing --topic orders --to earliest",
+			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
+			"mrctl consumer reset billing --topic orders --partition 2 --to 1200",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.group = args[0]
+			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
+				return cli.Usage(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+			}
+			to, err := flagvalue.ParsePosition("--to", r.to)
+			if err != nil {
+				return cli.Usage(err)
+			}
+			return r.Call(cmd, func(ctx context.Context, c *client.Client) error { return r.reset(ctx, cmd, c, to) })
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
+	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
+	f.StringVar(&r.to, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
+	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
+	cliutil.Require(cmd, "topic", "to")
+	return cmd
+}
+
+// groupReset is what consumer reset has done, or would do.
+type groupReset struct {
+	Group      string           `json:"group"`
+	DryRun     bool             `json:"dry_run"`
+	Partitions []partitionReset `json:"partitions"`
+}
+
+type partitionReset struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Prior     *int64 `json:"prior"` // null: nothing was committed
+	Committed int64  `json:"committed"`
+}
+
+func (r *resetOptions) reset(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
+	prior, err := r.positions(ctx, c)
+	if err != nil {
+		return err
+	}
+	var partitions []uint32 // none = all
+	if r.partition >= 0 {
+		partitions = append(partitions, uint32(r.partition))
+	}
+	topic, err := c.Describe(ctx, r.topic, true, partitions...)
+	if err != nil {
+		return err
+	}
+	done := groupReset{Group: r.group, DryRun: r.dryRun, Partitions: []partitionReset{}}
+	var offsets []*multiraftv1.OffsetToCommit
+	for _, p := range topic.GetPartitions() {
+		offset, err := r.offsetIn(ctx, c, p, to)
+		if err != nil {
+			return err
+		}
+		done.Partitions = append(done.Partitions, partitionReset{r.topic, p.GetPartition(), prior[place{topic.GetTopicId(), p.GetPartition()}], offset})
+		offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Partition: p.GetPartition(), Offset: offset})
+	}
+	if !r.dryRun {
+		if err := c.CommitOffsets(ctx, r.group, offsets...); err != nil {
+			return withoutMembers(err, r.group)
+		}
+	}
+	return r.Print(cmd.OutOrStdout(), done, done.text)
+}
+
+func (g groupReset) text(w io.Writer) {
+	fmt.Fprintln(w, "TOPIC\tPARTITION\tPRIOR-OFFSET\tNEW-OFFSET")
+	for _, p := range g.Partitions {
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, known(p.Prior), p.Committed)
+	}
+}
+
+// place is a partition of a topic that has this id, and no other one of its name.
+type place struct {
+	topic     uint64
+	partition uint32
+}
+
+// positions is what the group has committed. A group that there is not may begin with a reset.
+func (r *resetOptions) positions(ctx context.Context, c *client.Client) (map[place]*int64, error) {
+	group, err := c.DescribeConsumerGroup(ctx, r.group)
+	if errors.Is(err, client.UnknownConsumerGroup) {
+		if !r.dryRun {
+			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.group)
+		}
+		return nil, nil
+	}
+	if err == nil && len(group.GetMembers()) > 0 {
+		err = errInUse(r.group)
+	}
+	positions := map[place]*int64{}
+	for _, p := range group.GetPositions() {
+		positions[place{p.GetTopicId(), p.GetPartition()}] = p.Committed
+	}
+	return positions, err
+}
+
+// offsetIn is where to is in a partition. An offset that is not stored there becomes the next one that is, or the end.
+func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, to client.Position) (int64, error) {
+	start, end := p.GetLogStart(), p.GetHighWatermark()
+	switch to {
+	case client.Start():
+		return start, nil
+	case client.End():
+		return end, nil
+	}
+	if offset, err := strconv.ParseInt(r.to, 10, 64); err == nil {
+		within := min(max(offset, start), end)
+		if within != offset {
+			fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
+		}
+		return within, nil
+	}
+	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{Partition: p.GetPartition(), From: to, To: client.Offset(end)})
+	if err != nil {
+		return 0, err
+	}
+	first, err := reader.Next(ctx)
+	if errors.Is(err, io.EOF) { // all are older
+		return end, reader.Close()
+	}
+	return first.Offset, errors.Join(err, reader.Close())
+}
+
+func errInUse(group string) error {
+	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
+}
+
+// withoutMembers says what to do when a group has members that it must not have.
+func withoutMembers(err error, group string) error {
+	if errors.Is(err, client.ConsumerGroupInUse) {
+		return errInUse(group)
+	}
+	return err
+}
+
+func newConsumerDelete(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "delete GROUP",
+		Short:   "Permanently delete an inactive consumer group and its committed offsets",
+		Example: cli.Examples("mrctl consumer delete billing"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				if err := c.DeleteConsumerGroup(ctx, args[0]); err != nil {
+					return withoutMembers(err, args[0])
+				}
+				v := struct {
+					Group string `json:"group"`
+				}{args[0]}
+				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", v.Group) })
+			})
+		},
+	}
+}

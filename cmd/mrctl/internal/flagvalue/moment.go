@@ -1,0 +1,49 @@
+package flagvalue
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+)
+
+// momentForms are ways to write a time, with a zone and without.
+var (
+	momentsWithZone = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 MST", "2006-01-02T15:04 MST"}
+	momentsWithout  = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"}
+)
+
+// ParseMoment reads a time as people write it. Without a zone it is that of this machine.
+func ParseMoment(s string, here *time.Location) (time.Time, error) {
+	text := strings.ToUpper(strings.TrimPrefix(strings.TrimSpace(s), "@"))
+	if len(text) > 10 && text[10] == ' ' {
+		text = text[:10] + "T" + text[11:]
+	}
+	for _, form := range momentsWithZone {
+		t, err := time.Parse(form, text)
+		if err != nil {
+			continue
+		}
+		if name, offset := t.Zone(); offset == 0 && name != "" && name != "UTC" && name != "GMT" {
+			return time.Time{}, fmt.Errorf("ambiguous time zone %s in %q: use a UTC offset such as +02:00, or Z for UTC", name, s)
+		}
+		return t, nil
+	}
+	for _, form := range momentsWithout {
+		if t, err := time.ParseInLocation(form, text, here); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, 2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
+}
+
+// ParseInterval reads how often something is to be done.
+func ParseInterval(s string) (time.Duration, error) {
+	d, err := cliutil.Duration(s)
+	if err != nil || d < time.Second {
+		return 0, errors.New("the value must be a duration of at least 1s, such as 30m, 1h or 1d")
+	}
+	return d, nil
+}

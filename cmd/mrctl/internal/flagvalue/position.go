@@ -1,0 +1,64 @@
+package flagvalue
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+)
+
+// CanonicalPosition trims and lowercases a position, and maps Kafka's "earliest" and "latest" to
+// "start" and "end".
+func CanonicalPosition(s string) string {
+	switch s = strings.ToLower(strings.TrimSpace(s)); s {
+	case "earliest":
+		return "start"
+	case "latest":
+		return "end"
+	}
+	return s
+}
+
+// ParsePosition reads a place in a topic: an offset, a time, how long ago, start or end.
+func ParsePosition(flag, s string) (client.Position, error) {
+	switch CanonicalPosition(s) {
+	case "start":
+		return client.Start(), nil
+	case "end":
+		return client.End(), nil
+	}
+	at, err := parseOffset(flag, s, "start (or earliest), end (or latest), an offset, a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
+	if err == nil {
+		return at, nil
+	}
+	if ago, err := cliutil.Duration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
+		return client.Time(time.Now().Add(-ago)), nil
+	}
+	t, errTime := ParseMoment(s, time.Local)
+	if errTime == nil {
+		return client.Time(t), nil
+	}
+	if strings.HasPrefix(s, "@") {
+		err = fmt.Errorf("%s: %w", flag, errTime)
+	}
+	return client.Position{}, err
+}
+
+// ParseTo parses the value of --to: an offset, "end" or "latest".
+func ParseTo(s string) (client.Position, error) {
+	if CanonicalPosition(s) == "end" {
+		return client.End(), nil
+	}
+	return parseOffset("--to", s, `an offset, "end" or "latest"`)
+}
+
+func parseOffset(flag, s, want string) (client.Position, error) {
+	n, err := strconv.ParseInt(s, 10, 64)
+	if err != nil || n < 0 {
+		return client.Position{}, fmt.Errorf("invalid %s value %q: want %s", flag, s, want)
+	}
+	return client.Offset(n), nil
+}

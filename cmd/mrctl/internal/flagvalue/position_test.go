@@ -1,0 +1,57 @@
+package flagvalue
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+)
+
+// FuzzPositions: --from and --to are a position, an offset or a time, and mean what they say; or are refused.
+func FuzzPositions(f *testing.F) {
+	for _, s := range []string{
+		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
+		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "earliest", "Latest", "0x1", "1e3",
+	} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		from, errFrom := ParsePosition("--from", s)
+		to, errTo := ParseTo(s)
+		n, errNumber := strconv.ParseInt(s, 10, 64)
+		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
+		switch word := strings.ToLower(strings.TrimSpace(s)); {
+		case word == "start" || word == "earliest":
+			want(t, s, from, errFrom, client.Start())
+			if errTo == nil {
+				t.Error("--to start")
+			}
+		case word == "end" || word == "latest":
+			want(t, s, from, errFrom, client.End())
+			want(t, s, to, errTo, client.End())
+		case errNumber == nil && n >= 0:
+			want(t, s, from, errFrom, client.Offset(n))
+			want(t, s, to, errTo, client.Offset(n))
+		case strings.HasPrefix(s, "@") && errTime == nil:
+			want(t, s, from, errFrom, client.Time(at))
+			if errTo == nil {
+				t.Errorf("--to %q", s)
+			}
+		case errFrom == nil: // so long ago, or a time as people write it
+			if errTo == nil {
+				t.Errorf("--to %q", s)
+			}
+		case errTo == nil || !strings.Contains(errFrom.Error(), "--from") || !strings.Contains(errTo.Error(), "--to"):
+			t.Errorf("%q: %v, %v", s, errFrom, errTo)
+		}
+	})
+}
+
+func want(t *testing.T, s string, got client.Position, err error, want client.Position) {
+	t.Helper()
+	if err != nil || got != want {
+		t.Errorf("%q is %+v, %v, want %+v", s, got, err, want)
+	}
+}

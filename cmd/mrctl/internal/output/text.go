@@ -1,0 +1,43 @@
+package output
+
+import (
+	"fmt"
+	"strings"
+)
+
+// OrEmpty makes JSON show [] rather than null.
+func OrEmpty[T any](s []T) []T {
+	if s == nil {
+		return []T{}
+	}
+	return s
+}
+
+// List shows ids as [1 2 3], or - for none.
+func List[T any](ids []T) string {
+	if len(ids) == 0 {
+		return "-"
+	}
+	return fmt.Sprint(ids)
+}
+
+// OrNone formats an ID, or returns "none" for 0.
+func OrNone(id uint64) string {
+	if id == 0 {
+		return "none"
+	}
+	return fmt.Sprint(id)
+}
+
+// OrDash returns s, or "-" if s is empty.
+func OrDash(s string) string {
+	if s == "" {
+		return "-"
+	}
+	return s
+}
+
+// EnumName is the name of an enum's value without what all of them begin with.
+func EnumName(v fmt.Stringer, prefix string) string {
+	return strings.ToLower(strings.TrimPrefix(v.String(), prefix))
+}

@@ -1,0 +1,390 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+const (
+	appendLinger = 5 * time.Millisecond
+	// receiptsInterval bounds how late a receipt is printed when more of them keep coming.
+	receiptsInterval = 10 * time.Millisecond
+)
+
+type appendOptions struct {
+	*cli.Options
+	topic        string
+	partition    int
+	key          string
+	keySeparator string
+	input        string
+	rate         float64
+	batchBytes   int
+	compress     string
+	compression  client.Compression
+	receipt      bool
+	trace        bool
+	otlp         string
+	hasKey       bool
+}
+
+const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
+partition keeps the input order. The command succeeds once every record has been fsynced
+by a majority of replicas.
+
+A newline ends a record and is not stored. An empty line is an empty record, and a last
+line without a newline is also a record. All other bytes are stored unchanged. mrctl
+warns on stderr about bytes that are probably unintended, such as Windows line endings.
+
+With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. mrctl stores
+the text as UTF-8, and strips the byte-order mark and any carriage return at the end of
+a line.
+
+Without --partition, a record with a key goes to the partition chosen by the hash of the
+key (murmur2, as in Kafka). Records without a key are sent in batches, round-robin
+across the partitions.`
+
+// NewAppendCommand returns the "mrctl append" command.
+func NewAppendCommand(o *cli.Options) *cobra.Command {
+	a := &appendOptions{Options: o}
+	cmd := &cobra.Command{
+		Use:     "append TOPIC",
+		Aliases: []string{"produce"},
+		Short:   "Produce each line of stdin as a record (alias: produce)",
+		Long:    appendHelp,
+		Example: cli.Examples(
+			"mrctl append orders < orders.txt",
+			"echo hello | mrctl produce orders",
+			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			a.topic, a.hasKey = args[0], cmd.Flags().Changed("key")
+			if err := a.validate(cmd); err != nil {
+				return err
+			}
+			return a.run(cmd)
+		},
+	}
+	f := cmd.Flags()
+	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
+	f.StringVar(&a.key, "key", "", "use this key for every record")
+	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. A line without the separator has no key")
+	f.StringVar(&a.input, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
+	f.Float64Var(&a.rate, "rate", 0, "produce at most this many records per second; 0 means no limit")
+	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
+	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
+	f.BoolVar(&a.receipt, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
+	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracesMax))
+	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
+	cliutil.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
+	return cmd
+}
+
+func (a *appendOptions) validate(cmd *cobra.Command) error {
+	if err := a.Options.Validate(); err != nil {
+		return err
+	}
+	switch f := cmd.Flags(); {
+	case f.Changed("partition") && a.partition < 0:
+		return cli.Usage(errors.New("--partition must not be negative"))
+	case a.hasKey && f.Changed("key-separator"):
+		return cli.Usage(errors.New("--key and --key-separator cannot be used together"))
+	case f.Changed("input") && a.input != inputBytes && a.input != inputText:
+		return cli.Usage(fmt.Errorf("--input must be bytes or text, not %q", a.input))
+	case f.Changed("otlp-endpoint") && !a.trace:
+		return cli.Usage(errors.New("--otlp-endpoint requires --trace"))
+	case a.rate < 0 || a.batchBytes < 0:
+		return cli.Usage(errors.New("--rate and --batch-bytes must not be negative"))
+	}
+	var err error
+	if a.compression, err = recordbatch.ParseCodec(a.compress); err != nil {
+		return cli.Usage(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compress))
+	}
+	if cmd.Flags().Changed("key-separator") {
+		a.keySeparator, err = parseSeparator(a.keySeparator)
+	}
+	return cli.Usage(err)
+}
+
+// run appends until stdin ends, something fails for good, or the command is interrupted.
+func (a *appendOptions) run(cmd *cobra.Command) error {
+	tracer, err := a.newTracer(cmd.Context())
+	if err != nil {
+		return err
+	}
+	var sampler client.Tracer // A nil *firstTraces would make a non-nil interface.
+	if tracer != nil {
+		sampler = tracer
+	}
+	c, err := a.OpenTraced(cmd.Context(), sampler)
+	if err != nil {
+		return err
+	}
+	ctx, fail := context.WithCancelCause(cmd.Context())
+	defer fail(nil)
+	t := &tally{options: a, stderr: cmd.ErrOrStderr(), out: bufio.NewWriter(cmd.OutOrStdout()), fail: fail, begun: time.Now(), flushed: time.Now()}
+	err = a.produce(ctx, c, cmd.InOrStdin(), t)
+	fmt.Fprintf(t.stderr, "appended %d records\n", t.records())
+	err = errors.Join(err, c.Close())
+	if unexported := tracer.close(); unexported != nil { // the records are stored all the same
+		fmt.Fprintf(t.stderr, "mrctl: %v\n", unexported)
+	}
+	return err
+}
+
+func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.Reader, t *tally) error {
+	open, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	p, err := c.NewProducer(open, a.topic, client.ProducerConfig{BatchBytes: a.batchBytes, Linger: appendLinger,
+		DeliveryTimeout: a.Timeout, OnAck: t.ack, Compression: a.compression})
+	if err != nil {
+		return err
+	}
+	if a.compression != client.NoCompression && !p.Compresses() {
+		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
+	}
+	feeding, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	if a.receipt {
+		a.Stdout.Gone = func() { stop(errUnread) } // at the next receipt: all of stdin may be done before
+	}
+	report := t.report
+	if atTerminal(stdin) {
+		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
+		report = t.flush // a line a second would stand between those that are typed
+	}
+	stopProgress := cli.Repeat(cli.ProgressInterval, report)
+	whole := ReadWhole(stdin)
+	err = a.feed(feeding, p, whole, newSource(whole, p.RecordBytesMax(), a.input, a.keySeparator, t.stderr))
+	// What has been taken in is delivered even when a later line cannot be: DeliveryTimeout ends this. After
+	// an interruption or a failure nothing is waited for.
+	closed := p.Close(ctx)
+	stopProgress()
+	for _, err := range []error{t.result(), err, closed} { // each repeats the one before in other words
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// feed appends line after line. It returns why it stopped before the end of stdin; a failed batch has been
+// noted by tally.
+func (a *appendOptions) feed(ctx context.Context, p *client.Producer, stdin *WholeReader, in *source) error {
+	pace := newPacer(a.rate)
+	stop := make(chan error, 1)
+	// A read of stdin cannot be interrupted: the goroutine is left behind when the command ends first.
+	go func() { stop <- a.feedLines(ctx, p, in, pace) }()
+	select {
+	case err := <-stop:
+		return err
+	case <-ctx.Done():
+		if stdin.Ended.Load() { // it reads no more, so it ends at once, and knows whether it has appended everything
+			return <-stop
+		}
+		return interrupted(ctx)
+	}
+}
+
+// WholeReader knows whether everything was read.
+type WholeReader struct {
+	io.Reader
+	Ended atomic.Bool
+}
+
+// ReadWhole returns a reader that knows, which may be the one that there is.
+func ReadWhole(stdin io.Reader) *WholeReader {
+	if whole, ok := stdin.(*WholeReader); ok {
+		return whole
+	}
+	return &WholeReader{Reader: stdin}
+}
+
+func (r *WholeReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if errors.Is(err, io.EOF) {
+		r.Ended.Store(true)
+	}
+	return n, err
+}
+
+func interrupted(ctx context.Context) error {
+	switch cause := context.Cause(ctx); {
+	case errors.Is(cause, context.Canceled):
+		return errors.New("interrupted before all of stdin was appended")
+	case errors.Is(cause, errUnread):
+		return cause
+	}
+	return nil // a failed batch, which tally reports
+}
+
+func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *source, pace *pacer) error {
+	for {
+		line, err := in.next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("reading stdin: %w", err)
+		}
+		if err := pace.wait(ctx); err != nil {
+			return interrupted(ctx)
+		}
+		if _, err := p.Append(ctx, a.partition, a.record(line)); err != nil {
+			if ctx.Err() != nil {
+				return interrupted(ctx)
+			}
+			return fmt.Errorf("line %d: %w", in.number, err)
+		}
+	}
+}
+
+func (a *appendOptions) record(line []byte) client.Record {
+	if a.hasKey {
+		return client.Record{Key: []byte(a.key), Value: line}
+	}
+	if a.keySeparator != "" {
+		if key, value, ok := bytes.Cut(line, []byte(a.keySeparator)); ok {
+			return client.Record{Key: key, Value: value}
+		}
+	}
+	return client.Record{Value: line}
+}
+
+// tally counts acknowledgements and prints receipts. The producer calls ack from one goroutine.
+type tally struct {
+	options *appendOptions
+	stderr  io.Writer
+	out     *bufio.Writer
+	fail    context.CancelCauseFunc
+	begun   time.Time
+
+	mu      sync.Mutex
+	acked   int
+	err     error
+	flushed time.Time
+}
+
+func (t *tally) ack(ack client.Ack) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ack.TraceID != "" {
+		fmt.Fprintf(t.stderr, "trace %s\n", ack.TraceID)
+	}
+	err := ack.Err
+	if err == nil {
+		t.acked += ack.Records
+		if t.options.receipt {
+			err = t.print(ack.Receipt)
+		}
+	}
+	if err != nil && worse(err, t.err) {
+		t.err = err
+		t.fail(err)
+	}
+}
+
+// worse decides which of many errors is told: an unknown outcome is what a script must know. When the topic is gone, none is:
+// what was on its way is gone with it.
+func worse(err, than error) bool {
+	return than == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(than, client.OutcomeUnknown) && !errors.Is(than, client.UnknownTopic)
+}
+
+func (t *tally) print(r client.Receipt) error {
+	if t.options.Output == "json" {
+		line, err := json.Marshal(Receipt{r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced, r.Duplicate})
+		if err != nil {
+			return err
+		}
+		if _, err := t.out.Write(append(line, '\n')); err != nil {
+			return err
+		}
+	} else if _, err := fmt.Fprintf(t.out, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
+		return err
+	}
+	if now := time.Now(); now.Sub(t.flushed) >= receiptsInterval {
+		t.flushed = now
+		return t.out.Flush()
+	}
+	return nil
+}
+
+// Receipt is one JSON line in the output of "mrctl append --receipt".
+type Receipt struct {
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Count     uint32 `json:"count"`
+	Term      uint64 `json:"term"`
+	Index     uint64 `json:"index"`
+	Fsynced   uint32 `json:"fsynced_replicas"`
+	Duplicate bool   `json:"duplicate"`
+}
+
+func (t *tally) records() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.acked
+}
+
+// result is the failure, and writes what is left of the receipts.
+func (t *tally) result() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.options.receipt {
+		if err := t.out.Flush(); t.err == nil {
+			t.err = err
+		}
+	}
+	return t.err
+}
+
+// flush prints the receipts that there are.
+func (t *tally) flush() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.options.receipt {
+		return
+	}
+	if err := t.out.Flush(); err != nil && t.err == nil {
+		t.err = err
+		t.fail(err)
+	}
+}
+
+// report prints how far it is, and receipts that nothing pushed out.
+func (t *tally) report() {
+	t.flush()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.acked, float64(t.acked)/time.Since(t.begun).Seconds())
+}
+
+// atTerminal says whether somebody types what is read.
+func atTerminal(stdin io.Reader) bool {
+	if whole, ok := stdin.(*WholeReader); ok {
+		stdin = whole.Reader
+	}
+	f, ok := stdin.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// errUnread ends an append whose receipts nobody reads any more.
+var errUnread = errors.New("stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")

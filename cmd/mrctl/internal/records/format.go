@@ -1,0 +1,59 @@
+package records
+
+import (
+	"bufio"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/proto/recordjson"
+)
+
+// recordWriter prints one record and the "\n" after it.
+type recordWriter func(out *bufio.Writer, partition uint32, r *client.Record) error
+
+// fieldWriter prints one field of a record.
+type fieldWriter func(out *bufio.Writer, partition uint32, r *client.Record)
+
+// fields are what --print can list. An absent key or value prints like an empty one: JSON tells them apart.
+// The writers drop errors because a bufio.Writer keeps its first one for the write that ends the record.
+var fields = map[string]fieldWriter{
+	"partition": func(out *bufio.Writer, partition uint32, _ *client.Record) { writeInt(out, int64(partition)) },
+	"offset":    func(out *bufio.Writer, _ uint32, r *client.Record) { writeInt(out, r.Offset) },
+	"timestamp": func(out *bufio.Writer, _ uint32, r *client.Record) { writeInt(out, r.TimestampMillis) },
+	"key":       func(out *bufio.Writer, _ uint32, r *client.Record) { _, _ = out.Write(r.Key) },
+	"value":     func(out *bufio.Writer, _ uint32, r *client.Record) { _, _ = out.Write(r.Value) },
+}
+
+func writeInt(out *bufio.Writer, n int64) {
+	_, _ = out.Write(strconv.AppendInt(out.AvailableBuffer(), n, 10)) // see fields
+}
+
+// parseFormat understands --print.
+func parseFormat(format string) (recordWriter, error) {
+	if format == "json" {
+		return writeJSON, nil
+	}
+	var writers []fieldWriter
+	for name := range strings.SplitSeq(format, ",") {
+		w, ok := fields[name]
+		if !ok {
+			return nil, fmt.Errorf("--print must be json or a comma-separated list of partition, offset, timestamp, key and value, not %q", format)
+		}
+		writers = append(writers, w)
+	}
+	return func(out *bufio.Writer, partition uint32, r *client.Record) error {
+		for i, w := range writers {
+			if i > 0 {
+				_ = out.WriteByte('\t') // see fields
+			}
+			w(out, partition, r)
+		}
+		return out.WriteByte('\n')
+	}, nil
+}
+
+func writeJSON(out *bufio.Writer, partition uint32, r *client.Record) error {
+	return recordjson.Write(out, partition, r)
+}

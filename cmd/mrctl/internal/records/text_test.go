@@ -1,0 +1,72 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+// FuzzSeparator: what has no escape is what it was, and a line can have whatever is accepted.
+func FuzzSeparator(f *testing.F) {
+	for _, s := range []string{`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		got, err := parseSeparator(s)
+		switch {
+		case err != nil && got != "", err == nil && (got == "" || strings.Contains(got, "\n")):
+			t.Errorf("%q is %q, %v", s, got, err)
+		case err == nil && !strings.Contains(s, `\`) && got != s:
+			t.Errorf("%q is %q", s, got)
+		}
+	})
+}
+
+func TestEscapesInASeparator(t *testing.T) {
+	for typed, want := range map[string]string{`\t`: "\t", `\\t`: `\t`, `\`: `\`, `\\`: `\\`, `\|`: `\|`, `\x1F`: "\x1f", `\x1`: `\x1`, `a\tb`: "a\tb", `\\n`: `\n`} {
+		if got, err := parseSeparator(typed); err != nil || got != want {
+			t.Errorf("%s is %q, %v, want %q", typed, got, err, want)
+		}
+	}
+}
+
+// FuzzText: text comes out as UTF-8 and without a mark, however it arrives, and what was UTF-8 is what it was.
+func FuzzText(f *testing.F) {
+	f.Add([]byte("a\r\nb\n"), byte(3))
+	f.Add([]byte("\xef\xbb\xbfa\n"), byte(1))
+	f.Add([]byte("\xff\xfeg\x00r\x00\xfc\x00n\x00\n\x00"), byte(0))
+	f.Add([]byte("\xfe\xff\x00a\x00\n"), byte(7))
+	f.Add([]byte("\xef"), byte(0))
+	f.Fuzz(func(t *testing.T, input []byte, chunk byte) {
+		r := &textReader{in: bufio.NewReader(&chopped{input, 1 + int(chunk)})}
+		got, err := io.ReadAll(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := bytes.TrimPrefix(input, markUTF8); !r.recoded && !bytes.Equal(got, want) {
+			t.Errorf("%q is read as %q", input, got)
+		}
+		if r.recoded && !utf8.Valid(got) {
+			t.Errorf("%q is recoded as %q", input, got)
+		}
+		line, err := r.line(got)
+		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNoText) {
+			t.Errorf("%q: %q, %v", got, line, err)
+		}
+	})
+}
+
+func TestALineThatIsTypedIsTakenAtOnce(t *testing.T) {
+	in, typist := io.Pipe()
+	s := newSource(in, 100, inputText, "", io.Discard)
+	go fmt.Fprint(typist, "a\n")
+	if line, err := s.next(); err != nil || string(line) != "a" {
+		t.Errorf("%q, %v", line, err)
+	}
+	typist.Close()
+}

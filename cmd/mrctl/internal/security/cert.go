@@ -1,0 +1,179 @@
+package security
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
+)
+
+const (
+	caDays   = 3650
+	leafDays = 365
+	daysMax  = 36500
+	day      = 24 * time.Hour
+	anyNode  = "any" // in place of an id
+)
+
+// clientName is what a client may be called: it becomes part of a file's name.
+var clientName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$`)
+
+// NewCertCommand returns the "mrctl cert" command.
+func NewCertCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cert",
+		Short: "Create a CA and TLS certificates for nodes and clients",
+		Long: `Create a certificate authority (CA) and TLS certificates for nodes and clients.
+
+The cert commands do not contact a cluster. They write PEM files with ECDSA P-256 keys
+and never overwrite a file. The CA key, ca.key, can sign a certificate for any identity,
+so do not copy it to the nodes.`,
+		Example: cli.Examples(
+			"mrctl cert ca certs",
+			"mrctl cert node certs 1 node1.example 10.0.0.1",
+			"mrctl cert client certs billing",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newCertCA(o), newCertNode(o), newCertClient(o))
+	return cmd
+}
+
+func newCertCA(o *cli.Options) *cobra.Command {
+	var days int
+	cmd := &cobra.Command{
+		Use:     "ca DIR",
+		Short:   "Create a certificate authority in DIR/ca.crt and DIR/ca.key",
+		Example: cli.Examples("mrctl cert ca certs"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			until, err := ends(o, days)
+			if err != nil {
+				return err
+			}
+			if err := os.MkdirAll(args[0], 0o700); err != nil {
+				return err
+			}
+			_, pair, err := issue.NewAuthority(until)
+			return written(o, cmd, args[0], "ca", pair, until, err)
+		},
+	}
+	bindDays(cmd, &days, caDays)
+	return cmd
+}
+
+func newCertNode(o *cli.Options) *cobra.Command {
+	var days int
+	cmd := &cobra.Command{
+		Use:   "node DIR ID|any HOST...",
+		Short: "Create a node certificate signed by the CA in DIR",
+		Long: `Create a node certificate signed by the CA in DIR, and write it to DIR/node-ID.crt and
+DIR/node-ID.key. The node uses the certificate for both client connections and
+connections to other nodes.
+
+Each HOST is a DNS name or IP address that clients or other nodes use to reach the node.
+The certificate is valid only for the node with the given ID. If the node has no ID yet,
+pass "any" to make the certificate valid for every node ID.`,
+		Example: cli.Examples(
+			"mrctl cert node certs 1 node1.example 10.0.0.1",
+			"mrctl cert node certs any node4.example",
+		),
+		Args: cobra.MinimumNArgs(3),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var id uint64
+			if args[1] != anyNode {
+				var err error
+				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
+					return cli.Usage(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNode))
+				}
+			}
+			return issued(o, cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
+		},
+	}
+	bindDays(cmd, &days, leafDays)
+	return cmd
+}
+
+func newCertClient(o *cli.Options) *cobra.Command {
+	var days int
+	cmd := &cobra.Command{
+		Use:   "client DIR NAME",
+		Short: "Create a client certificate signed by the CA in DIR",
+		Long: `Create a client certificate for NAME signed by the CA in DIR, and write it to
+DIR/client-NAME.crt and DIR/client-NAME.key.`,
+		Example: cli.Examples(
+			"mrctl cert client certs billing",
+			"mrctl cert client certs reports --days 90",
+		),
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !clientName.MatchString(args[1]) {
+				return cli.Usage(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, underscores or hyphens, not starting with a dot", args[1]))
+			}
+			return issued(o, cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
+		},
+	}
+	bindDays(cmd, &days, leafDays)
+	return cmd
+}
+
+func bindDays(cmd *cobra.Command, days *int, fallback int) {
+	cmd.Flags().IntVar(days, "days", fallback, "number of days that the certificate is valid")
+}
+
+// ends is when a certificate of so many days ends.
+func ends(o *cli.Options, days int) (time.Time, error) {
+	if err := o.Validate(); err != nil {
+		return time.Time{}, err
+	}
+	if days < 1 || days > daysMax {
+		return time.Time{}, cli.Usage(fmt.Errorf("--days must be between 1 and %d, not %d", daysMax, days))
+	}
+	return time.Now().Add(time.Duration(days) * day), nil
+}
+
+// issued has the CA in a directory sign something.
+func issued(o *cli.Options, cmd *cobra.Command, dir, name string, days int, sign func(*issue.Authority, time.Time) (issue.Pair, error)) error {
+	until, err := ends(o, days)
+	if err != nil {
+		return err
+	}
+	ca, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
+	if errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%w; create the CA first with mrctl cert ca %s", err, dir)
+	}
+	if err != nil {
+		return err
+	}
+	pair, err := sign(ca, until)
+	return written(o, cmd, dir, name, pair, until, err)
+}
+
+// written writes a pair and says where.
+func written(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, until time.Time, err error) error {
+	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
+	if err == nil {
+		err = pair.Write(cert, key)
+	}
+	if err != nil {
+		return err
+	}
+	made := struct {
+		Cert  string    `json:"cert"`
+		Key   string    `json:"key"`
+		Until time.Time `json:"until"`
+	}{cert, key, until.UTC().Truncate(time.Second)}
+	return o.Print(cmd.OutOrStdout(), made, func(w io.Writer) {
+		fmt.Fprintf(w, "%s\t%s\tvalid until %s\n", made.Cert, made.Key, made.Until.Format(time.DateOnly))
+	})
+}

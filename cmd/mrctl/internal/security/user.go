@@ -1,0 +1,274 @@
+package security
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewUserCommand returns the "mrctl user" command.
+func NewUserCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "user",
+		Short: "Manage users, passwords and quotas",
+		Example: cli.Examples(
+			"mrctl user create billing --read 'orders.*' --group billing",
+			"mrctl user list",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newUserCreate(o), newUserList(o), newUserDelete(o), newUserPassword(o), newUserQuota(o))
+	return cmd
+}
+
+// newPassword is where a user's new password comes from.
+type newPassword struct {
+	o        *cli.Options
+	file     string
+	generate bool
+}
+
+// PasswordFlag names both the global login flag and the flag for a new password, which shadows it.
+const PasswordFlag = "password-file"
+
+func (p *newPassword) bind(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&p.file, PasswordFlag, "", "`file` that contains the user's new password. Your own login password goes before the command: mrctl --password-file FILE user ...")
+	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
+	cmd.MarkFlagsMutuallyExclusive(PasswordFlag, "generate")
+}
+
+// get returns the password; made = nobody knows it yet.
+func (p *newPassword) get(ctx context.Context, user string) (password string, made bool, err error) {
+	switch {
+	case p.generate:
+		return rand.Text(), true, nil
+	case p.file != "":
+		password, err = cliutil.Password(p.file)
+		return password, false, cli.Usage(err)
+	}
+	password, err = p.o.Ask(ctx, "New password for "+user+" (leave empty to generate one): ")
+	if errors.Is(err, cli.ErrNoTerminal) {
+		return "", false, cli.Usage(fmt.Errorf("%w: use --%s or --generate", err, PasswordFlag))
+	}
+	if err != nil {
+		return "", false, err
+	}
+	if password == "" {
+		return rand.Text(), true, nil
+	}
+	again, err := p.o.Ask(ctx, "Repeat the password: ")
+	if err == nil && again != password {
+		err = errors.New("the passwords do not match")
+	}
+	return password, false, err
+}
+
+// changedUser is what has become of a user.
+type changedUser struct {
+	Name     string   `json:"name"`
+	Rules    []string `json:"rules,omitempty"`    // that came with it
+	Password string   `json:"password,omitempty"` // if it was made here
+	status   string
+}
+
+// say prints a password that was made as the only line of stdout, which may become a file for --password-file.
+func (u *changedUser) say(o *cli.Options, cmd *cobra.Command) error {
+	if u.Password != "" && o.Output == "text" {
+		fmt.Fprintf(o.Stderr, "%s: %s; save the generated password, which cannot be shown again:\n", u.Name, u.status)
+	}
+	return o.Print(cmd.OutOrStdout(), u, func(w io.Writer) {
+		if u.Password != "" {
+			fmt.Fprintln(w, u.Password)
+			return
+		}
+		fmt.Fprintf(w, "USER\tSTATUS\n%s\t%s\n", u.Name, u.status)
+	})
+}
+
+func newUserCreate(o *cli.Options) *cobra.Command {
+	password := newPassword{o: o}
+	var certificate bool
+	may := map[string]*[]string{"read": {}, "write": {}, "group": {}}
+	cmd := &cobra.Command{
+		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate]",
+		Short: "Create a user and grant access to topics and consumer groups",
+		Long: `Create a user, and optionally grant access to topics and consumer groups.
+
+A PATTERN is a name, or a prefix followed by *, such as 'orders.*'. --read, --write and
+--group can be repeated. To consume as a member of a consumer group, a user needs both
+--read and --group. Use "mrctl acl" to grant other permissions or to revoke permissions.
+
+mrctl prompts for the new password unless you pass --password-file, --generate or
+--certificate. Only salted SCRAM credentials are sent to the cluster, not the new
+password.
+
+The meaning of --password-file depends on its position. Before "user create", the file
+holds your own login password (for --user). After "user create", the file holds the new
+user's password.`,
+		Example: cli.Examples(
+			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
+			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			rules := append(rulesFor(args[0], "read", "topic", *may["read"]), rulesFor(args[0], "write", "topic", *may["write"])...)
+			rules = append(rules, rulesFor(args[0], "read", "group", *may["group"])...)
+			return createUser(o, cmd, args[0], &password, certificate, rules)
+		},
+	}
+	cmd.Flags().StringArrayVar(may["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(may["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(may["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
+	cmd.Flags().BoolVar(&certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
+	password.bind(cmd)
+	cmd.MarkFlagsMutuallyExclusive("certificate", PasswordFlag)
+	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
+	return cmd
+}
+
+func rulesFor(user, operation, kind string, patterns []string) (rules []*multiraftv1.AccessRule) {
+	for _, p := range patterns {
+		rules = append(rules, client.Allow(user, operation, kind+":"+p))
+	}
+	return rules
+}
+
+func createUser(o *cli.Options, cmd *cobra.Command, name string, from *newPassword, certificate bool, rules []*multiraftv1.AccessRule) error {
+	if err := o.Validate(); err != nil {
+		return err
+	}
+	user := &changedUser{Name: name, status: "created"}
+	for _, r := range rules {
+		user.Rules = append(user.Rules, ruleText(r))
+	}
+	var password string
+	if !certificate {
+		var made bool
+		var err error
+		if password, made, err = from.get(cmd.Context(), name); err != nil {
+			return err
+		}
+		if made {
+			user.Password = password
+		}
+	}
+	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+		if err := c.CreateUser(ctx, name, password, rules...); err != nil {
+			return err
+		}
+		return user.say(o, cmd)
+	})
+}
+
+func newUserPassword(o *cli.Options) *cobra.Command {
+	from := newPassword{o: o}
+	cmd := &cobra.Command{
+		Use:   "password NAME [--generate]",
+		Short: "Change a user's password",
+		Long: `Change a user's password. Changing your own password requires no ACL.
+
+Sessions that authenticated with the old password end within seconds of the change. To
+avoid an outage, create a second user and switch your applications to that user before
+you change the password.`,
+		Example: cli.Examples(
+			"mrctl user password billing",
+			"mrctl user password billing --generate > billing.password",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.Validate(); err != nil {
+				return err
+			}
+			password, made, err := from.get(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			user := &changedUser{Name: args[0], status: "password changed"}
+			if made {
+				user.Password = password
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				if err := c.SetPassword(ctx, args[0], password); err != nil {
+					return err
+				}
+				return user.say(o, cmd)
+			})
+		},
+	}
+	from.bind(cmd)
+	return cmd
+}
+
+type userLine struct {
+	Name       string   `json:"name"`
+	Mechanisms []string `json:"mechanisms"` // by which it logs in; none = with a certificate
+	Rules      uint32   `json:"rules"`
+	Quota      quota    `json:"quota"`
+}
+
+func newUserList(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List users with their authentication method, ACL count and quotas",
+		Example: cli.Examples("mrctl user list"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.ListUsers(ctx)
+				if err != nil {
+					return err
+				}
+				if !resp.GetAuthorization() {
+					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so every client has full access; to enable it, run: mrctl cluster authorization on")
+				}
+				lines := make([]userLine, 0, len(resp.GetUsers()))
+				for _, u := range resp.GetUsers() {
+					lines = append(lines, userLine{u.GetName(), output.OrEmpty(u.GetMechanisms()), u.GetRules(), quotaOf(u.GetQuota(), resp.GetQuota())})
+				}
+				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
+					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
+					for _, l := range lines {
+						with := "password"
+						if len(l.Mechanisms) == 0 {
+							with = "certificate"
+						}
+						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.Rules, l.Quota.Appends, l.Quota.Reads)
+					}
+				})
+			})
+		},
+	}
+}
+
+func newUserDelete(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     "delete NAME",
+		Short:   "Delete a user and all of the user's ACLs",
+		Example: cli.Examples("mrctl user delete billing"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				rules, err := c.DeleteUser(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				v := struct {
+					Name  string `json:"name"`
+					Rules uint32 `json:"rules"`
+				}{args[0], rules}
+				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "USER\tSTATUS\tRULES\n%s\tdeleted\t%d\n", v.Name, v.Rules) })
+			})
+		},
+	}
+}

@@ -1,0 +1,164 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+)
+
+type topicAltered struct {
+	Name           string `json:"name"`
+	ID             uint64 `json:"id"`
+	RetentionMs    int64  `json:"retention_ms"`       // 0 = unlimited
+	RetentionBytes int64  `json:"retention_bytes"`    // 0 = unlimited
+	Replicas       uint32 `json:"replicas,omitempty"` // only where they were altered, like what follows
+	Partitions     uint32 `json:"partitions,omitempty"`
+}
+
+func (t *topicAltered) text(w io.Writer) {
+	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.AgeText(t.RetentionMs), flagvalue.SizeText(t.RetentionBytes))
+	if t.Replicas > 0 {
+		head, line = head+"\tREPLICAS", fmt.Sprintf("%s\t%d", line, t.Replicas)
+	}
+	if t.Partitions > 0 {
+		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.Partitions)
+	}
+	fmt.Fprintf(w, "%s\n%s\n", head, line)
+}
+
+// alteration is what topic alter is asked for.
+type alteration struct {
+	topic      string
+	retention  client.RetentionChange
+	replicas   uint32 // 0 = as they are
+	partitions uint32 // 0 = as they are
+	noWait     bool
+}
+
+const topicAlterHelp = `Change a topic's retention, partition count or replication factor. Settings that you
+omit are unchanged.
+
+If you lower a retention limit, all replicas immediately and permanently delete the
+records beyond the new limit. mrctl does not ask for confirmation. If you raise a
+retention limit, the new limit is in effect when the command returns.
+
+The partition count can only increase. Adding partitions changes which partition a key
+maps to, so per-key ordering is not preserved across the change. Producers start using
+the new partitions within a minute.
+
+With --replicas, the cluster adds or removes replicas a few partitions at a time. mrctl
+waits until every partition has the requested number of replicas. If "mrctl partition
+move" left a partition with too few or too many replicas, set --replicas to the topic's
+current replication factor to correct the count.`
+
+func newTopicAlter(o *cli.Options) *cobra.Command {
+	var keep retentionFlags
+	var a alteration
+	cmd := &cobra.Command{
+		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--partitions N] [--replicas N [--no-wait]]",
+		Short: "Change a topic's retention, partition count or replication factor",
+		Long:  topicAlterHelp,
+		Example: cli.Examples(
+			"mrctl topic alter orders --retention 7d",
+			"mrctl topic alter orders --partitions 12",
+			"mrctl topic alter orders --replication-factor 3",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			age, bytes, err := keep.values()
+			if err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("retention") {
+				a.retention.Age = &age
+			}
+			if cmd.Flags().Changed("retention-bytes") {
+				a.retention.Bytes = &bytes
+			}
+			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
+			case resize && a.replicas == 0:
+				return cli.Usage(errors.New("--replicas must be at least 1"))
+			case extend && a.partitions == 0:
+				return cli.Usage(errors.New("--partitions must be at least 1"))
+			case !resize && !extend && a.retention == (client.RetentionChange{}):
+				return cli.Usage(errors.New("topic alter needs --retention, --retention-bytes, --partitions or --replicas"))
+			}
+			a.topic = args[0]
+			return alter(o, cmd, &a)
+		},
+	}
+	keep.bind(cmd)
+	cli.BindReplicas(cmd, &a.replicas, "new number of replicas of each partition")
+	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
+	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
+	return cmd
+}
+
+// alter changes partitions and replicas first, which may be refused, by calls of their own: a node that does not know them refuses
+// that, and would pass over them in a call that asks for something else too.
+func alter(o *cli.Options, cmd *cobra.Command, a *alteration) error {
+	v := topicAltered{Name: a.topic, Replicas: a.replicas, Partitions: a.partitions}
+	err := o.Call(cmd, func(ctx context.Context, c *client.Client) (err error) {
+		if a.partitions > 0 || a.replicas > 0 {
+			if err := a.reshape(ctx, c, &v); err != nil {
+				return err
+			}
+		}
+		if a.retention == (client.RetentionChange{}) {
+			return nil
+		}
+		var now client.Retention
+		v.ID, now, err = c.AlterTopic(ctx, a.topic, a.retention)
+		v.RetentionMs, v.RetentionBytes = now.Age.Milliseconds(), now.Bytes
+		return err
+	})
+	if err == nil && a.replicas > 0 && !a.noWait {
+		err = o.Follow(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
+			return resized(ctx, c, a.topic, a.replicas)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return o.Print(cmd.OutOrStdout(), &v, v.text)
+}
+
+// reshape changes the numbers of partitions and replicas, and notes what stays.
+func (a *alteration) reshape(ctx context.Context, c *client.Client, v *topicAltered) (err error) {
+	if a.partitions > 0 {
+		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitions); err != nil {
+			return err
+		}
+	}
+	if a.replicas > 0 {
+		if v.ID, err = c.AlterReplicas(ctx, a.topic, a.replicas); err != nil {
+			return err
+		}
+	}
+	desc, err := c.Describe(ctx, a.topic, false)
+	v.RetentionMs, v.RetentionBytes = desc.GetRetentionMs(), desc.GetRetentionBytes()
+	return err
+}
+
+// resized says how many partitions of a topic have so many replicas.
+func resized(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
+	desc, err := c.Describe(ctx, topic, false)
+	if err != nil {
+		return "", false, err
+	}
+	there := 0
+	for _, p := range desc.GetPartitions() {
+		if len(p.GetReplicas()) == int(replicas) && len(p.GetLearners()) == 0 {
+			there++
+		}
+	}
+	all := len(desc.GetPartitions())
+	return fmt.Sprintf("%d of %d partitions have %d replicas", there, all, replicas), there == all, nil
+}

@@ -1,0 +1,102 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+)
+
+func newTopicCreate(o *cli.Options) *cobra.Command {
+	var partitions, replicas uint32
+	var keep retentionFlags
+	cmd := &cobra.Command{
+		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE]",
+		Short: "Create a topic",
+		Long: `Create a topic and wait until every partition has a leader.
+
+The default partition count and replication factor are the same as for topics that Kafka
+clients auto-create. The default retention differs: it is unlimited for topics that
+mrctl creates.`,
+		Example: cli.Examples(
+			"mrctl topic create orders",
+			"mrctl topic create events --partitions 12 --replication-factor 3 --retention 7d",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			age, bytes, err := keep.values()
+			if err != nil {
+				return err
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) (err error) {
+				var id uint64
+				var ready bool
+				create := func(n uint32) (err error) {
+					id, ready, err = c.CreateTopicWith(ctx, args[0], partitions, n, client.Retention{Age: age, Bytes: bytes})
+					return err
+				}
+				if cmd.Flags().Changed("replicas") {
+					err = create(replicas)
+				} else {
+					replicas, err = createWithDefaultReplicas(ctx, c, create)
+				}
+				if err != nil {
+					return err
+				}
+				if !cmd.Flags().Changed("partitions") || !cmd.Flags().Changed("replicas") {
+					fmt.Fprintf(o.Stderr, "mrctl: created topic %s with partition count %d and replication factor %d\n", args[0], partitions, replicas)
+				}
+				return printCreated(o, cmd, args[0], id, ready)
+			})
+		},
+	}
+	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.Partitions, "number of partitions")
+	cli.BindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.Replicas))
+	keep.bind(cmd)
+	return cmd
+}
+
+// createWithDefaultReplicas calls create with the default replication factor and returns that
+// factor. It counts the nodes only after the cluster has rejected topicdefaults.Replicas, because
+// ClusterStatus needs more permissions than creating a topic does. Draining nodes count, as they do
+// in auto-creation, so a drain never lowers the replication factor of a new topic.
+func createWithDefaultReplicas(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
+	rejected := create(topicdefaults.Replicas)
+	if !errors.Is(rejected, client.NotEnoughNodes) {
+		return topicdefaults.Replicas, rejected
+	}
+	status, err := c.ClusterStatus(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w", topicdefaults.Replicas, err)
+	}
+	nodes := uint32(len(status.GetNodes()))
+	if nodes >= topicdefaults.Replicas {
+		return 0, fmt.Errorf("%w; use --replicas to set a lower replication factor", rejected)
+	}
+	return nodes, create(nodes)
+}
+
+func printCreated(o *cli.Options, cmd *cobra.Command, name string, id uint64, ready bool) error {
+	v := struct {
+		Name  string `json:"name"`
+		ID    uint64 `json:"id"`
+		Ready bool   `json:"ready"`
+	}{name, id, ready}
+	err := o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
+		status := "OK"
+		if !ready {
+			status = "CREATED, NOT READY"
+		}
+		fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\t%s\n", name, status)
+	})
+	if err == nil && !ready {
+		err = errors.New("the topic was created, but at least one partition has no leader yet; see mrctl cluster health")
+	}
+	return err
+}

@@ -1,0 +1,36 @@
+package topic
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+)
+
+// retentionFlags are --retention and --retention-bytes.
+type retentionFlags struct{ age, bytes string }
+
+func (f *retentionFlags) bind(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.age, "retention", flagvalue.Unlimited, "how long to keep records: a `duration` such as 7d or 90m, or "+flagvalue.Unlimited)
+	cmd.Flags().StringVar(&f.bytes, "retention-bytes", flagvalue.Unlimited, "how much data to keep per partition: a `size` such as 10GiB or 512MiB, or "+flagvalue.Unlimited)
+}
+
+// values reads both flags.
+func (f *retentionFlags) values() (age time.Duration, bytes int64, err error) {
+	age, errAge := flagvalue.ParseAge(f.age)
+	bytes, errBytes := flagvalue.ParseSize(f.bytes)
+	if errAge != nil {
+		errAge = fmt.Errorf("invalid --retention %q: %w", f.age, errAge)
+	}
+	if errBytes != nil {
+		errBytes = fmt.Errorf("invalid --retention-bytes %q: %w", f.bytes, errBytes)
+	}
+	if err := errors.Join(errAge, errBytes); err != nil {
+		return 0, 0, cli.Usage(err)
+	}
+	return age, bytes, nil
+}

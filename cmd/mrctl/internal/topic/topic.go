@@ -1,0 +1,185 @@
+package topic
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// NewCommand returns the "mrctl topic" command.
+func NewCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "topic",
+		Short: "Manage topics",
+		Example: cli.Examples(
+			"mrctl topic create orders",
+			"mrctl topic list",
+			"mrctl topic describe orders",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.NeedCommand,
+	}
+	cmd.AddCommand(newTopicCreate(o), newTopicList(o), newTopicDescribe(o), newTopicAlter(o), newTopicDelete(o), newTopicUndelete(o))
+	return cmd
+}
+
+// Summary is one topic in the output of "mrctl topic list".
+type Summary struct {
+	Name       string `json:"name"`
+	ID         uint64 `json:"id"`
+	Partitions uint32 `json:"partitions"`
+	Replicas   uint32 `json:"replicas"`
+
+	RetentionMs    int64 `json:"retention_ms"`    // 0 = unlimited
+	RetentionBytes int64 `json:"retention_bytes"` // 0 = unlimited
+}
+
+func newTopicList(o *cli.Options) *cobra.Command {
+	var deleted bool
+	cmd := &cobra.Command{
+		Use:   "list [--deleted]",
+		Short: "List topics",
+		Example: cli.Examples(
+			"mrctl topic list",
+			"mrctl topic list --deleted",
+		),
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if deleted {
+				return listDeleted(o, cmd)
+			}
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				topics, err := c.ListTopics(ctx)
+				if err != nil {
+					return err
+				}
+				if len(topics) == 0 {
+					o.TellLogin(ctx, c)
+				}
+				lines := make([]Summary, 0, len(topics))
+				for _, t := range topics {
+					lines = append(lines, Summary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(),
+						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()})
+				}
+				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
+					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
+					for _, l := range lines {
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.Replicas, flagvalue.AgeText(l.RetentionMs), flagvalue.SizeText(l.RetentionBytes))
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can still be undeleted, with their expiry time and size")
+	return cmd
+}
+
+// Description is the output of "mrctl topic describe".
+type Description struct {
+	Name       string                 `json:"name"`
+	ID         uint64                 `json:"id"`
+	Partitions []partitionDescription `json:"partitions"`
+
+	RetentionMs    int64 `json:"retention_ms"`    // 0 = unlimited
+	RetentionBytes int64 `json:"retention_bytes"` // 0 = unlimited
+
+	Settings map[string]string `json:"settings,omitempty"` // Kafka's, that somebody has set
+}
+
+type partitionDescription struct {
+	Partition     uint32   `json:"partition"`
+	Group         uint64   `json:"group"`
+	Leader        uint64   `json:"leader"`
+	Term          uint64   `json:"term"`
+	Replicas      []uint64 `json:"replicas"`
+	Learners      []uint64 `json:"learners"`
+	HighWatermark int64    `json:"high_watermark"`
+	LogStart      int64    `json:"log_start"`
+}
+
+func newTopicDescribe(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe NAME",
+		Short: "Show a topic's settings and the leader, replicas and offsets of each partition",
+		Long: `Show a topic's settings and the leader, replicas and offsets of each partition.
+
+The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
+replica is not yet a Raft voter. The GROUP column is the ID of the partition's Raft
+group, which you can pass to "mrctl group describe".`,
+		Example: cli.Examples("mrctl topic describe orders"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+				desc, err := describe(ctx, c, args[0])
+				if err != nil {
+					return err
+				}
+				return o.Print(cmd.OutOrStdout(), desc, desc.text)
+			})
+		},
+	}
+}
+
+// describe asks for the linearizable bounds, and without a leader takes what a node knows.
+func describe(ctx context.Context, c *client.Client, topic string) (*Description, error) {
+	// The plain question first: it finds an unknown topic, and it is the answer when the other has none.
+	plain, err := c.Describe(ctx, topic, false)
+	if err != nil {
+		return nil, err
+	}
+	exact, cancel := context.WithTimeout(ctx, linearizableTimeout)
+	defer cancel()
+	if desc, err := c.Describe(exact, topic, true); err == nil {
+		return descriptionOf(desc), nil
+	}
+	return descriptionOf(plain), ctx.Err()
+}
+
+func descriptionOf(desc *multiraftv1.DescribeResponse) *Description {
+	t := &Description{Name: desc.GetName(), ID: desc.GetTopicId(), Partitions: []partitionDescription{},
+		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), Settings: map[string]string{}}
+	for _, s := range desc.GetSettings() {
+		t.Settings[s.GetName()] = s.GetValue()
+	}
+	for _, p := range desc.GetPartitions() {
+		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), Group: p.GetGroupId(),
+			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.OrEmpty(p.GetReplicas()), Learners: output.OrEmpty(p.GetLearners()),
+			HighWatermark: p.GetHighWatermark(), LogStart: p.GetLogStart()})
+	}
+	return t
+}
+
+// text uses the columns of rpk topic describe -p; EPOCH is the Raft term.
+func (t *Description) text(w io.Writer) {
+	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.AgeText(t.RetentionMs), flagvalue.SizeText(t.RetentionBytes))
+	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
+		fmt.Fprintf(w, "%s\t%s\n", name, t.Settings[name])
+	}
+	fmt.Fprintln(w)
+	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
+	for _, p := range t.Partitions {
+		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.OrNone(p.Leader), p.Term, output.List(p.Replicas),
+			orUnknown(p.LogStart), orUnknown(p.HighWatermark), output.List(p.Learners), p.Group)
+	}
+}
+
+func orUnknown(offset int64) string {
+	if offset < 0 {
+		return "-"
+	}
+	return fmt.Sprint(offset)
+}
+
+// linearizableTimeout is how long describe tries to reach every partition's leader.
+const linearizableTimeout = 5 * time.Second

@@ -1,0 +1,142 @@
+package trace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// NewCommand returns the "mrctl trace" command.
+func NewCommand(o *cli.Options) *cobra.Command {
+	var jaeger string
+	cmd := &cobra.Command{
+		Use:   "trace ID",
+		Short: "Show the spans of a trace as a timeline",
+		Long: `Show the spans of a trace as a tree, with the node, duration and timeline of each span.
+To get a trace ID, run "mrctl append --trace".
+
+By default, mrctl fetches the spans from the nodes, which keep their most recent sampled
+traces. With --jaeger, mrctl fetches the trace from Jaeger instead, including client
+spans. The command exits with code 1 if the trace is not found.`,
+		Example: cli.Examples(
+			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736",
+			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736 --jaeger http://127.0.0.1:16686",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id := strings.ToLower(args[0])
+			if _, ok := trace.ParseID(id); !ok {
+				return cli.Usage(fmt.Errorf("invalid trace ID %q: want 32 hexadecimal digits", args[0]))
+			}
+			t, err := findTrace(o, cmd, id, jaeger)
+			if err != nil {
+				return err
+			}
+			if o.Output == "json" {
+				return o.Print(cmd.OutOrStdout(), t, nil)
+			}
+			return t.draw(cmd.OutOrStdout(), barColumns())
+		},
+	}
+	cmd.Flags().StringVar(&jaeger, "jaeger", "", "fetch the trace from the Jaeger query API at this `URL`, such as http://127.0.0.1:16686")
+	return cmd
+}
+
+// findTrace asks Jaeger or the nodes.
+func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, error) {
+	if jaeger != "" {
+		if err := o.Validate(); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
+		defer cancel()
+		return askJaeger(ctx, jaeger, id)
+	}
+	var t *Tree
+	err := o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+		found, silent := c.Trace(ctx, id)
+		switch {
+		case len(found) > 0 && silent != nil:
+			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n", silent)
+		case errors.Is(silent, client.ErrUnreachable) && found == nil:
+			return silent
+		case len(found) == 0 && silent != nil:
+			return fmt.Errorf("trace %s not found on any reachable node: %v", id, silent)
+		case len(found) == 0:
+			return fmt.Errorf("trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", id)
+		}
+		t = fromNodes(id, found)
+		return nil
+	})
+	return t, err
+}
+
+// Tree is a trace for printing.
+type Tree struct {
+	ID    string      `json:"trace_id"`
+	Spans []traceSpan `json:"spans"` // by start
+}
+
+type traceSpan struct {
+	ID         string         `json:"span_id"`
+	Parent     string         `json:"parent_span_id"` // empty = the trace begins here
+	Name       string         `json:"name"`
+	Process    string         `json:"process"`
+	Start      int64          `json:"start_unix_nano"`
+	Duration   int64          `json:"duration_nano"`
+	Attributes map[string]any `json:"attributes"`
+	Links      []traceLink    `json:"links"`
+	Failure    string         `json:"failure"`
+}
+
+type traceLink struct {
+	Trace string `json:"trace_id"`
+	Span  string `json:"span_id"`
+}
+
+func fromNodes(id string, answers []*multiraftv1.GetTraceResponse) *Tree {
+	t := &Tree{ID: id}
+	for _, a := range answers {
+		for _, s := range a.GetSpans() {
+			span := traceSpan{ID: fmt.Sprintf("%x", s.GetSpanId()), Parent: fmt.Sprintf("%x", s.GetParentSpanId()), Name: s.GetName(),
+				Process: fmt.Sprintf("node %d", a.GetNodeId()), Start: s.GetStartUnixNano(), Duration: s.GetEndUnixNano() - s.GetStartUnixNano(),
+				Attributes: map[string]any{}, Links: []traceLink{}, Failure: s.GetFailure()}
+			for _, attr := range s.GetAttributes() {
+				switch v := attr.GetValue().(type) {
+				case *multiraftv1.TraceAttribute_Text:
+					span.Attributes[attr.GetKey()] = v.Text
+				case *multiraftv1.TraceAttribute_Number:
+					span.Attributes[attr.GetKey()] = v.Number
+				}
+			}
+			for _, l := range s.GetLinks() {
+				if c, d := trace.Parse(l); d == trace.Sampled {
+					span.Links = append(span.Links, traceLink{c.ID(), fmt.Sprintf("%x", c.SpanID)})
+				}
+			}
+			t.Spans = append(t.Spans, span)
+		}
+	}
+	t.sort()
+	return t
+}
+
+// draw prints the tree, a line for each span, with a bar for its time.
+func (t *Tree) draw(w io.Writer, columns int) error {
+	d := newDrawing(t, columns)
+	for _, line := range d.lines() {
+		if _, err := fmt.Fprintln(w, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}

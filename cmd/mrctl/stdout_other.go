@@ -1,8 +1,0 @@
-//go:build !unix
-
-package main
-
-import "os"
-
-// whenUnread does nothing: the next write will tell.
-func whenUnread(*os.File, func()) (stop func()) { return func() {} }
