@@ -3,18 +3,14 @@ package node
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -55,32 +51,10 @@ func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 	return access.NewGate(cfg)
 }
 
-// openDoors makes what stands between callers and the core.
-func (n *Node) openDoors() {
-	cfg := access.Config{Admins: n.cfg.Admins, Insists: n.cfg.Authorization}
-	if n.audit != nil {
-		n.audit.node.Store(uint64(n.self.NodeID))
-		cfg.Noted = n.audit.note
-	}
-	meta := func() *clustermeta.State { return n.core.Table().Meta }
-	n.gate, n.passwords, n.quotas = NewGate(n.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &n.counters.quotas)
-}
-
 // asksRules says whether clients may come without a certificate, since they can log in otherwise. While the node only supposes that rules
 // are asked, as the gate does after a start, they may not: the connection would stay when it turns out that none are.
 func (h *host) asksRules() bool {
 	return h.started.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
-}
-
-// openAudit is a step of Start.
-func (n *Node) openAudit(context.Context) (err error) {
-	if n.cfg.AuditLog == "" {
-		return nil
-	}
-	if n.audit, err = openAudit(n.cfg.AuditLog, n.cfg.Logger); err != nil {
-		return &UsageError{[]string{fmt.Sprintf("--audit-log: %v", err)}}
-	}
-	return nil
 }
 
 // proven says whether the node can prove to the others which one it is.
@@ -107,54 +81,10 @@ func (h *host) foundsAccess() bool {
 	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
 }
 
-// foundAccess has a new cluster ask rules from its first moment on, and makes its first user. All nodes that founded it try, and one of them
-// is the first.
-func (n *Node) foundAccess(ctx context.Context) {
-	t := time.NewTicker(registerInterval)
-	defer t.Stop()
-	for {
-		a := n.core.Table().Meta.Access()
-		if a.Revision() > 0 {
-			if !a.Authorization() {
-				n.cfg.Logger.Warn("this node enforces ACLs because it was started with --authorization on, but authorization is disabled cluster-wide. " +
-					"To enforce ACLs on all nodes, run: mrctl cluster authorization on")
-			}
-			return
-		}
-		if n.core.Version().Has(raftcore.FeatureAccessControl) && n.registered(n.core.Table().Meta) {
-			if err := n.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
-				n.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
-	}
-}
-
-func (n *Node) foundAccessOnce(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
-	defer cancel()
-	req := &multiraftv1.CreateUserRequest{Name: n.cfg.User}
-	if n.cfg.User != "" {
-		for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {
-			k, err := m.New(n.cfg.Password)
-			if err != nil {
-				return err
-			}
-			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
-		}
-	}
-	_, err := n.services.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, First: req})
-	return err
-}
-
 // startAccess says in one line whether rules are asked, once that is known.
 func (n *Node) startAccess() {
 	if n.cfg.Authorization {
-		n.loops.Go(func() { n.foundAccess(n.life) })
+		n.loops.Go(func() { n.security.foundAccess(n.life) })
 	}
 	n.loops.Go(func() { n.sayAccess(n.life) })
 }

@@ -43,28 +43,6 @@ func (c *Config) validateTLS(bad func(string, ...any)) {
 	}
 }
 
-// loadCerts is a step of Start.
-func (n *Node) loadCerts(context.Context) error {
-	all, faults := n.cfg.loadCerts(&n.counters.certs)
-	if len(faults) > 0 { // they have changed since Validate
-		return &UsageError{faults}
-	}
-	n.certs = all
-	return nil
-}
-
-// ownCert refuses to be a node that this one's certificate does not speak for: the others would. 0 = not known yet.
-func (n *Node) ownCert(context.Context) error {
-	id := n.identity().NodeID
-	if id == 0 {
-		return nil
-	}
-	if err := n.certs.peer.Own(uint64(id)); err != nil {
-		return &UsageError{[]string{err.Error()}}
-	}
-	return nil
-}
-
 func (h *host) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
 	return transport.Probe(ctx, addr, h.certs.peer)
 }

@@ -49,6 +49,7 @@ type Node struct {
 	pages
 	figures
 
+	security  security
 	budget    budget
 	peerLis   net.Listener
 	tracer    *tracing.Tracer
@@ -109,6 +110,7 @@ func newNode() *Node {
 	n.pages.figures = &n.figures
 	n.pages.registration = &n.registration
 	n.figures.host, n.figures.registration = b, &n.registration
+	n.security = security{host: b, registration: &n.registration}
 	return n
 }
 
@@ -134,7 +136,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.cfg.lenient = n.asksRules
 	n.recent = store.NewRecent(n.budget.recent)
 	n.counters.actors.Nanos, n.counters.router.Nanos = nanos, nanos
-	for _, step := range []func(context.Context) error{n.loadCerts, n.openAudit, n.loadTokens, n.listen, n.serveHTTP, n.openStore, n.ownCert, n.servePeers, n.found, n.ownCert, n.startCore, n.serve} {
+	for _, step := range []func(context.Context) error{
+		n.security.loadCerts, n.security.openAudit, n.security.loadTokens, n.listen, n.serveHTTP, n.openStore,
+		n.security.ownCert, n.servePeers, n.found, n.security.ownCert, n.startCore, n.serve,
+	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
@@ -325,7 +330,7 @@ func (n *Node) startCore(ctx context.Context) (err error) {
 		return err
 	}
 	n.core = Assemble(n.self, n.parts())
-	n.openDoors()
+	n.security.openDoors()
 	n.services = api.NewServices(n.servicesConfig())
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.intake = newIntake(n.life, n.core, func(id uint64) bool { _, named := n.known(id); return named })

@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/scram"
+	"github.com/multiraftd/multiraftd/raftcore"
+	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/tokens"
+)
+
+// security sets up a node's TLS certificates, authentication, authorization and audit log during
+// Start. It stores them in host, where the servers use them.
+type security struct {
+	*host
+	registration *registration
+}
+
+// loadCerts is a step of Start.
+func (s *security) loadCerts(context.Context) error {
+	all, faults := s.cfg.loadCerts(&s.counters.certs)
+	if len(faults) > 0 { // they have changed since Validate
+		return &UsageError{faults}
+	}
+	s.certs = all
+	return nil
+}
+
+// ownCert refuses to be a node that this one's certificate does not speak for: the others would. 0 = not known yet.
+func (s *security) ownCert(context.Context) error {
+	id := s.identity().NodeID
+	if id == 0 {
+		return nil
+	}
+	if err := s.certs.peer.Own(uint64(id)); err != nil {
+		return &UsageError{[]string{err.Error()}}
+	}
+	return nil
+}
+
+// loadTokens is a step of Start: it makes what checks the tokens by which Kafka's clients log in.
+func (s *security) loadTokens(ctx context.Context) (err error) {
+	cfg := s.cfg.OAuth
+	if cfg.Keys == "" {
+		return nil
+	}
+	cfg.Logger = s.cfg.Logger
+	if s.tokens, err = tokens.New(ctx, cfg); err != nil { // it has changed since Validate
+		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
+	}
+	return nil
+}
+
+// openAudit is a step of Start.
+func (s *security) openAudit(context.Context) (err error) {
+	if s.cfg.AuditLog == "" {
+		return nil
+	}
+	if s.audit, err = openAudit(s.cfg.AuditLog, s.cfg.Logger); err != nil {
+		return &UsageError{[]string{fmt.Sprintf("--audit-log: %v", err)}}
+	}
+	return nil
+}
+
+// openDoors makes what stands between callers and the core.
+func (s *security) openDoors() {
+	cfg := access.Config{Admins: s.cfg.Admins, Insists: s.cfg.Authorization}
+	if s.audit != nil {
+		s.audit.node.Store(uint64(s.self.NodeID))
+		cfg.Noted = s.audit.note
+	}
+	meta := func() *clustermeta.State { return s.core.Table().Meta }
+	s.gate, s.passwords, s.quotas = NewGate(s.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &s.counters.quotas)
+}
+
+// foundAccess has a new cluster ask rules from its first moment on, and makes its first user. All nodes that founded it try, and one of them
+// is the first.
+func (s *security) foundAccess(ctx context.Context) {
+	t := time.NewTicker(registerInterval)
+	defer t.Stop()
+	for {
+		a := s.core.Table().Meta.Access()
+		if a.Revision() > 0 {
+			if !a.Authorization() {
+				s.cfg.Logger.Warn("this node enforces ACLs because it was started with --authorization on, but authorization is disabled cluster-wide. " +
+					"To enforce ACLs on all nodes, run: mrctl cluster authorization on")
+			}
+			return
+		}
+		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.registered(s.core.Table().Meta) {
+			if err := s.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
+				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+	}
+}
+
+func (s *security) foundAccessOnce(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.ElectionTimeout)
+	defer cancel()
+	req := &multiraftv1.CreateUserRequest{Name: s.cfg.User}
+	if s.cfg.User != "" {
+		for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {
+			k, err := m.New(s.cfg.Password)
+			if err != nil {
+				return err
+			}
+			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+		}
+	}
+	_, err := s.services.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, First: req})
+	return err
+}
