@@ -8,6 +8,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -99,7 +100,7 @@ const ElectionTicks = electionTicks
 func (n *Node) parts() Parts {
 	run, partitions, disk := n.cfg.Dispatcher, n.cfg.Dispatcher, n.cfg.Dispatcher
 	if run == nil {
-		run, partitions, disk = &n.hands, newCrew(&n.hands), after{&n.hands}
+		run, partitions, disk = &n.workers, workers.NewPool(&n.workers), workers.Yielding{Cache: &n.workers}
 	}
 	return Parts{
 		KV: n.kv, Sender: sender{n.peers}, Snapshots: sender{n.peers}, Space: &n.space, MetadataKeep: n.cfg.metadataKeep, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,

@@ -68,7 +68,7 @@ func (n *Node) stopCore() error {
 	if n.core == nil {
 		return nil
 	}
-	defer n.hands.close()
+	defer n.workers.Close()
 	return n.core.Stop()
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -53,7 +54,7 @@ type Node struct {
 	budget    budget
 	peerLis   net.Listener
 	tracer    *tracing.Tracer
-	hands     hands // of core's actors
+	workers   workers.Cache // of core's actors
 	server    *api.Server
 	kafka     *kafka.Server
 	http      *http.Server

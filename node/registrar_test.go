@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/node/internal/workers"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -29,7 +30,7 @@ func (f *freezer) Schedule(run func()) {
 	}()
 }
 
-func (*freezer) Throughput() int { return throughput }
+func (*freezer) Throughput() int { return workers.Throughput }
 
 // A learner never campaigns, so Raft keeps naming the last leader. The node must still report that
 // it is not ready when that leader hangs with its connections open.

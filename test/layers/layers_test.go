@@ -65,7 +65,8 @@ var rooms = []room{
 	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
 	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
-	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
+	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
+	{at: "node/internal/workers", ours: ""},
 	{at: "node/tracing", ours: "proto/..."},
 	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore test/testkit/nodes"},
 	{at: "client", ours: "proto/... transport/dial", tests: "node raftcore client/clienttest"}, // an Example starts a node, whose ids are raftcore's

@@ -1,4 +1,4 @@
-package node
+package workers
 
 import (
 	"runtime"
@@ -10,7 +10,7 @@ import (
 )
 
 func TestACrewRunsAFewAtATime(t *testing.T) {
-	c := newCrew(handsOf(t))
+	c := NewPool(handsOf(t))
 	c.stuck = time.Hour
 	var done sync.WaitGroup
 	var running, most, ran atomic.Int32
@@ -37,7 +37,7 @@ func TestACrewRunsAFewAtATime(t *testing.T) {
 }
 
 func TestACrewTakesThoseInLineInOrder(t *testing.T) {
-	c := &crew{hands: handsOf(t), most: 1, stuck: time.Hour}
+	c := &Pool{hands: handsOf(t), most: 1, stuck: time.Hour}
 	for round := range 100 { // with whoever ran last in the round before on the way home, or gone
 		var order []int
 		ended := make(chan struct{})
@@ -60,7 +60,7 @@ func TestACrewTakesThoseInLineInOrder(t *testing.T) {
 
 func TestOthersRunWhileTheWholeCrewWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
-	c := newCrew(handsOf(t))
+	c := NewPool(handsOf(t))
 	disk, ran := make(chan struct{}), make(chan struct{})
 	var back sync.WaitGroup
 	back.Add(2 * c.most)

@@ -1,16 +1,16 @@
-package node
+package workers
 
 import (
 	"runtime"
 	"sync"
 )
 
-// hands runs functions on goroutines that have run others before. protoactor's own dispatcher makes a goroutine whenever an
+// Cache runs functions on goroutines that have run others before. protoactor's own dispatcher makes a goroutine whenever an
 // actor has something to do; its stack begins small, and a third of the time that a replica took with one record was
 // copying it to a larger one.
 //
 // It is the dispatcher of the actors that are no partitions', and runs as many at a time as have something to do.
-type hands struct {
+type Cache struct {
 	mu     sync.Mutex
 	free   []chan func() // one each, with room for one
 	closed bool
@@ -18,12 +18,12 @@ type hands struct {
 
 const (
 	handsFree = 64 // wait for more to do; the others end
-	// throughput is after how many messages an actor lets others run, as protoactor's own dispatcher has it.
-	throughput = 300
+	// Throughput is after how many messages an actor lets others run, as protoactor's own dispatcher has it.
+	Throughput = 300
 )
 
 // Schedule is part of actor.Dispatcher.
-func (h *hands) Schedule(f func()) {
+func (h *Cache) Schedule(f func()) {
 	h.mu.Lock()
 	n := len(h.free)
 	if n == 0 {
@@ -38,9 +38,9 @@ func (h *hands) Schedule(f func()) {
 }
 
 // Throughput is part of actor.Dispatcher.
-func (h *hands) Throughput() int { return throughput }
+func (h *Cache) Throughput() int { return Throughput }
 
-func (h *hands) work(f func()) {
+func (h *Cache) work(f func()) {
 	next := make(chan func(), 1)
 	for f != nil {
 		f()
@@ -52,7 +52,7 @@ func (h *hands) work(f func()) {
 }
 
 // wait puts a goroutine among those that wait for more to do, unless there are enough.
-func (h *hands) wait(next chan func()) bool {
+func (h *Cache) wait(next chan func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed || len(h.free) >= handsFree {
@@ -62,8 +62,8 @@ func (h *hands) wait(next chan func()) bool {
 	return true
 }
 
-// close ends those that wait, and the others when they have nothing to do any more.
-func (h *hands) close() {
+// Close ends those that wait, and the others when they have nothing to do any more.
+func (h *Cache) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
@@ -73,13 +73,13 @@ func (h *hands) close() {
 	h.free = nil
 }
 
-// after is the LogWriter's dispatcher: those who send to peers run first. A processor that has begun an fsync is back for Go
+// Yielding is the LogWriter's dispatcher: those who send to peers run first. A processor that has begun an fsync is back for Go
 // only after some time, and the way to a follower's disk is longer than the one to ours.
-type after struct{ *hands }
+type Yielding struct{ *Cache }
 
 // Schedule is part of actor.Dispatcher.
-func (a after) Schedule(f func()) {
-	a.hands.Schedule(func() {
+func (a Yielding) Schedule(f func()) {
+	a.Cache.Schedule(func() {
 		runtime.Gosched()
 		f()
 	})

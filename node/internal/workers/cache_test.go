@@ -1,4 +1,4 @@
-package node
+package workers
 
 import (
 	"sync"
@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 )
 
-func handsOf(t *testing.T) *hands {
-	h := new(hands)
-	t.Cleanup(h.close)
+func handsOf(t *testing.T) *Cache {
+	h := new(Cache)
+	t.Cleanup(h.Close)
 	return h
 }
 
@@ -40,13 +40,13 @@ func TestHandsRunAllAtOnceAndAgainOnTheSameGoroutines(t *testing.T) {
 
 func TestHandsEndWhenTheyAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // which fails when a goroutine is left
-		h, go1, ran := new(hands), make(chan struct{}), 0
+		h, go1, ran := new(Cache), make(chan struct{}), 0
 		h.Schedule(func() {})
 		synctest.Wait()
 		h.Schedule(func() { <-go1; ran++ })
 		h.Schedule(func() {})
 		synctest.Wait()
-		h.close()
+		h.Close()
 		close(go1)
 		synctest.Wait()
 		h.Schedule(func() { ran++ }) // what an actor still has to do

@@ -1,4 +1,4 @@
-package node
+package workers
 
 import (
 	"runtime"
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// crew is the dispatcher of the replicas of partitions: at most so many run at a time, the others wait in line.
+// Pool is the dispatcher of the replicas of partitions: at most so many run at a time, the others wait in line.
 //
 // With a goroutine each, as protoactor's own dispatcher has it, 10,000 replicas that all have something to do at a tick
 // stand in Go's run queues before whoever else must run: the LogWriter, whose commit changes goroutines six times, got
@@ -14,8 +14,8 @@ import (
 // ones. Now that who is not a replica competes with a few.
 //
 // It has goroutines only as long as there is something to run.
-type crew struct {
-	hands *hands
+type Pool struct {
+	hands *Cache
 	most  int           // at work, while they get on
 	stuck time.Duration // without anybody getting on, until one more comes
 
@@ -37,12 +37,17 @@ const (
 	crewSliceNanos = 1e6
 )
 
-func newCrew(h *hands) *crew {
-	return &crew{hands: h, most: crewPerProcessor * runtime.GOMAXPROCS(0), stuck: crewStuck}
+// epoch is the origin of time slices. time.Since reads only the monotonic clock, so it is cheaper
+// than time.Now.
+var epoch = time.Now()
+
+// NewPool returns a pool that takes its goroutines from h.
+func NewPool(h *Cache) *Pool {
+	return &Pool{hands: h, most: crewPerProcessor * runtime.GOMAXPROCS(0), stuck: crewStuck}
 }
 
 // Schedule is part of actor.Dispatcher.
-func (c *crew) Schedule(f func()) {
+func (c *Pool) Schedule(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.working < c.most {
@@ -58,20 +63,20 @@ func (c *crew) Schedule(f func()) {
 }
 
 // Throughput is part of actor.Dispatcher: after so many messages a replica lets others run.
-func (c *crew) Throughput() int { return throughput }
+func (c *Pool) Throughput() int { return Throughput }
 
-func (c *crew) work(f func()) {
-	for began := nanos(); f != nil; f = c.take() {
+func (c *Pool) work(f func()) {
+	for began := time.Since(epoch); f != nil; f = c.take() {
 		f()
-		if now := nanos(); now-began > crewSliceNanos {
+		if now := time.Since(epoch); now-began > crewSliceNanos {
 			runtime.Gosched()
-			began = nanos()
+			began = time.Since(epoch)
 		}
 	}
 }
 
 // take returns who is next in line, or nil, and then the caller has left the crew.
-func (c *crew) take() func() {
+func (c *Pool) take() func() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.first()
@@ -82,7 +87,7 @@ func (c *crew) take() func() {
 }
 
 // first removes and returns who is next in line; nil: nobody is.
-func (c *crew) first() func() {
+func (c *Pool) first() func() {
 	if c.next == len(c.before) {
 		c.before, c.line, c.next = c.line, c.before[:0], 0
 	}
@@ -98,7 +103,7 @@ func (c *crew) first() func() {
 
 // watch looks after the line while there is one. Replicas read from the disk: when all that run wait for a slow one, others
 // would miss their heartbeats.
-func (c *crew) watch() {
+func (c *Pool) watch() {
 	t := time.NewTicker(c.stuck)
 	defer t.Stop()
 	for last := uint64(0); ; {
