@@ -8,38 +8,38 @@ import (
 )
 
 func TestAliasProduceAndConsume(t *testing.T) {
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("a\n", "produce", "t")
-	c.must("b\n", "append", "t")
+	c.mustRun("a\n", "produce", "t")
+	c.mustRun("b\n", "append", "t")
 	for _, command := range []string{"consume", "read"} {
-		if got := c.must("", command, "t"); got != "a\nb\n" {
+		if got := c.mustRun("", command, "t"); got != "a\nb\n" {
 			t.Errorf("%s printed %q", command, got)
 		}
 	}
 }
 
 func TestAliasReplicationFactor(t *testing.T) {
-	c, dir := backedUp(t)
+	c, dir := startWithBackup(t)
 	// Three nodes would accept the default, so a notice on stderr means that the flag was ignored.
-	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.code != cli.ExitDone || r.stderr != "" {
+	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.code != cli.ExitOK || r.stderr != "" {
 		t.Errorf("create: %+v", r)
 	}
-	if got := c.must("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
+	if got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
 		t.Errorf("alter: %s", got)
 	}
 	// One node cannot hold the three replicas that the backup records.
-	small := start(t, 1)
-	small.must("", "restore", dir, "--replication-factor", "1")
+	small := startCluster(t, 1)
+	small.mustRun("", "restore", dir, "--replication-factor", "1")
 	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
 		t.Errorf("an explicit replication factor must not be lowered: %+v", r)
 	}
 }
 
 func TestAliasEarliestAndLatest(t *testing.T) {
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("a\nb\n", "append", "t")
+	c.mustRun("a\nb\n", "append", "t")
 	for _, step := range []struct{ args, want string }{
 		{"read t --from earliest --to latest", "a b"},
 		{"read t --from EARLIEST --to Latest", "a b"},
@@ -49,7 +49,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 		{"consumer reset g --topic t --to Latest", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 - 2"},
 		{"consumer reset g --topic t --to EARLIEST", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 2 0"},
 	} {
-		if got := words(c.must("", strings.Fields(step.args)...)); got != step.want {
+		if got := collapseSpaces(c.mustRun("", strings.Fields(step.args)...)); got != step.want {
 			t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
 		}
 	}
@@ -59,7 +59,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 }
 
 func TestAliasShownInHelp(t *testing.T) {
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	for _, tt := range []struct{ command, want string }{
 		{"", "alias: produce"},
 		{"", "alias: consume"},
@@ -71,7 +71,7 @@ func TestAliasShownInHelp(t *testing.T) {
 		{"topic alter", "alias: --replication-factor"},
 		{"restore", "alias: --replication-factor"},
 	} {
-		if help := c.must("", strings.Fields(tt.command+" --help")...); !strings.Contains(help, tt.want) {
+		if help := c.mustRun("", strings.Fields(tt.command+" --help")...); !strings.Contains(help, tt.want) {
 			t.Errorf("mrctl %s --help lacks %q:\n%s", tt.command, tt.want, help)
 		}
 	}

@@ -14,20 +14,21 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// backedUp is a cluster with topics "a" and "b", and a backup of it.
-func backedUp(t *testing.T) (*ctl, string) {
-	c := start(t, 3)
-	c.must("", "topic", "create", "a", "--partitions", "2", "--replicas", "3", "--retention", "168h")
+// startWithBackup starts a cluster with topics "a" and "b", backs it up, and returns the backup
+// directory too.
+func startWithBackup(t *testing.T) (*cliFixture, string) {
+	c := startCluster(t, 3)
+	c.mustRun("", "topic", "create", "a", "--partitions", "2", "--replicas", "3", "--retention", "168h")
 	c.cluster.CreateTopic("b", 1)
-	c.must(numbers(500), "append", "a", "--key-separator", "7")
+	c.mustRun(numberedLines(500), "append", "a", "--key-separator", "7")
 	dir := filepath.Join(t.TempDir(), "backup")
-	c.must("", "backup", dir)
+	c.mustRun("", "backup", dir)
 	return c, dir
 }
 
-func TestABackupIsMadeShownCheckedAndRestored(t *testing.T) {
-	c, dir := backedUp(t)
-	to := start(t, 1)
+func TestBackupShowVerifyAndRestore(t *testing.T) {
+	c, dir := startWithBackup(t)
+	to := startCluster(t, 1)
 	for columns, args := range map[string][]string{
 		"TOPIC PARTITIONS RECORDS BYTES STATUS a 2 500":                                          {"backup", "verify", dir},
 		"TOPIC PARTITION START-OFFSET END-OFFSET BYTES REPLICAS RETENTION RETENTION-BYTES a 0 0": {"backup", "show", dir},
@@ -35,24 +36,24 @@ func TestABackupIsMadeShownCheckedAndRestored(t *testing.T) {
 		"CLUSTER 6f1b0a52-6f0d-4d5e-9d6c-000000000001 BACKUP ":                                   {"backup", "show", dir},
 		"TOPIC RESTORED-AS PARTITIONS RECORDS WERE-THERE a a 2 500 0 b b 1 0 0":                  {"restore", dir, "--replicas", "1"},
 	} {
-		if out := strings.Join(strings.Fields(to.must("", args...)), " "); !strings.Contains(out, columns) {
+		if out := strings.Join(strings.Fields(to.mustRun("", args...)), " "); !strings.Contains(out, columns) {
 			t.Errorf("mrctl %v: %s", args, out)
 		}
 	}
 	for _, p := range []string{"0", "1"} {
 		args := []string{"read", "a", "--partition", p, "--print", "json"}
-		if want, got := c.must("", args...), to.must("", args...); want != got || want == "" {
+		if want, got := c.mustRun("", args...), to.mustRun("", args...); want != got || want == "" {
 			t.Errorf("partition %s: %d bytes came back as %d", p, len(want), len(got))
 		}
 	}
-	if out := to.must("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json"); out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
+	if out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json"); out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
 		t.Error(out)
 	}
 }
 
-func TestBackupsAsJSON(t *testing.T) {
-	c, dir := backedUp(t)
-	c.must("x\n", "append", "b")
+func TestBackupJSONOutput(t *testing.T) {
+	c, dir := startWithBackup(t)
+	c.mustRun("x\n", "append", "b")
 	var made struct {
 		Cluster string `json:"cluster_id"`
 		Topics  []struct {
@@ -62,15 +63,15 @@ func TestBackupsAsJSON(t *testing.T) {
 		}
 		Notes []string
 	}
-	if err := json.Unmarshal([]byte(c.must("", "backup", dir, "--incremental", "-o", "json")), &made); err != nil || made.Cluster == "" || made.Notes == nil ||
+	if err := json.Unmarshal([]byte(c.mustRun("", "backup", dir, "--incremental", "-o", "json")), &made); err != nil || made.Cluster == "" || made.Notes == nil ||
 		len(made.Topics) != 2 || made.Topics[0].Records != 500 || made.Topics[0].NewRecords != 0 || made.Topics[1].NewRecords != 1 {
 		t.Errorf("%+v, %v", made, err)
 	}
-	if out := c.must("", "backup", "verify", dir, "-o", "json"); !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
+	if out := c.mustRun("", "backup", "verify", dir, "-o", "json"); !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
 		t.Error(out)
 	}
 	var shown backup.Manifest
-	if err := json.Unmarshal([]byte(c.must("", "backup", "show", dir, "-o", "json")), &shown); err != nil || len(shown.Topics) != 2 || len(shown.Topics[0].Partitions) != 2 {
+	if err := json.Unmarshal([]byte(c.mustRun("", "backup", "show", dir, "-o", "json")), &shown); err != nil || len(shown.Topics) != 2 || len(shown.Topics[0].Partitions) != 2 {
 		t.Errorf("%+v, %v", shown, err)
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
@@ -86,13 +87,13 @@ func TestBackupsAsJSON(t *testing.T) {
 	}
 }
 
-func TestBackupsSayWhatIsWrongWithTheirExitCodes(t *testing.T) {
+func TestBackupErrorsAndExitCodes(t *testing.T) {
 	t.Parallel()
-	c, dir := backedUp(t)
+	c, dir := startWithBackup(t)
 	for _, tt := range []struct {
-		want int
-		says string
-		args []string
+		want       int
+		wantStderr string
+		args       []string
 	}{
 		{cli.ExitUsage, "mrctl backup needs DIR", []string{"backup"}},
 		{cli.ExitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
@@ -108,23 +109,23 @@ func TestBackupsSayWhatIsWrongWithTheirExitCodes(t *testing.T) {
 		{cli.ExitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
 	} {
 		r := c.run(nil, tt.args...)
-		if r.code != tt.want || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
-			t.Errorf("mrctl %v: %+v, want exit %d and %q", tt.args, r, tt.want, tt.says)
+		if r.code != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+			t.Errorf("mrctl %v: %+v, want exit %d and %q", tt.args, r, tt.want, tt.wantStderr)
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("a backup that failed left its folder")
+		t.Error("a failed backup left its directory")
 	}
 }
 
-func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
-	c, dir := backedUp(t)
-	to := start(t, 3)
+func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
+	c, dir := startWithBackup(t)
+	to := startCluster(t, 3)
 	for name, tt := range map[string]struct {
-		c    *ctl
-		read bool
-		says string
-		args []string
+		c          *cliFixture
+		read       bool
+		wantStderr string
+		args       []string
 	}{
 		"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
 		"restore": {to, false, "To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created: a b", []string{"restore", dir}},
@@ -133,7 +134,7 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		writes := 0
 		tt.c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 			if !call.Read {
-				writes++ // the first two create topics
+				writes++ // the first two writes create the topics
 			}
 			if call.Read == tt.read && (tt.read || writes > 2) {
 				cancel()
@@ -143,22 +144,22 @@ func TestAnInterruptEndsABackupAndARestore(t *testing.T) {
 		})
 		var out, stderr bytes.Buffer
 		args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
-		if code := run(ctx, args, nil, &out, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.says) || out.Len() > 0 {
+		if code := run(ctx, args, nil, &out, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
 			t.Errorf("%s: exit %d: %s%s", name, code, out.String(), stderr.String())
 		}
 		tt.c.cluster.SetFault(nil)
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("the backup left its folder")
+		t.Error("the backup left its directory")
 	}
-	to.must("", "restore", dir)
-	if want, got := c.must("", "read", "a", "--print", "json"), to.must("", "read", "a", "--print", "json"); want != got {
+	to.mustRun("", "restore", dir)
+	if want, got := c.mustRun("", "read", "a", "--print", "json"), to.mustRun("", "read", "a", "--print", "json"); want != got {
 		t.Errorf("%d bytes came back as %d", len(want), len(got))
 	}
 }
 
-func TestAnInterruptedRestoreNamesTheTopicThatItWasCreating(t *testing.T) {
-	c, dir := backedUp(t)
+func TestRestoreInterruptListsPendingTopic(t *testing.T) {
+	c, dir := startWithBackup(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 		cancel()
@@ -171,15 +172,15 @@ func TestAnInterruptedRestoreNamesTheTopicThatItWasCreating(t *testing.T) {
 	}
 }
 
-func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
-	c, dir := backedUp(t)
+func TestBackupRejectsInvalidFlags(t *testing.T) {
+	c, dir := startWithBackup(t)
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"} {
 		t.Setenv(name, "")
 	}
 	t.Setenv("HOME", t.TempDir())
 	for _, tt := range []struct {
-		says string
-		args []string
+		wantStderr string
+		args       []string
 	}{
 		{`invalid --every "soon": the value must be a duration of at least 1s`, []string{"backup", dir, "--every", "soon"}},
 		{`invalid --keep "0": the number of backups to keep must be`, []string{"backup", dir, "--keep", "0"}},
@@ -191,8 +192,8 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 		{"is in the future", []string{"restore", dir, "--until", "2126-01-01"}},
 		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
 	} {
-		if r := c.run(nil, tt.args...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, tt.says) || r.stdout != "" {
-			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.says)
+		if r := c.run(nil, tt.args...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.wantStderr)
 		}
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
@@ -208,21 +209,21 @@ func TestWhatIsTypedForBackupsSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestPointsAreShownAndOneOfThemRestored(t *testing.T) {
-	c, dir := start(t, 1), filepath.Join(t.TempDir(), "backup")
+func TestBackupKeepsRestorePoints(t *testing.T) {
+	c, dir := startCluster(t, 1), filepath.Join(t.TempDir(), "backup")
 	c.cluster.CreateTopic("a", 1)
 	for range 3 {
-		c.must(numbers(5), "append", "a")
-		c.must("", "backup", dir, "--keep", "2")
+		c.mustRun(numberedLines(5), "append", "a")
+		c.mustRun("", "backup", dir, "--keep", "2")
 	}
-	if out := strings.Join(strings.Fields(c.must("", "backup", "show", dir)), " "); !strings.Contains(out, "POINT TOPICS RECORDS") || !strings.Contains(out, " 1 10 ") || !strings.Contains(out, " 1 15 ") {
+	if out := strings.Join(strings.Fields(c.mustRun("", "backup", "show", dir)), " "); !strings.Contains(out, "POINT TOPICS RECORDS") || !strings.Contains(out, " 1 10 ") || !strings.Contains(out, " 1 15 ") {
 		t.Error(out)
 	}
-	if out := c.must("", "backup", "verify", dir, "-o", "json"); !strings.Contains(out, `"points":2`) || !strings.Contains(out, `"ok":true`) {
+	if out := c.mustRun("", "backup", "verify", dir, "-o", "json"); !strings.Contains(out, `"points":2`) || !strings.Contains(out, `"ok":true`) {
 		t.Error(out)
 	}
-	to := start(t, 1)
-	if out := to.must("", "restore", dir, "--replicas", "1", "-o", "json"); !strings.Contains(out, `"records":15`) {
+	to := startCluster(t, 1)
+	if out := to.mustRun("", "restore", dir, "--replicas", "1", "-o", "json"); !strings.Contains(out, `"records":15`) {
 		t.Error(out)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// made is what mrctl cert prints as JSON.
-type made struct {
+// certOutput is the JSON output of "mrctl cert".
+type certOutput struct {
 	Cert, Key string
 	Until     time.Time
 }
@@ -35,8 +35,8 @@ func readCert(t *testing.T, name string) *x509.Certificate {
 	return c
 }
 
-func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
-	c := &ctl{t, new(clienttest.Cluster)} // no node: none is asked
+func TestCertCreatesAndNeverOverwrites(t *testing.T) {
+	c := &cliFixture{t, new(clienttest.Cluster)} // the cert commands contact no node
 	dir := filepath.Join(t.TempDir(), "certs")
 	roots := x509.NewCertPool()
 	for _, tc := range []struct {
@@ -53,8 +53,8 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 		{[]string{"client", dir, "app", "--days", "730"}, "client-app", 2, "", []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, 0},
 	} {
 		args := append([]string{"cert", "-o", "json"}, tc.args...)
-		var m made
-		if err := json.Unmarshal([]byte(c.must("", args...)), &m); err != nil {
+		var m certOutput
+		if err := json.Unmarshal([]byte(c.mustRun("", args...)), &m); err != nil {
 			t.Fatal(err)
 		}
 		cert := readCert(t, m.Cert)
@@ -84,13 +84,13 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 	}
 }
 
-func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
-	c := &ctl{t, new(clienttest.Cluster)}
+func TestCertErrorMessages(t *testing.T) {
+	c := &cliFixture{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
 	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("without a CA: %+v", r)
 	}
-	c.must("", "cert", "ca", dir, "--days", "400")
+	c.mustRun("", "cert", "ca", dir, "--days", "400")
 	for want, args := range map[string][]string{
 		`invalid node ID "0"`:          {"node", dir, "0", "host"},
 		`invalid node ID "01"`:         {"node", dir, "01", "host"},
@@ -112,12 +112,12 @@ func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 	}
 }
 
-func TestTLSSettingsThatCannotBeUsedAreAUsageErrorAndPlaintextIsSaid(t *testing.T) {
-	c := start(t, 1)
+func TestTLSMisconfigurationErrors(t *testing.T) {
+	c := startCluster(t, 1)
 	dir := t.TempDir()
-	c.must("", "cert", "ca", dir)
+	c.mustRun("", "cert", "ca", dir)
 	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
-		t.Errorf("half a pair: %+v", r)
+		t.Errorf("certificate without key: %+v", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
 	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {

@@ -9,15 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestEveryShellThatCanBeCompletedGetsAScript(t *testing.T) {
+func TestCompletionScriptsAreValid(t *testing.T) {
 	for shell, want := range map[string]string{"bash": "__start_mrctl", "zsh": "#compdef mrctl", "fish": "complete -c mrctl"} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != cli.ExitDone || !strings.Contains(out.String(), want) || errs.Len() > 0 {
+		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != cli.ExitOK || !strings.Contains(out.String(), want) || errs.Len() > 0 {
 			t.Errorf("%s: exit %d, %q is not in %d bytes, stderr %q", shell, code, want, out.Len(), errs.String())
 		}
 		path, err := exec.LookPath(shell)
 		if err != nil {
-			continue // the shell is not here to ask
+			continue // the shell is not installed, so skip the syntax check
 		}
 		check := exec.CommandContext(t.Context(), path, "-n")
 		check.Stdin = &out
@@ -27,7 +27,7 @@ func TestEveryShellThatCanBeCompletedGetsAScript(t *testing.T) {
 	}
 }
 
-func TestCompletionKnowsCommandsAndFlags(t *testing.T) {
+func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		want []string
@@ -43,7 +43,7 @@ func TestCompletionKnowsCommandsAndFlags(t *testing.T) {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), append([]string{"__complete"}, tt.args...), nil, &out, &errs)
 		for _, want := range tt.want {
-			if code != cli.ExitDone || !strings.Contains("\n"+out.String(), "\n"+want) {
+			if code != cli.ExitOK || !strings.Contains("\n"+out.String(), "\n"+want) {
 				t.Errorf("%q: exit %d, %q is not offered:\n%s%s", tt.args, code, want, out.String(), errs.String())
 			}
 		}

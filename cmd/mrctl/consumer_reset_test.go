@@ -8,14 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func words(s string) string { return strings.Join(strings.Fields(s), " ") }
+func collapseSpaces(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-func TestAConsumerGroupIsBroughtElsewhereInATopic(t *testing.T) {
-	c := start(t, 1)
+func TestConsumerResetMovesOffsets(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 2)
-	c.must("a\nb\nc\n", "append", "t", "--partition", "1")
+	c.mustRun("a\nb\nc\n", "append", "t", "--partition", "1")
 	c.cluster.Truncate("t", 1)
-	c.must("d\ne\n", "append", "t", "--partition", "1")
+	c.mustRun("d\ne\n", "append", "t", "--partition", "1")
 	now := time.Now().UTC()
 	for _, step := range []struct{ args, out, stderr string }{
 		{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
@@ -29,27 +29,27 @@ func TestAConsumerGroupIsBroughtElsewhereInATopic(t *testing.T) {
 		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
-		if r.code != cli.ExitDone || !strings.Contains(words(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
+		if r.code != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
 			t.Errorf("%s: %+v", step.args, r)
 		}
 	}
-	if out := words(c.must("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
+	if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
 		t.Error(out)
 	}
 }
 
-func TestOnlyGroupsWithoutMembersAreResetAndDeleted(t *testing.T) {
-	c := start(t, 1)
+func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("orders", 2)
-	c.cluster.SetConsumerGroup(billing())
+	c.cluster.SetConsumerGroup(billingGroup())
 	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
 		if r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
-	c.must("", "consumer", "reset", "g", "--topic", "orders", "--to", "end")
-	if out := words(c.must("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
+	c.mustRun("", "consumer", "reset", "g", "--topic", "orders", "--to", "end")
+	if out := collapseSpaces(c.mustRun("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
 		t.Error(out)
 	}
 	if r := c.run(nil, "consumer", "delete", "g"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
@@ -57,8 +57,8 @@ func TestOnlyGroupsWithoutMembersAreResetAndDeleted(t *testing.T) {
 	}
 }
 
-func TestAResetNeedsATopicAndAPosition(t *testing.T) {
-	c := start(t, 1)
+func TestConsumerResetValidatesFlags(t *testing.T) {
+	c := startCluster(t, 1)
 	for args, want := range map[string]string{
 		"g --to end":                          "--topic",
 		"g --topic t":                         "--to",

@@ -10,8 +10,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// billing has a member that reads one of two partitions, whose leader does not answer; in the other nobody reads on.
-func billing() *multiraftv1.DescribeConsumerGroupResponse {
+// billingGroup returns a consumer group on a topic with two partitions. Partition 0 lags and has no
+// member. Partition 1 has a member, but its offsets are unknown because its leader does not
+// respond.
+func billingGroup() *multiraftv1.DescribeConsumerGroupResponse {
 	committed, end, lag, millis := int64(7), int64(9), int64(2), int64(61_900)
 	return &multiraftv1.DescribeConsumerGroupResponse{Group: "billing", State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, Coordinator: 1,
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "biller-1", ClientId: "biller", Host: "10.0.0.7", Partitions: []*multiraftv1.TopicPartition{{Topic: "orders", TopicId: 1, Partition: 1}}}},
@@ -20,12 +22,12 @@ func billing() *multiraftv1.DescribeConsumerGroupResponse {
 		Notes: []*multiraftv1.HealthReason{{What: "nobody reads it", Why: "nobody is there", Try: "start somebody"}}}
 }
 
-func TestConsumerGroupsAreListedAndDescribed(t *testing.T) {
-	c := start(t, 1)
-	if out := c.must("", "consumer", "list", "-o", "json"); out != "[]\n" {
+func TestConsumerListAndDescribe(t *testing.T) {
+	c := startCluster(t, 1)
+	if out := c.mustRun("", "consumer", "list", "-o", "json"); out != "[]\n" {
 		t.Errorf("without groups: %s", out)
 	}
-	c.cluster.SetConsumerGroup(billing())
+	c.cluster.SetConsumerGroup(billingGroup())
 	for args, want := range map[string]string{
 		"consumer list":                     "GROUP STATE MEMBERS COORDINATOR LAG-SECONDS billing stable 1 1 61",
 		"consumer list -o json":             `[{"group":"billing","state":"stable","members":1,"coordinator":1,"lag_seconds":61}]`,
@@ -35,12 +37,12 @@ func TestConsumerGroupsAreListedAndDescribed(t *testing.T) {
 		"consumer describe billing  -o json": `"partitions":[{"topic":"orders","partition":0,"committed":7,"end":9,"lag":2,"lag_seconds":61,"cause":"no_member","member":"","catches_up_seconds":null},` +
 			`{"topic":"orders","partition":1,"committed":null,"end":null,"lag":null,"lag_seconds":null,"cause":"","member":"biller-1","catches_up_seconds":null}],"notes":[{"what":`,
 	} {
-		if out := strings.Join(strings.Fields(c.must("", strings.Fields(args)...)), " "); !strings.Contains(out, want) {
+		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, want) {
 			t.Errorf("mrctl %s: %s", args, out)
 		}
 	}
 	var all map[string]any
-	if err := json.Unmarshal([]byte(c.must("", "consumer", "describe", "billing", "-o", "json")), &all); err != nil {
+	if err := json.Unmarshal([]byte(c.mustRun("", "consumer", "describe", "billing", "-o", "json")), &all); err != nil {
 		t.Fatal(err)
 	}
 	for _, field := range []string{"group", "state", "coordinator", "members", "partitions"} {
@@ -55,8 +57,8 @@ func TestConsumerGroupsAreListedAndDescribed(t *testing.T) {
 	}
 }
 
-func TestAnUnknownConsumerGroupIsNamed(t *testing.T) {
-	c := start(t, 1)
+func TestConsumerDescribeUnknownGroup(t *testing.T) {
+	c := startCluster(t, 1)
 	if r := c.run(nil, "consumer", "describe", "nobody"); r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
 		t.Errorf("%+v", r)
 	}

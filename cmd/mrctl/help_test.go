@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// commandTree returns all commands as run sets them up.
+// commandTree returns the root command, set up as in run.
 func commandTree() *cobra.Command {
 	root := newRoot(cli.NewOptions(version, io.Discard, io.Discard))
 	addBuiltins(root)
-	finish(root)
+	setUpUsageErrors(root)
 	return root
 }
 
@@ -66,7 +66,7 @@ func TestHelpHasValidExamples(t *testing.T) {
 	})
 }
 
-func TestPageHasValidExamples(t *testing.T) {
+func TestDocsHaveValidExamples(t *testing.T) {
 	page, err := os.ReadFile("../../docs/mrctl.md")
 	if err != nil {
 		t.Fatal(err)

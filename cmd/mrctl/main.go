@@ -25,14 +25,15 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// A reader that went away ("| head") shows as a failed write, not as a signal that kills.
+	// Ignore SIGPIPE, so that a closed pipe ("| head") causes a write error instead of killing
+	// mrctl.
 	signal.Ignore(syscall.SIGPIPE)
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-// run is main without the process.
+// run executes one mrctl command line and returns the exit code. Tests call it in place of main.
 func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer) int {
 	o := cli.NewOptions(version, out, stderr)
 	root := newRoot(o)
@@ -42,20 +43,20 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	root.SetOut(o.Stdout)
 	root.SetErr(o.Stderr)
 	addBuiltins(root) // after SetOut, because the completion command keeps the writer
-	finish(root)
+	setUpUsageErrors(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return cli.ExitDone
+		return cli.ExitOK
 	}
 	code := cli.ExitCode(err)
-	if !errors.Is(err, cli.ErrNo) {
+	if !errors.Is(err, cli.ErrCheckFailed) {
 		fmt.Fprintf(stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
 		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
 	if code == cli.ExitUnreachable {
-		fmt.Fprintf(stderr, "mrctl: %s\n", o.AskedWhom(cmd))
+		fmt.Fprintf(stderr, "mrctl: %s\n", o.AddrHint(cmd))
 	}
 	if code == cli.ExitUsage {
 		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
@@ -63,8 +64,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	return code
 }
 
-// hasTwoPasswords says that the command gives somebody a password. Then --password-file means that one's behind the command, and before it
-// that of who asks, as usual.
+// hasTwoPasswords reports whether the command in args defines its own --password-file for a new
+// password. For such a command, the flag names the login password before the command name, and the
+// new password after it.
 func hasTwoPasswords(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
 	return err == nil && cmd.Flags().Lookup(security.PasswordFlag) != root.PersistentFlags().Lookup(security.PasswordFlag) && cmd.Flags().Lookup(security.PasswordFlag) != nil
@@ -88,11 +90,13 @@ stderr.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
-		RunE:          cli.NeedCommand,
+		RunE:          cli.RequireSubcommand,
 		Version:       versionString(),
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.Usage(cliutil.Flag(cmd, foreign(cmd, err))) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cli.UsageError(cliutil.Flag(cmd, addForeignFlagHint(cmd, err)))
+	})
 	o.Bind(root.PersistentFlags())
 	root.AddCommand(
 		topic.NewCommand(o),
@@ -109,23 +113,24 @@ stderr.`,
 		backup.NewRestoreCommand(o),
 		trace.NewCommand(o),
 		security.NewCertCommand(o),
-		newVersion(o),
+		newVersionCommand(o),
 	)
 	return root
 }
 
-// finish makes every complaint about arguments a usage error, also of what cobra brings along, whose groups print
-// their help as if it had been asked for.
-func finish(cmd *cobra.Command) {
+// setUpUsageErrors makes argument errors of cmd and all its subcommands exit with the usage code,
+// and sets the "did you mean" suggestions. This includes cobra's built-in command groups, which
+// would otherwise print their help and succeed when the subcommand is missing.
+func setUpUsageErrors(cmd *cobra.Command) {
 	if !cmd.Runnable() {
-		cmd.RunE = cli.NeedCommand
+		cmd.RunE = cli.RequireSubcommand
 	}
 	if rule := cmd.Args; rule != nil {
 		check := cliutil.Args(rule)
-		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.Usage(check(cmd, args)) }
+		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.UsageError(check(cmd, args)) }
 	}
-	cmd.SuggestFor = otherWords[cmd.CommandPath()]
+	cmd.SuggestFor = commandSynonyms[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {
-		finish(sub)
+		setUpUsageErrors(sub)
 	}
 }

@@ -23,46 +23,46 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// ctl runs mrctl against a cluster.
-type ctl struct {
+// cliFixture runs mrctl against a fake cluster.
+type cliFixture struct {
 	*testing.T
 	cluster *clienttest.Cluster
 }
 
-type result struct {
+type runResult struct {
 	code           int
 	stdout, stderr string
 }
 
-func start(t *testing.T, nodes int) *ctl {
+func startCluster(t *testing.T, nodes int) *cliFixture {
 	t.Helper()
 	cluster, err := clienttest.Start(nodes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	return &ctl{t, cluster}
+	return &cliFixture{t, cluster}
 }
 
-func (c *ctl) run(stdin io.Reader, args ...string) result {
+func (c *cliFixture) run(stdin io.Reader, args ...string) runResult {
 	var out, err bytes.Buffer
 	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), stdin, &out, &err)
-	return result{code, out.String(), err.String()}
+	return runResult{code, out.String(), err.String()}
 }
 
-// must runs mrctl, wants exit 0, and returns its stdout.
-func (c *ctl) must(stdin string, args ...string) string {
+// mustRun runs mrctl, requires exit code 0, and returns stdout.
+func (c *cliFixture) mustRun(stdin string, args ...string) string {
 	c.Helper()
 	r := c.run(strings.NewReader(stdin), args...)
-	if r.code != cli.ExitDone {
+	if r.code != cli.ExitOK {
 		c.Fatalf("mrctl %v exits with %d: %s", args, r.code, r.stderr)
 	}
 	return r.stdout
 }
 
-func TestLinesComeBackByteForByte(t *testing.T) {
-	c := start(t, 3)
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+func TestAppendAndReadPreserveBytes(t *testing.T) {
+	c := startCluster(t, 3)
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	long := strings.Repeat("x", 1_400_000)
 	for _, in := range []string{"a\n\nb\r\n\x00\xff\n" + long + "\n\n", "last line without an end"} {
 		r := c.run(strings.NewReader(in), "append", "t")
@@ -71,7 +71,7 @@ func TestLinesComeBackByteForByte(t *testing.T) {
 		}
 	}
 	want := "a\n\nb\r\n\x00\xff\n" + long + "\n\nlast line without an end\n"
-	if got := c.must("", "read", "t", "--partition", "0", "--from", "start", "--to", "end"); got != want {
+	if got := c.mustRun("", "read", "t", "--partition", "0", "--from", "start", "--to", "end"); got != want {
 		t.Fatalf("read %d bytes, want %d", len(got), len(want))
 	}
 }
@@ -83,7 +83,7 @@ func btoi(b bool) int {
 	return 0
 }
 
-func numbers(n int) string {
+func numberedLines(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintln(&b, i)
@@ -91,29 +91,29 @@ func numbers(n int) string {
 	return b.String()
 }
 
-func TestAppendsKeepTheirOrderWhileAnswersAreLost(t *testing.T) {
-	c := start(t, 3)
+func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
+	c := startCluster(t, 3)
 	c.cluster.CreateTopic("t", 3)
 	calls := 0
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 		calls++
 		return []clienttest.Fault{clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter}[calls%4]
 	})
-	in := numbers(5000)
-	c.must(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
+	in := numberedLines(5000)
+	c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
 	c.cluster.SetFault(nil)
-	if got := c.must("", "read", "t", "--partition", "1"); got != in {
+	if got := c.mustRun("", "read", "t", "--partition", "1"); got != in {
 		t.Fatalf("read back %d bytes of %d", len(got), len(in))
 	}
-	if got := c.must("", "read", "t"); got != in {
+	if got := c.mustRun("", "read", "t"); got != in {
 		t.Fatalf("all partitions: %d bytes of %d", len(got), len(in))
 	}
 }
 
-func TestReceiptsNameEveryRecordOnce(t *testing.T) {
-	c := start(t, 1)
+func TestAppendReceiptsCoverEachRecordOnce(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	out := c.must(numbers(3000), "append", "t", "--receipt", "--batch-bytes", "5000")
+	out := c.mustRun(numberedLines(3000), "append", "t", "--receipt", "--batch-bytes", "5000")
 	next := 0
 	for line := range strings.Lines(out) {
 		var partition, offset, count, term, index, fsynced int
@@ -126,22 +126,22 @@ func TestReceiptsNameEveryRecordOnce(t *testing.T) {
 		t.Fatalf("receipts for %d records", next)
 	}
 	var j records.Receipt
-	if err := json.Unmarshal([]byte(c.must("x", "append", "t", "--receipt", "-o", "json")), &j); err != nil || j.Offset != 3000 || j.Count != 1 {
+	if err := json.Unmarshal([]byte(c.mustRun("x", "append", "t", "--receipt", "-o", "json")), &j); err != nil || j.Offset != 3000 || j.Count != 1 {
 		t.Fatalf("%+v, %v", j, err)
 	}
 }
 
-func TestKeysComeFromTheLineOrTheCommand(t *testing.T) {
-	c := start(t, 1)
+func TestAppendKeyFromSeparatorOrFlag(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("k:v:w\nplain\n", "append", "t", "--key-separator", ":")
-	c.must("x\n", "append", "t", "--key", "")
+	c.mustRun("k:v:w\nplain\n", "append", "t", "--key-separator", ":")
+	c.mustRun("x\n", "append", "t", "--key", "")
 	want := "0\tk\tv:w\n1\t\tplain\n2\t\tx\n"
-	if got := c.must("", "read", "t", "--print", "offset,key,value"); got != want {
+	if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
 		t.Errorf("got %q", got)
 	}
 	var got []map[string]any
-	for line := range strings.Lines(c.must("", "read", "t", "-o", "json")) {
+	for line := range strings.Lines(c.mustRun("", "read", "t", "-o", "json")) {
 		var m map[string]any
 		if err := json.Unmarshal([]byte(line), &m); err != nil {
 			t.Fatal(err)
@@ -153,20 +153,20 @@ func TestKeysComeFromTheLineOrTheCommand(t *testing.T) {
 	}
 }
 
-func TestJSONIsSafeForBytesThatAreNotText(t *testing.T) {
-	c := start(t, 1)
+func TestReadJSONEncodesBinaryAsBase64(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("\xff\x00\n", "append", "t")
-	got := c.must("", "read", "t", "--print", "json")
+	c.mustRun("\xff\x00\n", "append", "t")
+	got := c.mustRun("", "read", "t", "--print", "json")
 	if !strings.Contains(got, `"value_base64":"/wA="`) || strings.Contains(got, `"value":`) {
 		t.Errorf("got %s", got)
 	}
 }
 
-func TestReadsStopAtMaxAndAtOffsets(t *testing.T) {
-	c := start(t, 2)
+func TestReadStopsAtMaxAndToOffset(t *testing.T) {
+	c := startCluster(t, 2)
 	c.cluster.CreateTopic("t", 2)
-	c.must(numbers(100), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(100), "append", "t", "--partition", "0")
 	for want, args := range map[string][]string{
 		"0\n1\n2\n":    {"--max", "3"},
 		"50\n51\n":     {"--partition", "0", "--from", "50", "--to", "52"},
@@ -175,23 +175,23 @@ func TestReadsStopAtMaxAndAtOffsets(t *testing.T) {
 		"98\n99\n":     {"--partition", "0", "--from", "98", "--follow", "--max", "2"},
 		"0\t0\n1\t1\n": {"--from", "@2001-01-01T00:00:00Z", "--max", "2", "--print", "offset,value"},
 	} {
-		if got := c.must("", append([]string{"read", "t"}, args...)...); got != want {
+		if got := c.mustRun("", append([]string{"read", "t"}, args...)...); got != want {
 			t.Errorf("read %v: %q, want %q", args, got, want)
 		}
 	}
 }
 
-func TestAReadFromAnOffsetLeavesOutPartitionsThatEndBeforeIt(t *testing.T) {
-	c := start(t, 1)
+func TestReadFromOffsetSkipsShortPartitions(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 3)
-	c.must(numbers(3), "append", "t", "--partition", "0")
-	c.must(numbers(10), "append", "t", "--partition", "1")
+	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
 	for want, args := range map[string][]string{
 		"1\t8\n1\t9\n": {"--from", "8"},
 		"1\t8\n":       {"--from", "8", "--to", "9"},
 		"0\t2\n1\t2\n": {"--from", "2", "--to", "3"},
 	} {
-		if got := c.must("", append([]string{"read", "t", "--print", "partition,offset"}, args...)...); got != want {
+		if got := c.mustRun("", append([]string{"read", "t", "--print", "partition,offset"}, args...)...); got != want {
 			t.Errorf("read %v: %q, want %q", args, got, want)
 		}
 	}
@@ -202,11 +202,11 @@ func TestAReadFromAnOffsetLeavesOutPartitionsThatEndBeforeIt(t *testing.T) {
 	}
 }
 
-func TestAFollowingReadFromAnOffsetWaitsForPartitionsThatEndBeforeIt(t *testing.T) {
-	c := start(t, 1)
+func TestReadFollowWaitsForShortPartitions(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 2)
-	c.must(numbers(3), "append", "t", "--partition", "0")
-	c.must(numbers(10), "append", "t", "--partition", "1")
+	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
 	out, in := io.Pipe()
 	var stderr bytes.Buffer
 	ended := make(chan int, 1)
@@ -217,20 +217,20 @@ func TestAFollowingReadFromAnOffsetWaitsForPartitionsThatEndBeforeIt(t *testing.
 	lines := bufio.NewScanner(out)
 	for i, want := range []string{"1\t8", "1\t9", "0\t8", "0\t9"} {
 		if i == 2 {
-			c.must(numbers(7), "append", "t", "--partition", "0")
+			c.mustRun(numberedLines(7), "append", "t", "--partition", "0")
 		}
 		if !lines.Scan() || lines.Text() != want {
 			t.Errorf("line %d is %q, want %q", i, lines.Text(), want)
 		}
 	}
-	if code := <-ended; code != cli.ExitDone {
+	if code := <-ended; code != cli.ExitOK {
 		t.Errorf("exit %d: %s", code, stderr.String())
 	}
 }
 
-func TestExitCodesSayWhatHappened(t *testing.T) {
+func TestExitCodes(t *testing.T) {
 	t.Parallel()
-	c := start(t, 2)
+	c := startCluster(t, 2)
 	c.cluster.CreateTopic("t", 1)
 	for _, tt := range []struct {
 		want int
@@ -258,38 +258,41 @@ func TestExitCodesSayWhatHappened(t *testing.T) {
 		{cli.ExitFailed, []string{"read", "t", "--from", "7"}},
 		{cli.ExitFailed, []string{"topic", "create", "u", "--partitions", "1", "--replicas", "3"}},
 		{cli.ExitUnreachable, []string{"topic", "list", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
-		{cli.ExitDone, []string{"cluster", "health"}},
-		{cli.ExitDone, []string{"--help"}},
-		{cli.ExitDone, []string{"completion", "bash"}},
-		{cli.ExitDone, []string{"version"}},
+		{cli.ExitOK, []string{"cluster", "health"}},
+		{cli.ExitOK, []string{"--help"}},
+		{cli.ExitOK, []string{"completion", "bash"}},
+		{cli.ExitOK, []string{"version"}},
 	} {
 		if r := c.run(strings.NewReader("x\n"), tt.args...); r.code != tt.want || r.code > 0 && (r.stderr == "" || r.stdout != "") {
 			t.Errorf("mrctl %v: exit %d, want %d: %s", tt.args, r.code, tt.want, r.stderr)
 		}
 	}
 	c.cluster.StopNode(2)
-	if r := c.run(nil, "cluster", "health", "-o", "json"); r.code != cli.ExitNo || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
+	if r := c.run(nil, "cluster", "health", "-o", "json"); r.code != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
 
-// The test is not parallel: a retry that is still in flight at the timeout makes the outcome unknown.
-func TestAnAppendWhoseFateIsOpenExitsWith3(t *testing.T) {
-	c := start(t, 1)
+// The test is not parallel, because a retry that is still in flight at the timeout makes the
+// outcome unknown.
+func TestAppendUnknownOutcomeExitsWith3(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitUnknown || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
-	c.cluster.SetRetryAfter(5 * time.Second) // a retry in flight at the timeout would have an unknown outcome
+	// Delay retries past the timeout, so that none is in flight and the outcome is known.
+	c.cluster.SetRetryAfter(5 * time.Second)
 	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitFailed {
 		t.Errorf("%+v", r)
 	}
 }
 
-func TestALineAboveTheLimitIsRefusedAfterThoseBeforeIt(t *testing.T) {
-	c := start(t, 1)
+// TestAppendStopsAtOversizedLine also checks that the lines before the oversized one are stored.
+func TestAppendStopsAtOversizedLine(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.SetRecordBytesMax(1000)
 	c.cluster.CreateTopic("t", 1)
 	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
@@ -300,62 +303,65 @@ func TestALineAboveTheLimitIsRefusedAfterThoseBeforeIt(t *testing.T) {
 	}
 }
 
-// closedPipe is a stdout whose reader has gone.
+// closedPipe simulates a stdout pipe whose reader has exited.
 type closedPipe struct{}
 
 func (closedPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
-// unread runs mrctl for a reader that has gone.
-func (c *ctl) unread(stdin io.Reader, args ...string) result {
+// runWithClosedStdout runs mrctl with a stdout on which every write fails with EPIPE.
+func (c *cliFixture) runWithClosedStdout(stdin io.Reader, args ...string) runResult {
 	var stderr bytes.Buffer
 	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), stdin, closedPipe{}, &stderr)
-	return result{code, "", stderr.String()}
+	return runResult{code, "", stderr.String()}
 }
 
-func TestAReadEndsQuietlyWithItsReader(t *testing.T) {
-	c := start(t, 1)
+func TestReadSucceedsWithClosedStdout(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 2)
-	c.must(numbers(10), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
 	for _, args := range [][]string{{"read", "t"}, {"read", "t", "--follow"}, {"read", "t", "--follow", "--partition", "0"}} {
-		if r := c.unread(nil, args...); r.code != cli.ExitDone || r.stderr != "" {
+		if r := c.runWithClosedStdout(nil, args...); r.code != cli.ExitOK || r.stderr != "" {
 			t.Errorf("mrctl %v: %+v", args, r)
 		}
 	}
 }
 
-func TestAVerdictDoesNotDependOnItsReader(t *testing.T) {
-	c := start(t, 2)
-	if r := c.unread(nil, "cluster", "health"); r.code != cli.ExitDone {
+func TestHealthExitCodeIgnoresClosedStdout(t *testing.T) {
+	c := startCluster(t, 2)
+	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.code != cli.ExitOK {
 		t.Errorf("healthy: %+v", r)
 	}
 	c.cluster.StopNode(2)
-	if r := c.unread(nil, "cluster", "health"); r.code != cli.ExitNo {
+	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.code != cli.ExitCheckFailed {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
 
-func TestAnAppendWhoseReceiptsNobodyReadsIsDoneOnlyWithAllOfStdin(t *testing.T) {
+// TestAppendReceiptsToClosedStdout checks that "append --receipt" with a closed stdout succeeds
+// only if it has read all of stdin.
+func TestAppendReceiptsToClosedStdout(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	all := records.ReadWhole(strings.NewReader(numbers(3000)))
+	all := records.NewEOFReader(strings.NewReader(numberedLines(3000)))
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		testkit.Eventually(t, "stdin is read to its end", all.Ended.Load) // before the first receipt
+		// Delay the first receipt until all of stdin has been read.
+		testkit.Eventually(t, "stdin is read to its end", all.AtEOF.Load)
 		return clienttest.None
 	})
-	if r := c.unread(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != cli.ExitDone || !strings.Contains(r.stderr, "appended 3000 records") {
+	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != cli.ExitOK || !strings.Contains(r.stderr, "appended 3000 records") {
 		t.Errorf("all of it: %+v", r)
 	}
 	in, feed := io.Pipe()
 	defer feed.Close()
-	go fmt.Fprintln(feed, "one") // and more to come
-	if r := c.unread(in, "append", "t", "--receipt"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
+	go fmt.Fprintln(feed, "one") // stdin stays open after this line
+	if r := c.runWithClosedStdout(in, "append", "t", "--receipt"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
 		t.Errorf("a part of it: %+v", r)
 	}
 }
 
-func TestAnInterruptEndsAnAppendThatWaitsForInput(t *testing.T) {
-	c := start(t, 1)
+func TestAppendInterruptWhileReadingStdin(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	in, feed := io.Pipe()
@@ -366,14 +372,14 @@ func TestAnInterruptEndsAnAppendThatWaitsForInput(t *testing.T) {
 	}()
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", c.cluster.Addrs()[0], "append", "t"}, in, &out, &stderr)
-	if code != cli.ExitFailed && code != cli.ExitUnknown {
+	if code != cli.ExitFailed && code != cli.ExitOutcomeUnknown {
 		t.Errorf("exit %d: %s", code, stderr.String())
 	}
 }
 
-func TestTablesAndJSONHaveTheirColumns(t *testing.T) {
-	c := start(t, 3)
-	c.must("", "topic", "create", "orders", "--partitions", "2", "--replicas", "3")
+func TestOutputColumnsAndJSONFields(t *testing.T) {
+	c := startCluster(t, 3)
+	c.mustRun("", "topic", "create", "orders", "--partitions", "2", "--replicas", "3")
 	for columns, args := range map[string]string{
 		"NAME PARTITIONS REPLICAS":                                        "topic list",
 		"PARTITION LEADER EPOCH REPLICAS LOG-START-OFFSET HIGH-WATERMARK": "topic describe orders",
@@ -384,12 +390,12 @@ func TestTablesAndJSONHaveTheirColumns(t *testing.T) {
 		"2 2 true replicate 9 10 true false 0 none":                       "group describe 1",
 		"9 2 appends 3 120 2023-11-14T22:13:20.000Z":                      "group describe 1",
 	} {
-		if out := strings.Join(strings.Fields(c.must("", strings.Fields(args)...)), " "); !strings.Contains(out, columns) {
+		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, columns) {
 			t.Errorf("mrctl %s: %s", args, out)
 		}
 	}
 	var desc topic.Description
-	if err := json.Unmarshal([]byte(c.must("", "topic", "describe", "orders", "-o", "json")), &desc); err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
+	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "orders", "-o", "json")), &desc); err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
 		t.Errorf("describe: %+v, %v", desc, err)
 	}
 	for args, want := range map[string]string{
@@ -404,7 +410,7 @@ func TestTablesAndJSONHaveTheirColumns(t *testing.T) {
 		if strings.HasPrefix(args, "group describe") {
 			fields = append(fields, "1")
 		}
-		if out := c.must("", fields...); !strings.Contains(out, want) {
+		if out := c.mustRun("", fields...); !strings.Contains(out, want) {
 			t.Errorf("mrctl %s: %s", args, out)
 		}
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// committed is how far group g has come in partition 0 of "t".
-func (c *ctl) committed() string {
+// committedOffset returns the offset that consumer group "g" has committed in partition 0 of topic
+// "t".
+func (c *cliFixture) committedOffset() string {
 	c.Helper()
-	for line := range strings.Lines(c.must("", "consumer", "describe", "g")) {
+	for line := range strings.Lines(c.mustRun("", "consumer", "describe", "g")) {
 		if f := strings.Fields(line); len(f) > 2 && f[0] == "t" && f[1] == "0" {
 			return f[2]
 		}
@@ -21,10 +22,10 @@ func (c *ctl) committed() string {
 	return "nothing"
 }
 
-func TestAReadGoesOnWhereItsGroupStopped(t *testing.T) {
-	c := start(t, 3)
+func TestReadGroupResumesAtCommittedOffset(t *testing.T) {
+	c := startCluster(t, 3)
 	c.cluster.CreateTopic("t", 1)
-	c.must(numbers(10), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
 	for _, step := range []struct{ args, out string }{
 		{"--max 3", "0\n1\n2\n"},
 		{"--max 2 --print offset,value", "3\t3\n4\t4\n"},
@@ -33,22 +34,23 @@ func TestAReadGoesOnWhereItsGroupStopped(t *testing.T) {
 		{"--max 1 --follow --from start", "x\n"},
 	} {
 		if step.out == "x\n" {
-			c.must("x", "append", "t")
+			c.mustRun("x", "append", "t")
 		}
-		if out := c.must("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
+		if out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
 			t.Errorf("%s: %q", step.args, out)
 		}
 	}
-	if at := c.committed(); at != "11" {
+	if at := c.committedOffset(); at != "11" {
 		t.Errorf("committed: %s", at)
 	}
-	if out := c.must("", "read", "t", "--group", "other", "--from", "end"); out != "" {
+	if out := c.mustRun("", "read", "t", "--group", "other", "--from", "end"); out != "" {
 		t.Errorf("from the end: %q", out)
 	}
 }
 
-// readLines runs mrctl with a pipe as its stdout, of which as many lines are read.
-func (c *ctl) readLines(n int, args ...string) string {
+// readLines runs mrctl with a pipe as its stdout, and closes the pipe after reading at least n
+// lines, as head does. It returns the data that it read.
+func (c *cliFixture) readLines(n int, args ...string) string {
 	c.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -69,16 +71,16 @@ func (c *ctl) readLines(n int, args ...string) string {
 	}()
 	var stderr bytes.Buffer
 	code := run(context.WithoutCancel(c.Context()), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
-	if err := w.Close(); code != cli.ExitDone || stderr.Len() > 0 || err != nil {
+	if err := w.Close(); code != cli.ExitOK || stderr.Len() > 0 || err != nil {
 		c.Errorf("mrctl %q exits with %d: %s%v", args, code, stderr.String(), err)
 	}
 	return <-got
 }
 
-func TestOnlyWhatAPipesReaderHasReadIsCommitted(t *testing.T) {
-	c := start(t, 1)
+func TestReadGroupCommitsOnlyConsumedOutput(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must(numbers(1000), "append", "t", "--partition", "0")
+	c.mustRun(numberedLines(1000), "append", "t", "--partition", "0")
 	for _, step := range []struct {
 		lines              int
 		follow             bool
@@ -89,14 +91,14 @@ func TestOnlyWhatAPipesReaderHasReadIsCommitted(t *testing.T) {
 			args = append(args, "--follow")
 		}
 		got := c.readLines(step.lines, args...)
-		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) || c.committed() != step.after {
-			t.Errorf("%d lines: %q; committed %s", step.lines, got, c.committed())
+		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) || c.committedOffset() != step.after {
+			t.Errorf("%d lines: %q; committed %s", step.lines, got, c.committedOffset())
 		}
 	}
 }
 
-func TestAReadOfAGroupSaysWhatItCantDo(t *testing.T) {
-	c := start(t, 1)
+func TestReadGroupRejectsConflictingFlags(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for args, want := range map[string]string{
 		"--group g --partition 0": "assigns partitions to its members",

@@ -14,11 +14,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 )
 
-func TestAFollowingReadWaitsForAnOffsetThatNobodyHas(t *testing.T) {
+func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 	for _, args := range [][]string{{}, {"--partition", "0"}} {
-		c := start(t, 1)
+		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
-		c.must(numbers(3), "append", "t")
+		c.mustRun(numberedLines(3), "append", "t")
 		out, in := io.Pipe()
 		var stderr bytes.Buffer
 		ended := make(chan int, 1)
@@ -26,62 +26,63 @@ func TestAFollowingReadWaitsForAnOffsetThatNobodyHas(t *testing.T) {
 			ended <- run(c.Context(), append([]string{"--addr", c.cluster.Addrs()[0], "read", "t", "--from", "5", "--follow", "--max", "2"}, args...), nil, in, &stderr)
 			in.Close()
 		}()
-		c.must(numbers(10), "append", "t")
+		c.mustRun(numberedLines(10), "append", "t")
 		lines := bufio.NewScanner(out)
 		for _, want := range []string{"2", "3"} {
 			if !lines.Scan() || lines.Text() != want {
 				t.Errorf("%v: %q, want %q", args, lines.Text(), want)
 			}
 		}
-		if code := <-ended; code != cli.ExitDone || stderr.Len() > 0 {
+		if code := <-ended; code != cli.ExitOK || stderr.Len() > 0 {
 			t.Errorf("%v: exit %d: %s", args, code, stderr.String())
 		}
 	}
 }
 
-// onFirstWrite calls f before it takes the first bytes.
-type onFirstWrite struct {
+// firstWriteHook is a buffer that calls f before the first write.
+type firstWriteHook struct {
 	bytes.Buffer
 	f func()
 }
 
-func (w *onFirstWrite) Write(p []byte) (int, error) {
+func (w *firstWriteHook) Write(p []byte) (int, error) {
 	if w.Len() == 0 {
 		w.f()
 	}
 	return w.Buffer.Write(p)
 }
 
-func TestAReadFromTheStartGoesOnWhereRetentionHasMovedIt(t *testing.T) {
-	c := start(t, 1)
+func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	record := strings.Repeat("x", 2*records.ReadBufferBytes) // printed before the next one is asked for
+	// A record larger than the output buffer is written before the next one is fetched.
+	record := strings.Repeat("x", 2*records.ReadBufferBytes)
 	for range 5 {
-		c.must(record+"\n", "append", "t", "--batch-bytes", "1")
+		c.mustRun(record+"\n", "append", "t", "--batch-bytes", "1")
 	}
 	calls := 0
 	c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if calls++; calls == 3 { // behind the first response with records
+		if calls++; calls == 3 { // break the stream after the first response with records
 			return clienttest.BreakBefore
 		}
 		return clienttest.None
 	})
 	var stderr bytes.Buffer
-	stdout := onFirstWrite{f: func() {
+	stdout := firstWriteHook{f: func() {
 		for range 4 {
 			c.cluster.Truncate("t", 0)
 		}
 	}}
 	code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"}, nil, &stdout, &stderr)
-	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != cli.ExitDone || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
+	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != cli.ExitOK || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
 		t.Errorf("exit %d, %d bytes, %q, want %q", code, stdout.Len(), stderr.String(), want)
 	}
 }
 
-func TestAFollowingReadEndsWithItsReaderThoughNothingMoreComes(t *testing.T) {
-	c := start(t, 1)
+func TestReadFollowExitsWhenIdlePipeCloses(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("one\n", "append", "t")
+	c.mustRun("one\n", "append", "t")
 	in, out, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -96,29 +97,29 @@ func TestAFollowingReadEndsWithItsReaderThoughNothingMoreComes(t *testing.T) {
 	if line, err := bufio.NewReader(in).ReadString('\n'); err != nil || line != "one\n" {
 		t.Errorf("%q, %v", line, err)
 	}
-	if err := in.Close(); err != nil { // as head does
+	if err := in.Close(); err != nil { // close the pipe early, as head does
 		t.Error(err)
 	}
-	if code := <-ended; code != cli.ExitDone {
+	if code := <-ended; code != cli.ExitOK {
 		t.Errorf("exit %d", code)
 	}
 }
 
-func TestJSONHasTheCharactersOfWebPagesAsTheyAre(t *testing.T) {
-	c := start(t, 1)
+func TestReadJSONDoesNotEscapeHTML(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	c.must("<a&b>\n", "append", "t", "--key", "<k>")
-	if got := c.must("", "read", "t", "--print", "json"); !strings.Contains(got, `"key":"<k>","value":"<a&b>"`) {
+	c.mustRun("<a&b>\n", "append", "t", "--key", "<k>")
+	if got := c.mustRun("", "read", "t", "--print", "json"); !strings.Contains(got, `"key":"<k>","value":"<a&b>"`) {
 		t.Errorf("got %s", got)
 	}
 }
 
-func TestPlacesAreTheSameInCapitals(t *testing.T) {
-	c := start(t, 1)
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
-	c.must("a\nb\n", "append", "t")
+func TestReadPositionsIgnoreCase(t *testing.T) {
+	c := startCluster(t, 1)
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
+	c.mustRun("a\nb\n", "append", "t")
 	for _, args := range [][]string{{"--from", "start", "--to", "end"}, {"--from", "START", "--to", "End"}, {"--from", "1h"}} {
-		if out := c.must("", append([]string{"read", "t"}, args...)...); out != "a\nb\n" {
+		if out := c.mustRun("", append([]string{"read", "t"}, args...)...); out != "a\nb\n" {
 			t.Errorf("%q reads %q", args, out)
 		}
 	}

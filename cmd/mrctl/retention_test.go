@@ -7,19 +7,19 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestATopicIsCreatedWithARetentionAlteredAndDeleted(t *testing.T) {
-	c := start(t, 1)
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "1", "--retention", "168h", "--retention-bytes", "10GiB")
-	if out := c.must("", "topic", "list"); !strings.Contains(out, "168h") || !strings.Contains(out, "10GiB") {
+func TestTopicRetentionCreateAlterDelete(t *testing.T) {
+	c := startCluster(t, 1)
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1", "--retention", "168h", "--retention-bytes", "10GiB")
+	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "168h") || !strings.Contains(out, "10GiB") {
 		t.Fatalf("list: %q", out)
 	}
-	if out := c.must("", "topic", "alter", "t", "--retention", "unlimited", "-o", "json"); out != `{"name":"t","id":1,"retention_ms":0,"retention_bytes":10737418240}`+"\n" {
+	if out := c.mustRun("", "topic", "alter", "t", "--retention", "unlimited", "-o", "json"); out != `{"name":"t","id":1,"retention_ms":0,"retention_bytes":10737418240}`+"\n" {
 		t.Fatalf("alter: %q", out)
 	}
-	if out := c.must("", "topic", "describe", "t"); !strings.Contains(out, "RETENTION        unlimited\nRETENTION-BYTES  10GiB") {
+	if out := c.mustRun("", "topic", "describe", "t"); !strings.Contains(out, "RETENTION        unlimited\nRETENTION-BYTES  10GiB") {
 		t.Fatalf("describe: %q", out)
 	}
-	if out := c.must("", "topic", "delete", "t", "-o", "json"); out != `{"name":"t","id":1}`+"\n" {
+	if out := c.mustRun("", "topic", "delete", "t", "-o", "json"); out != `{"name":"t","id":1}`+"\n" {
 		t.Fatalf("delete: %q", out)
 	}
 	for _, args := range [][]string{{"topic", "delete", "t"}, {"topic", "alter", "t", "--retention", "1h"}} {

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// inUTF16 is text as Windows saves it, little-endian, with or without a mark.
-func inUTF16(text, mark string) string {
+// encodeUTF16 encodes text as little-endian UTF-16, as Windows does, and prefixes it with mark.
+func encodeUTF16(text, mark string) string {
 	var b strings.Builder
 	b.WriteString(mark)
 	for _, unit := range utf16.Encode([]rune(text)) {
@@ -18,30 +18,30 @@ func inUTF16(text, mark string) string {
 	return b.String()
 }
 
-func TestTextAsPeopleAndWindowsSaveItIsStoredAsUTF8(t *testing.T) {
+func TestAppendTextConvertsToUTF8(t *testing.T) {
 	const want = "0\tk1\tgrün\n1\tk2\t\n2\tk3\tlast\n"
 	const text = "k1;grün\nk2;\nk3;last\n"
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	for name, stdin := range map[string]string{
 		"as it is": text, "with a mark": "\xef\xbb\xbf" + text, "with CR LF": crlf, "with both": "\xef\xbb\xbf" + crlf,
-		"UTF-16": inUTF16(text, "\xff\xfe"), "UTF-16 with CR LF": inUTF16(crlf, "\xff\xfe"), "without a last line end": strings.TrimSuffix(crlf, "\r\n"),
+		"UTF-16": encodeUTF16(text, "\xff\xfe"), "UTF-16 with CR LF": encodeUTF16(crlf, "\xff\xfe"), "without a last line end": strings.TrimSuffix(crlf, "\r\n"),
 	} {
-		c := start(t, 1)
+		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
-		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.code != cli.ExitDone || r.stderr != "appended 3 records\n" {
+		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.code != cli.ExitOK || r.stderr != "appended 3 records\n" {
 			t.Errorf("%s: %+v", name, r)
 		}
-		if got := c.must("", "read", "t", "--print", "offset,key,value"); got != want {
+		if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
 }
 
-func TestWhatIsNoTextIsRefusedAsTextWithItsLine(t *testing.T) {
-	c := start(t, 1)
+func TestAppendTextRejectsInvalidEncoding(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for name, stdin := range map[string]string{
-		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": inUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
+		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": encodeUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
 		if r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
@@ -50,59 +50,59 @@ func TestWhatIsNoTextIsRefusedAsTextWithItsLine(t *testing.T) {
 	}
 }
 
-func TestBytesStayWhatTheyAreAndWhatIsSeldomMeantIsTold(t *testing.T) {
-	for _, tt := range []struct{ stdin, told string }{
+func TestAppendWarnsAboutEncodingKeepsBytes(t *testing.T) {
+	for _, tt := range []struct{ stdin, warning string }{
 		{"a\nb\n", ""},
 		{"a\r\nb\r\n", "line 1 ends in CR LF"},
 		{"a\nb\r\n", "line 2 ends in CR LF"},
 		{"\xef\xbb\xbfa\n", "stdin begins with a byte-order mark, which is stored in the first record"},
-		{inUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
-		{inUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
+		{encodeUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
+		{encodeUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
 		{"\x00some\n", ""},
-		{"\x00\r\xff\r\n", ""}, // no text at all
+		{"\x00\r\xff\r\n", ""}, // binary data gets no CR LF warning
 		{"\x00\x00\n", ""},
 	} {
-		c := start(t, 1)
+		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
 		for _, args := range [][]string{{}, {"--input", "bytes"}} {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
-			said, _, _ := strings.Cut(r.stderr, "appended ")
-			if wants := tt.told != "" && len(args) == 0; r.code != cli.ExitDone || !strings.Contains(said, tt.told) && wants || !wants && said != "" || strings.Count(said, "\n") > 1 {
-				t.Errorf("%q %v: %+v, want %q", tt.stdin, args, r, tt.told)
+			warnings, _, _ := strings.Cut(r.stderr, "appended ")
+			if wants := tt.warning != "" && len(args) == 0; r.code != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
+				t.Errorf("%q %v: %+v, want %q", tt.stdin, args, r, tt.warning)
 			}
 		}
 		stored := tt.stdin
 		if !strings.HasSuffix(stored, "\n") {
 			stored += "\n"
 		}
-		if got := c.must("", "read", "t"); got != stored+stored {
+		if got := c.mustRun("", "read", "t"); got != stored+stored {
 			t.Errorf("%q comes back as %q", tt.stdin, got)
 		}
 	}
 }
 
-func TestKeysOfUTF16AreRefusedBeforeAnythingIsStoredUnlessTheyAreMeant(t *testing.T) {
-	c := start(t, 1)
+func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	stdin := inUTF16("k:v\nk:w\n", "\xff\xfe")
+	stdin := encodeUTF16("k:v\nk:w\n", "\xff\xfe")
 	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != cli.ExitDone {
-		t.Errorf("as it is meant: %+v", r)
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != cli.ExitOK {
+		t.Errorf("with --input bytes: %+v", r)
 	}
 }
 
-func TestASeparatorCanBeATab(t *testing.T) {
-	c := start(t, 1)
+func TestAppendKeySeparatorAcceptsTab(t *testing.T) {
+	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for _, separator := range []string{`\t`, "\t", `\x09`} {
-		c.must("k\tv\n", "append", "t", "--key-separator", separator)
+		c.mustRun("k\tv\n", "append", "t", "--key-separator", separator)
 	}
-	if got := c.must("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
+	if got := c.mustRun("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("got %q", got)
 	}
-	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != cli.ExitDone || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
+	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("another separator: %+v", r)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// shapes parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
-func shapes(t *testing.T, list string) map[string]string {
+// topicShapes parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
+func topicShapes(t *testing.T, list string) map[string]string {
 	t.Helper()
 	var topics []topic.Summary
 	if err := json.Unmarshal([]byte(list), &topics); err != nil {
@@ -37,13 +37,13 @@ func TestTopicCreateDefaults(t *testing.T) {
 		{1, "", 4, 1}, {2, "", 4, 2}, {3, "", 4, 3}, {5, "", 4, 3},
 		{1, "--partitions 2", 2, 1}, {3, "--replicas 2", 4, 2},
 	} {
-		c := start(t, tt.nodes)
+		c := startCluster(t, tt.nodes)
 		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
 		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
-		if r.code != cli.ExitDone || words(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
+		if r.code != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
 			t.Errorf("%+v: %+v", tt, r)
 		}
-		if got := c.must("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
+		if got := c.mustRun("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
 			t.Errorf("%+v: %s", tt, got)
 		}
 	}
@@ -69,11 +69,11 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "auto"}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
-			g := &guarded{T: t, addr: cluster.Nodes[1].ClientAddr()}
-			if r := g.as("", "", "", "topic", "create", "manual"); r.code != cli.ExitDone {
+			g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
+			if r := g.runAs("", "", "", "topic", "create", "manual"); r.code != cli.ExitOK {
 				t.Fatalf("%+v", r)
 			}
-			if got := shapes(t, g.as("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
+			if got := topicShapes(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
 				t.Errorf("partitions x replicas: %v", got)
 			}
 		})
@@ -84,13 +84,13 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 // status, in a cluster that is too small for the default replication factor.
 func TestTopicCreateCannotCountNodes(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	password := g.file("app", g.asRoot("user", "create", "app", "--generate"))
+	g := startAuthFixture(t)
+	password := g.writeFile("app", g.asRoot("user", "create", "app", "--generate"))
 	g.asRoot("acl", "allow", "User:app", "create", "topic:t")
-	if r := g.as("app", password, "", "topic", "create", "t"); r.code != cli.ExitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
+	if r := g.runAs("app", password, "", "topic", "create", "t"); r.code != cli.ExitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
 		t.Errorf("without --replicas: %+v", r)
 	}
-	if r := g.as("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != cli.ExitDone {
+	if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != cli.ExitOK {
 		t.Errorf("with --replicas: %+v", r)
 	}
 }

@@ -9,20 +9,20 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 )
 
-func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
-	c := start(t, 3)
-	c.must("", "cluster", "keep-deleted", "24h")
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	c.must("a\nb\n", "append", "t")
-	if r := c.run(nil, "topic", "delete", "t"); r.code != cli.ExitDone || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
+func TestTopicUndeleteRestoresRecords(t *testing.T) {
+	c := startCluster(t, 3)
+	c.mustRun("", "cluster", "keep-deleted", "24h")
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+	c.mustRun("a\nb\n", "append", "t")
+	if r := c.run(nil, "topic", "delete", "t"); r.code != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("%+v", r)
 	}
 	var list []topic.DeletedSummary
-	if err := json.Unmarshal([]byte(c.must("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].Ends == "" {
+	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].Ends == "" {
 		t.Fatalf("%v %+v", err, list)
 	}
-	c.must("", "topic", "undelete", "t")
-	if got := c.must("", "read", "t"); got != "a\nb\n" {
+	c.mustRun("", "topic", "undelete", "t")
+	if got := c.mustRun("", "read", "t"); got != "a\nb\n" {
 		t.Errorf("read %q", got)
 	}
 	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
@@ -30,40 +30,40 @@ func TestADeletedTopicIsTakenBackByOneLine(t *testing.T) {
 	}
 }
 
-func TestADeletedTopicWhoseNameIsInUseTakesAnother(t *testing.T) {
-	c := start(t, 3)
+func TestTopicUndeleteUnderNewName(t *testing.T) {
+	c := startCluster(t, 3)
 	for range 2 {
-		c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-		c.must("", "topic", "delete", "t")
+		c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+		c.mustRun("", "topic", "delete", "t")
 	}
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
 		t.Fatalf("%+v", r)
 	}
-	if said := c.must("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(said, "u") {
-		t.Errorf("%s", said)
+	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "u") {
+		t.Errorf("%s", out)
 	}
-	c.must("", "topic", "undelete", "--id", "1", "--as", "first")
-	if said := c.must("", "topic", "list"); !strings.Contains(said, "first") || !strings.Contains(said, "u") {
-		t.Errorf("%s", said)
+	c.mustRun("", "topic", "undelete", "--id", "1", "--as", "first")
+	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "first") || !strings.Contains(out, "u") {
+		t.Errorf("%s", out)
 	}
 }
 
-func TestATopicIsDeletedNowForGood(t *testing.T) {
-	c := start(t, 3)
+func TestTopicDeleteNowIsPermanent(t *testing.T) {
+	c := startCluster(t, 3)
 	for range 2 {
-		c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-		c.must("", "topic", "delete", "t")
+		c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+		c.mustRun("", "topic", "delete", "t")
 	}
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	c.must("", "topic", "delete", "t", "--now")
-	if said := c.must("", "topic", "list", "--deleted"); strings.Count(said, "\nt ") != 2 {
-		t.Fatalf("there should be two left:\n%s", said)
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
+	c.mustRun("", "topic", "delete", "t", "--now")
+	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Count(out, "\nt ") != 2 {
+		t.Fatalf("there should be two left:\n%s", out)
 	}
-	c.must("", "topic", "delete", "--now", "--id", "1")
-	c.must("", "topic", "delete", "t", "--now") // what is left of the other one
-	if said := c.must("", "topic", "list", "--deleted"); strings.Contains(said, "\nt ") {
-		t.Errorf("left:\n%s", said)
+	c.mustRun("", "topic", "delete", "--now", "--id", "1")
+	c.mustRun("", "topic", "delete", "t", "--now") // purges the remaining deleted topic
+	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Contains(out, "\nt ") {
+		t.Errorf("left:\n%s", out)
 	}
 	if r := c.run(nil, "topic", "delete", "t", "--now"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 		t.Errorf("%+v", r)

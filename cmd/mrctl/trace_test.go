@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
+func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 	t.Parallel()
 	alone, err := node.ParseBootstrap("1=127.0.0.1:0")
 	if err != nil {
@@ -30,12 +30,12 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 	if err := n.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	ctl := func(stdin string, args ...string) result {
+	ctl := func(stdin string, args ...string) runResult {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), append([]string{"--addr", n.ClientAddr()}, args...), strings.NewReader(stdin), &out, &errs)
-		return result{code, out.String(), errs.String()}
+		return runResult{code, out.String(), errs.String()}
 	}
-	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.code != cli.ExitDone {
+	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.code != cli.ExitOK {
 		t.Fatal(r)
 	}
 	if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
@@ -43,7 +43,7 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 	}
 	r := ctl("v\n", "append", "t", "--trace")
 	id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
-	if r.code != cli.ExitDone || id == nil || r.stdout != "" {
+	if r.code != cli.ExitOK || id == nil || r.stdout != "" {
 		t.Fatalf("%+v", r)
 	}
 	r = ctl("", "trace", strings.ToUpper(id[1]))
@@ -66,11 +66,11 @@ func TestATracedAppendIsFoundOnTheNodesThatRememberIt(t *testing.T) {
 	}
 }
 
-func TestOnlyTheFirstBatchesOfACommandAreTraced(t *testing.T) {
-	c := start(t, 1)
-	c.must("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
+func TestAppendTracesOnlyFirstBatches(t *testing.T) {
+	c := startCluster(t, 1)
+	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	r := c.run(strings.NewReader(strings.Repeat("x\n", 200)), "append", "t", "--trace", "--batch-bytes", "70")
-	if n := strings.Count(r.stderr, "trace "); r.code != cli.ExitDone || n != records.TracesMax {
+	if n := strings.Count(r.stderr, "trace "); r.code != cli.ExitOK || n != records.TracesMax {
 		t.Errorf("%d traces, want %d: %+v", n, records.TracesMax, r)
 	}
 	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.code != cli.ExitUsage {
@@ -81,7 +81,7 @@ func TestOnlyTheFirstBatchesOfACommandAreTraced(t *testing.T) {
 	}
 }
 
-func TestATraceComesFromJaegerWithItsClientsSpans(t *testing.T) {
+func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 	id := strings.Repeat("ab", 16)
 	jaeger := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -99,11 +99,11 @@ func TestATraceComesFromJaegerWithItsClientsSpans(t *testing.T) {
 	}))
 	defer jaeger.Close()
 	defer http.DefaultClient.CloseIdleConnections()
-	c := &ctl{t, &clienttest.Cluster{}}
-	ask := func(id string) result {
+	c := &cliFixture{t, &clienttest.Cluster{}}
+	ask := func(id string) runResult {
 		var out, errs bytes.Buffer
 		code := run(c.Context(), []string{"--addr", "127.0.0.1:1", "trace", id, "--jaeger", jaeger.URL + "/base"}, strings.NewReader(""), &out, &errs)
-		return result{code, out.String(), errs.String()}
+		return runResult{code, out.String(), errs.String()}
 	}
 	r := ask(id)
 	for _, want := range []string{"2 spans, mrctl, node 3", "append            mrctl", "└ append receive  node 3", "offset=7 see trace ee FAILED: broken"} {

@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
-	c := start(t, 1)
+func TestUsageErrorsNameTheProblem(t *testing.T) {
+	c := startCluster(t, 1)
 	for line, want := range map[string]string{
 		"topic create":               "mrctl topic create needs NAME",
 		"consumer reset":             "needs GROUP, --to and --topic",
@@ -34,9 +34,9 @@ func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
 	}
 }
 
-func TestTheVersionIsAFlagToo(t *testing.T) {
-	c := start(t, 1)
-	if flag, command := c.must("", "--version"), c.must("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
+func TestVersionFlagMatchesCommand(t *testing.T) {
+	c := startCluster(t, 1)
+	if flag, command := c.mustRun("", "--version"), c.mustRun("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
 		t.Errorf("%q and %q", flag, command)
 	}
 }

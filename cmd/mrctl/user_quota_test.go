@@ -7,9 +7,9 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestQuotasAreChangedOneByOne(t *testing.T) {
+func TestUserQuotaChangesLimitsSeparately(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
+	g := startAuthFixture(t)
 	g.asRoot("user", "create", "billing", "--generate")
 	for _, c := range []struct{ args, want string }{
 		{"billing", "unlimited unlimited"},
@@ -30,8 +30,9 @@ func TestQuotasAreChangedOneByOne(t *testing.T) {
 	if want := "billing password 0 10MB/s 1MB/s (default) root password 0 unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
 		t.Errorf("listed: %s, want %s", list, want)
 	}
-	for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} { // in any order
-		if r := g.as("root", g.root, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.code != want {
+	// The cases are independent, so their order does not matter.
+	for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} {
+		if r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.code != want {
 			t.Errorf("mrctl user quota %s: %+v, want %d", args, r, want)
 		}
 	}

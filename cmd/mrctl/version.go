@@ -20,7 +20,7 @@ func versionLine(version string) string {
 	return fmt.Sprintf("mrctl %s (%s)\n", version, runtime.Version())
 }
 
-func newVersion(o *cli.Options) *cobra.Command {
+func newVersionCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the mrctl version",

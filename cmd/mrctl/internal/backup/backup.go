@@ -16,11 +16,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 )
 
-// backupOptions are what `mrctl backup` is told.
+// backupOptions holds the flags of "mrctl backup".
 type backupOptions struct {
 	*cli.Options
 	config backup.Options
-	at     placeFlags
+	s3     s3Flags
 	every  string
 	keep   string
 }
@@ -45,7 +45,7 @@ leaves any earlier backup unchanged.`
 func NewCommand(o *cli.Options) *cobra.Command {
 	b := &backupOptions{Options: o}
 	cmd := &cobra.Command{
-		Use:   "backup " + whereBackupsAre + " [--every 1h] [--keep 48] [--topic NAME]... [--incremental]",
+		Use:   "backup " + locationArg + " [--every 1h] [--keep 48] [--topic NAME]... [--incremental]",
 		Short: "Back up topics, committed offsets, users and ACLs to a directory or S3",
 		Long:  backupHelp,
 		Example: cli.Examples(
@@ -63,30 +63,30 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&b.config.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
 	f.BoolVar(&b.config.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
 	f.BoolVar(&b.config.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
-	b.at.bind(cmd.PersistentFlags())
-	cmd.AddCommand(newBackupVerify(o, &b.at), newBackupShow(o, &b.at), newBackupRehearse(o, &b.at))
+	b.s3.bind(cmd.PersistentFlags())
+	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newRehearseCommand(o, &b.s3))
 	return cmd
 }
 
-func (b *backupOptions) run(cmd *cobra.Command, where string) error {
+func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	var err error
 	if b.config.Keep, err = parseKeep(b.keep); err != nil {
-		return cli.Usage(fmt.Errorf("invalid --keep %q: %w", b.keep, err))
+		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.keep, err))
 	}
-	place, err := b.at.open(where)
+	place, err := b.s3.open(location)
 	if err != nil {
 		return err
 	}
 	if !cmd.Flags().Changed("every") {
-		res, err := b.make(cmd.Context(), cmd, place)
+		res, err := b.backUp(cmd.Context(), cmd, place)
 		if err != nil {
 			return err
 		}
-		return printBackup(b.Options, cmd, where, res)
+		return printBackup(b.Options, cmd, location, res)
 	}
 	every, err := flagvalue.ParseInterval(b.every)
 	if err != nil {
-		return cli.Usage(fmt.Errorf("invalid --every %q: %w", b.every, err))
+		return cli.UsageError(fmt.Errorf("invalid --every %q: %w", b.every, err))
 	}
 	if b.config.Keep == 0 {
 		b.config.Keep = backup.KeepAll
@@ -94,10 +94,11 @@ func (b *backupOptions) run(cmd *cobra.Command, where string) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	return (&keeper{backupOptions: b, cmd: cmd, every: every, where: where, place: place, now: time.Now, wait: waitUntil}).run(cmd.Context())
+	return (&scheduler{backupOptions: b, cmd: cmd, every: every, location: location, place: place, now: time.Now, wait: waitUntil}).run(cmd.Context())
 }
 
-// parseKeep reads how many points are kept; 0 = nobody has said.
+// parseKeep parses --keep, the number of restore points to keep. It returns 0 if the flag is not
+// set.
 func parseKeep(s string) (int, error) {
 	switch text := strings.ToLower(strings.TrimSpace(s)); text {
 	case "":
@@ -112,7 +113,8 @@ func parseKeep(s string) (int, error) {
 	return 0, errors.New("the number of backups to keep must be a positive integer, such as 48, or \"all\"")
 }
 
-// backupView is a backup for those who asked; the lists are of what is in DIR now.
+// backupView is the JSON summary of a backup. It describes the whole backup, not only the data that
+// the latest run added.
 type backupView struct {
 	Dir     string            `json:"dir"`
 	ID      string            `json:"backup_id"`
@@ -120,9 +122,9 @@ type backupView struct {
 	Began   time.Time         `json:"began"`
 	Ended   time.Time         `json:"ended"`
 	Topics  []backupTopicView `json:"topics"`
-	// ConsumerGroups is of how many the backup knows how far they had come.
+	// ConsumerGroups is the number of consumer groups whose committed offsets are in the backup.
 	ConsumerGroups int `json:"consumer_groups"`
-	// Points is how many points in time can be restored, Users how many users are in the latest.
+	// Points is the number of restore points, and Users the number of users in the latest one.
 	Points int `json:"points"`
 	Users  int `json:"users"`
 }
@@ -135,7 +137,7 @@ type backupTopicView struct {
 	Bytes      int64  `json:"bytes"`
 }
 
-func viewOf(dir string, all *backup.Manifest) backupView {
+func newBackupView(dir string, all *backup.Manifest) backupView {
 	m := all.Latest()
 	v := backupView{Dir: dir, ID: m.ID, Cluster: m.Cluster, Began: m.Began, Ended: m.Ended, Topics: []backupTopicView{}, ConsumerGroups: len(m.ConsumerGroups()), Points: max(len(all.Points), 1)}
 	if m.Access != nil {
@@ -148,31 +150,31 @@ func viewOf(dir string, all *backup.Manifest) backupView {
 	return v
 }
 
-// backupAdded is a backup with what was new in it.
-type backupAdded struct {
+// backupRunView is the output of one backup run: the summary plus the data that the run added.
+type backupRunView struct {
 	backupView
-	Topics  []topicAdded `json:"topics"`
-	Notes   []string     `json:"notes"`
-	Seconds float64      `json:"seconds,omitempty"`
+	Topics  []topicRunView `json:"topics"`
+	Notes   []string       `json:"notes"`
+	Seconds float64        `json:"seconds,omitempty"`
 }
 
-type topicAdded struct {
+type topicRunView struct {
 	backupTopicView
 	NewRecords int64 `json:"new_records"`
 	NewBytes   int64 `json:"new_bytes"`
 }
 
-func addedView(dir string, res *backup.Result) *backupAdded {
-	v := &backupAdded{backupView: viewOf(dir, res.Manifest), Topics: []topicAdded{}, Notes: output.OrEmpty(res.Notes)}
+func newBackupRunView(dir string, res *backup.Result) *backupRunView {
+	v := &backupRunView{backupView: newBackupView(dir, res.Manifest), Topics: []topicRunView{}, Notes: output.OrEmpty(res.Notes)}
 	for _, t := range v.backupView.Topics {
 		added := res.Added[t.ID]
-		v.Topics = append(v.Topics, topicAdded{t, added.Records, added.Bytes})
+		v.Topics = append(v.Topics, topicRunView{t, added.Records, added.Bytes})
 	}
 	return v
 }
 
 func printBackup(o *cli.Options, cmd *cobra.Command, dir string, res *backup.Result) error {
-	v := addedView(dir, res)
+	v := newBackupRunView(dir, res)
 	for _, n := range res.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), n)
 	}
@@ -183,7 +185,7 @@ func printBackup(o *cli.Options, cmd *cobra.Command, dir string, res *backup.Res
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.Points, stamp(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.Points, formatUTC(res.Manifest.Points[0].Ended))
 	}
 	return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
@@ -193,9 +195,9 @@ func printBackup(o *cli.Options, cmd *cobra.Command, dir string, res *backup.Res
 	})
 }
 
-func newBackupVerify(o *cli.Options, at *placeFlags) *cobra.Command {
+func newVerifyCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 	return &cobra.Command{
-		Use:   "verify " + whereBackupsAre,
+		Use:   "verify " + locationArg,
 		Short: "Check every file of a backup for corruption; exit with code 1 on any problem",
 		Long: `Check every file of a backup for corruption, and exit with code 1 on any problem. This
 command does not contact a cluster.`,
@@ -205,7 +207,7 @@ command does not contact a cluster.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
-			place, err := at.open(args[0])
+			place, err := s3.open(args[0])
 			if err != nil {
 				return err
 			}
@@ -220,7 +222,7 @@ command does not contact a cluster.`,
 				OK       bool     `json:"ok"`
 				Problems []string `json:"problems"`
 				backupView
-			}{len(problems) == 0, []string{}, viewOf(args[0], m)}
+			}{len(problems) == 0, []string{}, newBackupView(args[0], m)}
 			for _, p := range problems {
 				v.Problems = append(v.Problems, p.Error())
 			}
@@ -243,10 +245,10 @@ command does not contact a cluster.`,
 	}
 }
 
-func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
+func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 	var maxAge string
 	cmd := &cobra.Command{
-		Use:     "show " + whereBackupsAre + " [--max-age 2h]",
+		Use:     "show " + locationArg + " [--max-age 2h]",
 		Short:   "Show the contents and restore points of a backup without verifying it",
 		Example: cli.Examples("mrctl backup show s3://backups/prod --max-age 2h"),
 		Args:    cobra.ExactArgs(1),
@@ -258,10 +260,10 @@ func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
 			var err error
 			if cmd.Flags().Changed("max-age") {
 				if age, err = flagvalue.ParseInterval(maxAge); err != nil {
-					return cli.Usage(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
+					return cli.UsageError(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
 				}
 			}
-			place, err := at.open(args[0])
+			place, err := s3.open(args[0])
 			if err != nil {
 				return err
 			}
@@ -275,14 +277,14 @@ func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
 				ConsumerGroups int            `json:"consumer_groups"`
 				Points         []backup.Point `json:"points,omitempty"`
 			}{m, len(m.ConsumerGroups()), all.Points}
-			hideKeys(m, shown.Points)
+			removeCredentials(m, shown.Points)
 			err = o.Print(cmd.OutOrStdout(), shown, func(w io.Writer) {
 				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster, m.ID, m.Began.Format(time.RFC3339),
 					m.Ended.Format(time.RFC3339), shown.ConsumerGroups)
 				if len(all.Points) > 0 {
 					fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
 					for i := range all.Points {
-						fmt.Fprintf(w, "%s\t%d\t%d\n", stamp(all.Points[i].Ended), len(all.Points[i].Topics), all.Points[i].Records())
+						fmt.Fprintf(w, "%s\t%d\t%d\n", formatUTC(all.Points[i].Ended), len(all.Points[i].Topics), all.Points[i].Records())
 					}
 					fmt.Fprintln(w)
 				}
@@ -292,13 +294,13 @@ func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
 					for j := range t.Partitions {
 						p := &t.Partitions[j]
 						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End, p.Bytes(), t.Replicas,
-							flagvalue.AgeText(t.RetentionMillis), flagvalue.SizeText(t.RetentionBytes))
+							flagvalue.FormatAge(t.RetentionMillis), flagvalue.FormatSize(t.RetentionBytes))
 					}
 				}
 			})
 			if old := time.Since(m.Began); err == nil && age > 0 && old > age {
-				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n", old.Round(time.Second), stamp(m.Began))
-				err = cli.ErrNo
+				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n", old.Round(time.Second), formatUTC(m.Began))
+				err = cli.ErrCheckFailed
 			}
 			return err
 		},
@@ -307,15 +309,16 @@ func newBackupShow(o *cli.Options, at *placeFlags) *cobra.Command {
 	return cmd
 }
 
-// hideKeys leaves out what one can guess passwords from.
-func hideKeys(m *backup.Manifest, points []backup.Point) {
+// removeCredentials removes the SCRAM credentials from the output, because they allow offline
+// password guessing.
+func removeCredentials(m *backup.Manifest, points []backup.Point) {
 	m.Access = m.Access.WithoutKeys()
 	for i := range points {
 		points[i].Access = points[i].Access.WithoutKeys()
 	}
 }
 
-// showProgress says how far it is, once a second. What it returns ends that.
+// showProgress prints a progress line once a second until the returned function is called.
 func showProgress(out io.Writer, p *backup.Progress) (done func()) {
 	var last backup.State
 	at := time.Now()
@@ -326,21 +329,21 @@ func showProgress(out io.Writer, p *backup.Progress) (done func()) {
 		}
 		if s.Phase != "" {
 			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n", s.Phase, s.Partitions, s.PartitionsAll, s.Records,
-				doneText(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
+				formatBytesDone(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
 		}
 		last, at = s, now
 	})
 }
 
-func doneText(s backup.State) string {
+func formatBytesDone(s backup.State) string {
 	if s.BytesTotal > 0 {
 		return fmt.Sprintf("%.1f of %.1f MB", float64(s.Bytes)/1e6, float64(s.BytesTotal)/1e6)
 	}
 	return fmt.Sprintf("%.1f MB", float64(s.Bytes)/1e6)
 }
 
-// saySpeed sums up what is done.
-func saySpeed(out io.Writer, what string, s backup.State, began time.Time) {
+// printThroughput prints the totals and the throughput of a finished backup or restore.
+func printThroughput(out io.Writer, what string, s backup.State, began time.Time) {
 	took := time.Since(began)
 	fmt.Fprintf(out, "%s %d records, %.1f MB, in %v: %.1f MB/s\n", what, s.Records, float64(s.Bytes)/1e6, took.Round(time.Millisecond), float64(s.Bytes)/1e6/took.Seconds())
 }

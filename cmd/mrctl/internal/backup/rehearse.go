@@ -24,51 +24,54 @@ import (
 )
 
 const (
-	// rehearsalStop is how long the cluster of a rehearsal may take to stop before it is killed: its data go anyway.
-	rehearsalStop = 15 * time.Second
-	// saidBytesMax is how much of what the cluster has said is repeated when something went wrong.
-	saidBytesMax = 4 << 10
+	// stopTimeout is how long the temporary cluster may take to shut down before it is killed.
+	// Killing it is safe because its data is deleted anyway.
+	stopTimeout = 15 * time.Second
+	// stderrTailBytes is how much of the temporary cluster's stderr an error message includes.
+	stderrTailBytes = 4 << 10
 
-	// Base ports that are tried.
+	// These constants define the values of --base-port that freeBasePort tries.
 	basePortFirst  = 17070
 	basePortStep   = 100
 	basePortsTried = 50
 )
 
-// rehearsalPorts are what `multiraftd dev --nodes 1` listens on, from its --base-port on. The first is for clients.
-var rehearsalPorts = []int{1, 11, 21}
+// portOffsets are the ports that "multiraftd dev --nodes 1" listens on, relative to --base-port.
+// The first is the client port.
+var portOffsets = []int{1, 11, 21}
 
-// rehearsal restores a backup into a cluster of its own, and compares.
-type rehearsal struct {
+// rehearseOptions holds the flags of "mrctl backup rehearse", which restores a backup into a
+// temporary cluster and compares the result with the backup.
+type rehearseOptions struct {
 	*cli.Options
-	at     *placeFlags
+	s3     *s3Flags
 	binary string
 	dir    string
 	until  string
 	topics []string
 }
 
-// rehearsed says how it went.
-type rehearsed struct {
-	Dir            string           `json:"dir"`
-	Same           bool             `json:"same"`
-	Topics         []rehearsedTopic `json:"topics"`
-	ConsumerGroups int              `json:"consumer_groups"`
-	RestoreSeconds float64          `json:"restore_seconds"`
-	CompareSeconds float64          `json:"compare_seconds"`
+// rehearseResult is the output of "mrctl backup rehearse".
+type rehearseResult struct {
+	Dir            string                `json:"dir"`
+	Same           bool                  `json:"same"`
+	Topics         []rehearseTopicResult `json:"topics"`
+	ConsumerGroups int                   `json:"consumer_groups"`
+	RestoreSeconds float64               `json:"restore_seconds"`
+	CompareSeconds float64               `json:"compare_seconds"`
 }
 
-type rehearsedTopic struct {
+type rehearseTopicResult struct {
 	Name       string `json:"name"`
 	Partitions int    `json:"partitions"`
 	Records    int64  `json:"records"`
 	Bytes      int64  `json:"bytes"`
 }
 
-func newBackupRehearse(o *cli.Options, at *placeFlags) *cobra.Command {
-	r := &rehearsal{Options: o, at: at}
+func newRehearseCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
+	r := &rehearseOptions{Options: o, s3: s3}
 	cmd := &cobra.Command{
-		Use:   "rehearse " + whereBackupsAre + " [--until TIME]",
+		Use:   "rehearse " + locationArg + " [--until TIME]",
 		Short: "Test a backup by restoring it into a temporary local cluster",
 		Long: `Test a backup by restoring it into a temporary one-node cluster on this machine. mrctl
 compares all restored records and committed offsets with the backup, reports how long
@@ -92,7 +95,7 @@ to the system's temporary directory unless you set --work-dir.`,
 	return cmd
 }
 
-func (r *rehearsal) run(cmd *cobra.Command, where string) (err error) {
+func (r *rehearseOptions) run(cmd *cobra.Command, location string) (err error) {
 	if err := r.Validate(); err != nil {
 		return err
 	}
@@ -100,10 +103,11 @@ func (r *rehearsal) run(cmd *cobra.Command, where string) (err error) {
 	if o.Until, err = parseUntil(cmd, r.until); err != nil {
 		return err
 	}
-	if o.Place, err = r.at.open(where); err != nil {
+	if o.Place, err = r.s3.open(location); err != nil {
 		return err
 	}
-	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil { // before anything is started
+	// Fail on an unreadable backup before starting a cluster.
+	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil {
 		return err
 	}
 	if r.binary == "" {
@@ -116,7 +120,7 @@ func (r *rehearsal) run(cmd *cobra.Command, where string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	cluster, err := startRehearsal(cmd.Context(), r.binary, dir)
+	cluster, err := startTempCluster(cmd.Context(), r.binary, dir)
 	if err != nil {
 		return err
 	}
@@ -124,11 +128,12 @@ func (r *rehearsal) run(cmd *cobra.Command, where string) (err error) {
 	if err = errors.Join(err, cluster.stop()); err != nil {
 		return err
 	}
-	res.Dir = where
+	res.Dir = location
 	return r.report(cmd, res)
 }
 
-// findMultiraftd looks beside this program, whose release it is of, and then on the PATH.
+// findMultiraftd returns the path of the multiraftd binary. It prefers the binary next to mrctl,
+// which is from the same release, to one on the PATH.
 func findMultiraftd() (string, error) {
 	name := "multiraftd"
 	if runtime.GOOS == "windows" {
@@ -141,18 +146,19 @@ func findMultiraftd() (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", cli.Usage(errors.New("cannot start a temporary cluster for the test restore: multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
+		return "", cli.UsageError(errors.New("cannot start a temporary cluster for the test restore: multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
 	}
 	return path, nil
 }
 
-// restore does it twice: what is there already, a restore compares with the backup, record by record.
-func (r *rehearsal) restore(cluster *rehearsalCluster, stderr io.Writer, o backup.RestoreOptions) (*rehearsed, error) {
+// restore restores the backup twice. The second run does the comparison, because a restore checks
+// each record that already exists against the backup.
+func (r *rehearseOptions) restore(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*rehearseResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
 		return nil, err
 	}
-	res := &rehearsed{Topics: []rehearsedTopic{}}
+	res := &rehearseResult{Topics: []rehearseTopicResult{}}
 	once := func() (restored []backup.Restored, took float64, err error) {
 		o.Progress = &backup.Progress{}
 		done := showProgress(stderr, o.Progress)
@@ -164,7 +170,8 @@ func (r *rehearsal) restore(cluster *rehearsalCluster, stderr io.Writer, o backu
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
-		o.Note, o.Users = nil, backup.UsersLeft // they have been told, and made
+		// The first run printed the notes and created the users.
+		o.Note, o.Users = nil, backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
 	if err == nil {
@@ -173,14 +180,15 @@ func (r *rehearsal) restore(cluster *rehearsalCluster, stderr io.Writer, o backu
 	return res, errors.Join(err, c.Close())
 }
 
-// compare wants the second restore to have found everything.
-func (r *rehearsed) compare(restored []backup.Restored) error {
+// compare checks that the second restore found every record already present and skipped no consumer
+// group, and fills in the result.
+func (r *rehearseResult) compare(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
 			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
-		r.Topics = append(r.Topics, rehearsedTopic{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
+		r.Topics = append(r.Topics, rehearseTopicResult{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {
 			if groups[g.Name] = true; g.Left != "" {
 				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", g.Name, g.Left)
@@ -191,7 +199,7 @@ func (r *rehearsed) compare(restored []backup.Restored) error {
 	return nil
 }
 
-func (r *rehearsal) report(cmd *cobra.Command, res *rehearsed) error {
+func (r *rehearseOptions) report(cmd *cobra.Command, res *rehearseResult) error {
 	var records, size int64
 	for _, t := range res.Topics {
 		records, size = records+t.Records, size+t.Bytes
@@ -206,83 +214,84 @@ func (r *rehearsal) report(cmd *cobra.Command, res *rehearsed) error {
 	})
 }
 
-// rehearsalCluster is a process with one node.
-type rehearsalCluster struct {
-	ctx   context.Context // it ends with the process
-	addr  string
-	end   context.CancelFunc
-	ended chan struct{}
-	err   error // once it has ended
-	said  bytes.Buffer
+// tempCluster is the one-node multiraftd process that a test restore uses.
+type tempCluster struct {
+	ctx       context.Context // canceled when the process exits
+	addr      string
+	terminate context.CancelFunc
+	exited    chan struct{}
+	err       error // the process's exit error; valid once exited is closed
+	stderr    bytes.Buffer
 }
 
-func startRehearsal(ctx context.Context, binary, dir string) (*rehearsalCluster, error) {
+func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, error) {
 	base, err := freeBasePort()
 	if err != nil {
 		return nil, err
 	}
-	r := &rehearsalCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+rehearsalPorts[0]), ended: make(chan struct{})}
-	running, end := context.WithCancel(context.WithoutCancel(ctx)) // it is to stop in order, whatever has happened
-	r.end = end
-	ctx, lost := context.WithCancelCause(ctx)
+	r := &tempCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+portOffsets[0]), exited: make(chan struct{})}
+	// The process must outlive a canceled ctx, so that stop can shut it down cleanly.
+	running, terminate := context.WithCancel(context.WithoutCancel(ctx))
+	r.terminate = terminate
+	ctx, cancel := context.WithCancelCause(ctx)
 	r.ctx = ctx
 	cmd := exec.CommandContext(running, binary, "dev", "--nodes", "1", "--base-port", fmt.Sprint(base), "--kafka-port", "0", "--data-dir", dir, "--log-level", "error")
-	cmd.Stderr = &r.said
+	cmd.Stderr = &r.stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = rehearsalStop
+	cmd.WaitDelay = stopTimeout
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // what dieWithParent asks for is about the thread that has started it
+		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits
 		dieWithParent(cmd)
 		err := cmd.Start()
 		started <- err
 		if err == nil {
 			r.err = cmd.Wait()
-			lost(errors.New("the multiraftd process started for the test restore has exited"))
+			cancel(errors.New("the multiraftd process started for the test restore has exited"))
 		}
-		close(r.ended)
+		close(r.exited)
 	}()
 	if err := <-started; err != nil {
-		end()
+		terminate()
 		return nil, fmt.Errorf("%s: %w", binary, err)
 	}
 	return r, nil
 }
 
-// stop ends the process, and says what was wrong if it had ended by itself.
-func (r *rehearsalCluster) stop() error {
+// stop shuts the process down. It returns an error if the process had already exited.
+func (r *tempCluster) stop() error {
 	select {
-	case <-r.ended:
-		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.err, r.lastWords())
+	case <-r.exited:
+		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.err, r.stderrTail())
 	default:
 	}
-	r.end()
-	<-r.ended
+	r.terminate()
+	<-r.exited
 	return nil
 }
 
-// lastWords are what the cluster has said, for who has to find out what went wrong.
-func (r *rehearsalCluster) lastWords() string {
-	said := strings.TrimSpace(r.said.String())
-	if len(said) > saidBytesMax {
-		said = said[len(said)-saidBytesMax:]
+// stderrTail returns the end of the process's stderr, for use in an error message.
+func (r *tempCluster) stderrTail() string {
+	stderr := strings.TrimSpace(r.stderr.String())
+	if len(stderr) > stderrTailBytes {
+		stderr = stderr[len(stderr)-stderrTailBytes:]
 	}
-	return cmp.Or(said, "multiraftd wrote nothing to stderr")
+	return cmp.Or(stderr, "multiraftd wrote nothing to stderr")
 }
 
-// freeBasePort finds ports that nobody listens on.
+// freeBasePort returns a base port for which all ports in portOffsets are free.
 func freeBasePort() (int, error) {
 	for i := range basePortsTried {
 		base := basePortFirst + i*basePortStep
-		if free(base) {
+		if portsFree(base) {
 			return base, nil
 		}
 	}
 	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", basePortFirst, basePortFirst+basePortsTried*basePortStep)
 }
 
-func free(base int) bool {
-	for _, offset := range rehearsalPorts {
+func portsFree(base int) bool {
+	for _, offset := range portOffsets {
 		lis, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+offset))
 		if err != nil || lis.Close() != nil {
 			return false

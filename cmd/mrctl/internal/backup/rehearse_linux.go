@@ -5,5 +5,5 @@ import (
 	"syscall"
 )
 
-// dieWithParent has the cluster of a rehearsal stop when this process is killed.
+// dieWithParent makes the kernel send SIGTERM to the child process if mrctl is killed.
 func dieWithParent(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} }

@@ -4,5 +4,5 @@ package backup
 
 import "os/exec"
 
-// dieWithParent does nothing: this system can't tell a process that the one that started it is gone.
+// dieWithParent does nothing, because this platform cannot signal a child when its parent dies.
 func dieWithParent(*exec.Cmd) {}

@@ -39,10 +39,10 @@ records with the backup and appends the missing records.`
 // NewRestoreCommand returns the "mrctl restore" command.
 func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	r := backup.RestoreOptions{}
-	var at placeFlags
+	var s3 s3Flags
 	var until, users string
 	cmd := &cobra.Command{
-		Use:   "restore " + whereBackupsAre + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
+		Use:   "restore " + locationArg + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
 		Short: "Restore topics, committed offsets, users and ACLs from a backup",
 		Long:  restoreHelp,
 		Example: cli.Examples(
@@ -55,11 +55,11 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			f := cmd.Flags()
 			switch {
 			case f.Changed("as") && len(r.Topics) != 1:
-				return cli.Usage(errors.New("--as requires exactly one --topic"))
+				return cli.UsageError(errors.New("--as requires exactly one --topic"))
 			case f.Changed("as") && r.As == "":
-				return cli.Usage(errors.New("--as must not be empty"))
+				return cli.UsageError(errors.New("--as must not be empty"))
 			case f.Changed("replicas") && r.Replicas == 0:
-				return cli.Usage(errors.New("--replicas must be at least 1"))
+				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
 			var err error
 			if r.Users, err = parseUsers(users); err != nil {
@@ -68,7 +68,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			if r.Until, err = parseUntil(cmd, until); err != nil {
 				return err
 			}
-			if r.Place, err = at.open(args[0]); err != nil {
+			if r.Place, err = s3.open(args[0]); err != nil {
 				return err
 			}
 			c, err := o.Open(cmd.Context())
@@ -83,15 +83,15 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			restored, err := backup.Restore(cmd.Context(), c, r)
 			done()
 			if err = errors.Join(err, c.Close()); err != nil {
-				sayUnfinished(cmd.ErrOrStderr(), restored)
+				printIncomplete(cmd.ErrOrStderr(), restored)
 				return err
 			}
-			saySpeed(cmd.ErrOrStderr(), "restored", progress.State(), began)
+			printThroughput(cmd.ErrOrStderr(), "restored", progress.State(), began)
 			return printRestored(o, cmd, restored)
 		},
 	}
 	f := cmd.Flags()
-	at.bind(f)
+	s3.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
 	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
@@ -103,19 +103,19 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	return cmd
 }
 
-// parseUntil reads --until, and says how it was understood.
+// parseUntil parses --until and prints the resulting time in UTC, so that the user can check it.
 func parseUntil(cmd *cobra.Command, until string) (time.Time, error) {
 	if !cmd.Flags().Changed("until") {
 		return time.Time{}, nil
 	}
-	t, err := flagvalue.ParseMoment(until, time.Local)
+	t, err := flagvalue.ParseTime(until, time.Local)
 	if err != nil {
-		return time.Time{}, cli.Usage(fmt.Errorf("--until: %w", err))
+		return time.Time{}, cli.UsageError(fmt.Errorf("--until: %w", err))
 	}
 	if t.After(time.Now()) {
-		return time.Time{}, cli.Usage(fmt.Errorf("--until %s is in the future (%s)", until, stamp(t)))
+		return time.Time{}, cli.UsageError(fmt.Errorf("--until %s is in the future (%s)", until, formatUTC(t)))
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", stamp(t))
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatUTC(t))
 	return t, nil
 }
 
@@ -128,19 +128,20 @@ func parseUsers(s string) (backup.UserPolicy, error) {
 	case "none":
 		return backup.UsersLeft, nil
 	}
-	return 0, cli.Usage(fmt.Errorf("--users must be add or none, not %q", s))
+	return 0, cli.UsageError(fmt.Errorf("--users must be add or none, not %q", s))
 }
 
-// sayUnfinished tells what an unfinished restore leaves behind.
-func sayUnfinished(out io.Writer, restored []backup.Restored) {
+// printIncomplete lists the topics that an incomplete restore created, and explains how to resume
+// or undo it.
+func printIncomplete(out io.Writer, restored []backup.Restored) {
 	if len(restored) == 0 {
 		return
 	}
-	const toldMax = 5
+	const listedMax = 5
 	names := ""
 	for i, r := range restored {
-		if i == toldMax {
-			names += fmt.Sprintf(" and %d more", len(restored)-toldMax)
+		if i == listedMax {
+			names += fmt.Sprintf(" and %d more", len(restored)-listedMax)
 			break
 		}
 		names += " " + r.As
@@ -158,7 +159,7 @@ func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restore
 	}
 	type groupView struct {
 		Name string `json:"group"`
-		Left string `json:"left_alone,omitempty"` // why
+		Left string `json:"left_alone,omitempty"` // why the offsets were not restored
 	}
 	type view struct {
 		Topic      string           `json:"topic"`
@@ -182,7 +183,7 @@ func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restore
 		}
 		views = append(views, v)
 	}
-	sayGroups(cmd.ErrOrStderr(), restored)
+	printGroups(cmd.ErrOrStderr(), restored)
 	return o.Print(cmd.OutOrStdout(), views, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITIONS\tRECORDS\tWERE-THERE")
 		for _, v := range views {
@@ -191,31 +192,32 @@ func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restore
 	})
 }
 
-// sayGroups tells what has become of consumer groups, each once.
-func sayGroups(out io.Writer, restored []backup.Restored) {
-	const toldMax = 10
-	left := map[string]string{}
+// printGroups lists the consumer groups whose offsets were not restored, each once, and counts the
+// others.
+func printGroups(out io.Writer, restored []backup.Restored) {
+	const listedMax = 10
+	skipped := map[string]string{}
 	for _, r := range restored {
 		for _, g := range r.Groups {
-			left[g.Name] = g.Left
+			skipped[g.Name] = g.Left
 		}
 	}
-	told, untold := 0, 0
-	for _, name := range slices.Sorted(maps.Keys(left)) {
+	listed, unlisted := 0, 0
+	for _, name := range slices.Sorted(maps.Keys(skipped)) {
 		switch {
-		case left[name] == "":
+		case skipped[name] == "":
 			continue
-		case told == toldMax:
-			untold++
+		case listed == listedMax:
+			unlisted++
 			continue
 		}
-		told++
-		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", name, left[name])
+		listed++
+		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", name, skipped[name])
 	}
-	if untold > 0 {
-		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", untold)
+	if unlisted > 0 {
+		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", unlisted)
 	}
-	if n := len(left) - told - untold; n > 0 {
+	if n := len(skipped) - listed - unlisted; n > 0 {
 		fmt.Fprintf(out, "consumer groups with restored offsets: %d\n", n)
 	}
 }

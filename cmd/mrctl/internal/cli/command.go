@@ -11,13 +11,14 @@ import (
 // Examples formats command lines for the Example field of a command.
 func Examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
-// NeedCommand is what a command does that only groups others.
-func NeedCommand(cmd *cobra.Command, _ []string) error {
-	cmd.SetOut(cmd.ErrOrStderr()) // stdout is for data
+// RequireSubcommand is the RunE of a command that only groups subcommands. It prints the help and
+// returns a usage error.
+func RequireSubcommand(cmd *cobra.Command, _ []string) error {
+	cmd.SetOut(cmd.ErrOrStderr()) // stdout is reserved for results
 	if err := cmd.Help(); err != nil {
 		return err
 	}
-	return Usage(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
+	return UsageError(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
 }
 
 // BindReplicas defines --replicas and makes Kafka's --replication-factor another spelling of it.

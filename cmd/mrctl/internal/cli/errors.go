@@ -6,27 +6,28 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// Exit codes, as documented for scripts.
+// Exit codes of mrctl. Scripts depend on these values, which docs/mrctl.md documents.
 const (
-	ExitDone        = 0
-	ExitFailed      = 1
-	ExitUsage       = 2
-	ExitUnknown     = 3
-	ExitUnreachable = 4
-	ExitNotAllowed  = 5
-	ExitNo          = 10
+	ExitOK             = 0
+	ExitFailed         = 1
+	ExitUsage          = 2
+	ExitOutcomeUnknown = 3
+	ExitUnreachable    = 4
+	ExitNotAllowed     = 5
+	ExitCheckFailed    = 10
 )
 
-// ErrNo is the answer "no" or "unhealthy": it has been printed already.
-var ErrNo = errors.New("no")
+// ErrCheckFailed means that a check, such as "cluster health", ran and had a negative result. The
+// command has already printed that result, so the error only sets the exit code.
+var ErrCheckFailed = errors.New("no")
 
-// usageError is a command line that makes no sense.
+// usageError wraps an error that an invalid command line caused.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// Usage marks err as a usage error, which exits with ExitUsage. It returns nil for nil.
-func Usage(err error) error {
+// UsageError marks err as a usage error, which exits with ExitUsage. It returns nil for nil.
+func UsageError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -38,13 +39,13 @@ func ExitCode(err error) int {
 	var u usageError
 	switch {
 	case err == nil:
-		return ExitDone
+		return ExitOK
 	case errors.As(err, &u):
 		return ExitUsage
-	case errors.Is(err, ErrNo):
-		return ExitNo
+	case errors.Is(err, ErrCheckFailed):
+		return ExitCheckFailed
 	case errors.Is(err, client.OutcomeUnknown):
-		return ExitUnknown
+		return ExitOutcomeUnknown
 	case errors.Is(err, client.LoginFailed), errors.Is(err, client.NotAllowed):
 		return ExitNotAllowed
 	case errors.Is(err, client.ErrUnreachable):

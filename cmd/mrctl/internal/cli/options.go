@@ -23,14 +23,15 @@ import (
 )
 
 const (
-	addrDefault = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
-	addrEnv     = "MULTIRAFT_ADDR"
-	tlsEnv      = "MULTIRAFT_TLS_" // CA, CERT, KEY and SERVER_NAME
-	// unreachableTimeout is how long a command goes on when no node answers at all: a person is waiting.
+	addrDefault  = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
+	addrEnv      = "MULTIRAFT_ADDR"
+	tlsEnvPrefix = "MULTIRAFT_TLS_" // followed by CA, CERT, KEY or SERVER_NAME
+	// unreachableTimeout is how long a command retries when no node is reachable. It is short
+	// because mrctl is used interactively.
 	unreachableTimeout = 2 * time.Second
 )
 
-// Options are the flags of every command.
+// Options holds the global flags and the output streams that all commands share.
 type Options struct {
 	Addrs string
 	tls   tlsfiles.Paths
@@ -41,27 +42,30 @@ type Options struct {
 	Timeout time.Duration
 	Output  string
 
-	Stdout *output.Stdout                                             // what OutOrStdout returns
-	Stderr io.Writer                                                  // what ErrOrStderr returns
-	Ask    func(ctx context.Context, question string) (string, error) // who sits at the terminal, if somebody does
+	// Stdout is the writer that cobra's OutOrStdout returns.
+	Stdout *output.Stdout
+	// Stderr is the writer that cobra's ErrOrStderr returns.
+	Stderr io.Writer
+	// Prompt reads a password from the terminal, or returns ErrNoTerminal. Tests replace it.
+	Prompt func(ctx context.Context, question string) (string, error)
 
-	Version string // of mrctl, as the linker has set it; empty if it has not
+	Version string // Version is the mrctl version that the linker set, or empty.
 }
 
 // NewOptions returns the options for one run of mrctl. Bind attaches the global flags to them.
 func NewOptions(version string, stdout, stderr io.Writer) *Options {
-	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &together{Writer: stderr}, Version: version}
-	o.Ask = o.askTerminal
+	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &syncWriter{Writer: stderr}, Version: version}
+	o.Prompt = o.promptTerminal
 	return o
 }
 
 // Bind defines the global flags.
 func (o *Options) Bind(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnv+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnv+"CA)")
-	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnv+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnv+"CERT)")
-	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnv+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnv+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnv+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnv+"SERVER_NAME)")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
+	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.Login.Bind(flags)
 	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
 	flags.StringVarP(&o.Output, "output", "o", "text", "output `format`: text or json")
@@ -70,10 +74,10 @@ func (o *Options) Bind(flags *pflag.FlagSet) {
 // Validate checks --output and --timeout. Open calls it; a command that opens no client must too.
 func (o *Options) Validate() error {
 	if o.Output != "text" && o.Output != "json" {
-		return Usage(fmt.Errorf("-o must be text or json, not %q", o.Output))
+		return UsageError(fmt.Errorf("-o must be text or json, not %q", o.Output))
 	}
 	if o.Timeout <= 0 {
-		return Usage(errors.New("--timeout must be positive"))
+		return UsageError(errors.New("--timeout must be positive"))
 	}
 	return nil
 }
@@ -81,7 +85,7 @@ func (o *Options) Validate() error {
 // Open returns a client for the cluster that the flags name. The caller closes it.
 func (o *Options) Open(ctx context.Context) (*client.Client, error) { return o.OpenTraced(ctx, nil) }
 
-// OpenTraced is Open with a tracer; nil = none.
+// OpenTraced is like Open, but traces the client's requests with tracer, which may be nil.
 func (o *Options) OpenTraced(ctx context.Context, tracer client.Tracer) (*client.Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -91,39 +95,42 @@ func (o *Options) OpenTraced(ctx context.Context, tracer client.Tracer) (*client
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
 	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
-		return nil, Usage(err)
+		return nil, UsageError(err)
 	}
-	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)
-	if len(faults) > 0 {
-		return nil, Usage(errors.New(strings.Join(faults, "; ")))
+	tlsConfig, problems := tlsfiles.ForClient(o.tls, o.tlsServerName)
+	if len(problems) > 0 {
+		return nil, UsageError(errors.New(strings.Join(problems, "; ")))
 	}
 	password, err := o.password(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cfg := client.Config{Addrs: addrs, TLS: secure, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.logger(), Tracer: tracer}
+	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.logger(), Tracer: tracer}
 	c, err := client.Open(cfg)
 	if err != nil {
-		return nil, Usage(err)
+		return nil, UsageError(err)
 	}
 	return c, nil
 }
 
-// password returns that of --user, whoever has it.
+// password returns the password for --user. It prompts for the password if neither --password-file
+// nor the environment provides one.
 func (o *Options) password(ctx context.Context) (string, error) {
 	password, err := o.Login.Password()
 	if err != nil || password != "" || o.Login.User == "" {
-		return password, Usage(err)
+		return password, UsageError(err)
 	}
-	password, err = o.Ask(ctx, "Password for "+o.Login.User+": ")
+	password, err = o.Prompt(ctx, "Password for "+o.Login.User+": ")
 	if errors.Is(err, ErrNoTerminal) {
-		return "", Usage(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD", err, o.Login.User))
+		return "", UsageError(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD", err, o.Login.User))
 	}
 	return password, err
 }
 
-// TellLogin says why a list is empty, if that is because nobody has logged in: what somebody may not know of is left out of it.
-func (o *Options) TellLogin(ctx context.Context, c *client.Client) {
+// WarnIfAnonymous prints a warning if authorization is enabled and mrctl has no credentials.
+// Commands call it when a list is empty, because lists omit resources that the client is not
+// authorized to see.
+func (o *Options) WarnIfAnonymous(ctx context.Context, c *client.Client) {
 	if o.Login.User != "" || o.tls.Cert != "" {
 		return
 	}
@@ -132,8 +139,9 @@ func (o *Options) TellLogin(ctx context.Context, c *client.Client) {
 	}
 }
 
-// AskedWhom says where the addresses come from that did not answer.
-func (o *Options) AskedWhom(cmd *cobra.Command) string {
+// AddrHint returns the hint to print when no node is reachable. The hint names the source of the
+// addresses: --addr, the environment or the default.
+func (o *Options) AddrHint(cmd *cobra.Command) string {
 	switch {
 	case cmd.Flags().Changed("addr"):
 		return "check the node addresses that you passed with --addr"
@@ -143,16 +151,17 @@ func (o *Options) AskedWhom(cmd *cobra.Command) string {
 	return "tried the default node addresses; to connect to different addresses, use --addr or set " + addrEnv
 }
 
-// logger says on stderr what the client has to say while it waits.
+// logger returns a logger that prints the client's messages, such as retry warnings, to stderr.
 func (o *Options) logger() *slog.Logger {
 	if o.Stderr == nil {
 		return nil
 	}
-	return slog.New(spoken{o.Stderr})
+	return slog.New(plainLogHandler{o.Stderr})
 }
 
-// Call runs f with a client and the time limit.
-func (o *Options) Call(cmd *cobra.Command, f func(ctx context.Context, c *client.Client) error) error {
+// WithClient opens a client, calls f with a context that expires after --timeout, and closes the
+// client.
+func (o *Options) WithClient(cmd *cobra.Command, f func(ctx context.Context, c *client.Client) error) error {
 	c, err := o.Open(cmd.Context())
 	if err != nil {
 		return err

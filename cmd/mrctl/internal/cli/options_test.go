@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// FuzzAddrs: of a list of addresses every one is tried, and each is host:port.
+// FuzzAddrs checks that Open either returns a usage error or was given a list in which every
+// address has the form host:port.
 func FuzzAddrs(f *testing.F) {
 	for _, s := range []string{addrDefault, "", ",", "a:1,", " a:1 , b:2 ", "[::1]:1", "a", "a:", "a:1;b:2"} {
 		f.Add(s)
@@ -34,9 +35,9 @@ func FuzzAddrs(f *testing.F) {
 	})
 }
 
-func TestTheClientsLogIsToldInWords(t *testing.T) {
+func TestLoggerFormatsClientMessages(t *testing.T) {
 	var stderr strings.Builder
-	o := Options{Stderr: &together{Writer: &stderr}}
+	o := Options{Stderr: &syncWriter{Writer: &stderr}}
 	o.logger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
 	o.logger().Info("multiraftd: the cluster is reachable again")
 	if want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"; stderr.String() != want {
@@ -46,13 +47,13 @@ func TestTheClientsLogIsToldInWords(t *testing.T) {
 
 func TestPasswordPromptsAtTerminal(t *testing.T) {
 	answers := map[string]string{"Password for ada: ": "y"}
-	o := &Options{Output: "text", Ask: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
+	o := &Options{Output: "text", Prompt: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
 	o.Login.User = "ada"
 	if password, err := o.password(t.Context()); password != "y" || err != nil {
 		t.Errorf("%q, %v", password, err)
 	}
-	o.Ask = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
+	o.Prompt = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
 	if _, err := o.password(t.Context()); ExitCode(err) != ExitUsage {
-		t.Errorf("nobody is there: %v", err)
+		t.Errorf("without a terminal: %v", err)
 	}
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// ProgressInterval is how often long work says how far it is.
+// ProgressInterval is how often a long-running command prints its progress.
 const ProgressInterval = time.Second
 
-// Repeat calls f in a goroutine, now and then. The function that it returns ends that.
+// Repeat calls f once per interval on a new goroutine. The returned function stops the goroutine
+// and waits for it to exit.
 func Repeat(interval time.Duration, f func()) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -33,37 +34,37 @@ func Repeat(interval time.Duration, f func()) (stop func()) {
 	return func() { close(done); <-ended }
 }
 
-// pollInterval is the pause between two looks at how far something is.
+// pollInterval is how long WaitFor sleeps between two progress queries.
 const pollInterval = 250 * time.Millisecond
 
-// Follow asks how far something is until it is done, says so on stderr whenever that has changed, and gives up
-// when nothing has changed for the time limit.
-func (o *Options) Follow(cmd *cobra.Command, what string, ask func(context.Context, *client.Client) (state string, done bool, err error)) error {
+// WaitFor calls poll until it reports that an operation is done. It prints each new state to
+// stderr, prefixed with label, and fails if the state does not change for --timeout.
+func (o *Options) WaitFor(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
 	c, err := o.Open(cmd.Context())
 	if err != nil {
 		return err
 	}
-	return errors.Join(o.followWith(cmd, c, what, ask), c.Close())
+	return errors.Join(o.pollProgress(cmd, c, label, poll), c.Close())
 }
 
-func (o *Options) followWith(cmd *cobra.Command, c *client.Client, what string, ask func(context.Context, *client.Client) (string, bool, error)) error {
+func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label string, poll func(context.Context, *client.Client) (string, bool, error)) error {
 	last, changed := "", time.Now()
 	for {
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
-		state, done, err := ask(ctx, c)
+		state, done, err := poll(ctx, c)
 		cancel()
 		if err != nil {
 			return err
 		}
 		if state != last {
 			last, changed = state, time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", what, state)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
 		}
 		if done {
 			return nil
 		}
 		if time.Since(changed) > o.Timeout {
-			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster. Rerun the command to keep watching", what, o.Timeout, last)
+			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster. Rerun the command to keep watching", label, o.Timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():

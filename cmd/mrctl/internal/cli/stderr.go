@@ -9,36 +9,38 @@ import (
 	"sync"
 )
 
-// together is stderr for all who write to it at once: partitions that are followed, progress, and the client's log.
-type together struct {
+// syncWriter serializes writes to stderr, which partition readers, progress reports and the
+// client's logger use concurrently.
+type syncWriter struct {
 	mu sync.Mutex
 	io.Writer
 }
 
-func (t *together) Write(p []byte) (int, error) {
+func (t *syncWriter) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.Writer.Write(p)
 }
 
-// spoken is the client's log as a command tells it: "mrctl: no node answers, trying on: call append, for 3s". It has no
-// levels, and leaves out groups and what a logger has with it: the client uses neither.
-type spoken struct{ io.Writer }
+// plainLogHandler is a slog.Handler that formats the client's log records like mrctl's own
+// messages: "mrctl: no node is reachable; retrying: call append, for 3s". It omits the level, and
+// ignores WithAttrs and WithGroup, which the client does not use.
+type plainLogHandler struct{ io.Writer }
 
-func (spoken) Enabled(context.Context, slog.Level) bool { return true }
-func (s spoken) WithAttrs([]slog.Attr) slog.Handler     { return s }
-func (s spoken) WithGroup(string) slog.Handler          { return s }
+func (plainLogHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (s plainLogHandler) WithAttrs([]slog.Attr) slog.Handler     { return s }
+func (s plainLogHandler) WithGroup(string) slog.Handler          { return s }
 
-func (s spoken) Handle(_ context.Context, r slog.Record) error {
+func (s plainLogHandler) Handle(_ context.Context, r slog.Record) error {
 	var details []string
 	r.Attrs(func(a slog.Attr) bool {
 		details = append(details, a.Key+" "+a.Value.String())
 		return true
 	})
-	said := strings.TrimPrefix(r.Message, "multiraftd: ")
+	message := strings.TrimPrefix(r.Message, "multiraftd: ")
 	if len(details) > 0 {
-		said += ": " + strings.Join(details, ", ")
+		message += ": " + strings.Join(details, ", ")
 	}
-	_, err := fmt.Fprintf(s, "mrctl: %s\n", said)
+	_, err := fmt.Fprintf(s, "mrctl: %s\n", message)
 	return err
 }

@@ -10,11 +10,12 @@ import (
 	"golang.org/x/term"
 )
 
-// ErrNoTerminal: nobody is there to be asked.
+// ErrNoTerminal means that the process has no terminal on which to prompt for a password.
 var ErrNoTerminal = errors.New("no terminal is available to prompt for a password")
 
-// askTerminal asks who sits at the terminal for something that does not show there. Stdin is for data: it may be a file.
-func (o *Options) askTerminal(ctx context.Context, question string) (string, error) {
+// promptTerminal prints question and reads one line from the terminal with echo turned off. It
+// opens the terminal directly because stdin may be redirected to carry records.
+func (o *Options) promptTerminal(ctx context.Context, question string) (string, error) {
 	name := "/dev/tty"
 	if runtime.GOOS == "windows" {
 		name = "CONIN$"
@@ -29,20 +30,20 @@ func (o *Options) askTerminal(ctx context.Context, question string) (string, err
 		return "", errors.Join(ErrNoTerminal, tty.Close())
 	}
 	fmt.Fprint(o.Stderr, question)
-	defer fmt.Fprintln(o.Stderr) // the line end that was typed does not show either
-	type answer struct {
+	defer fmt.Fprintln(o.Stderr) // the user's newline is not echoed either
+	type input struct {
 		text []byte
 		err  error
 	}
-	typed := make(chan answer, 1)
+	inputs := make(chan input, 1)
 	go func() {
 		text, err := term.ReadPassword(fd)
-		typed <- answer{text, err}
+		inputs <- input{text, err}
 	}()
 	select {
-	case a := <-typed:
+	case a := <-inputs:
 		return string(a.text), errors.Join(a.err, tty.Close())
-	case <-ctx.Done(): // nothing ends the read but the process, which ends
+	case <-ctx.Done(): // the read cannot be interrupted, but the process is about to exit
 		return "", errors.Join(ctx.Err(), term.Restore(fd, before))
 	}
 }

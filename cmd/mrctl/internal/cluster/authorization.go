@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func newClusterAuthorization(o *cli.Options) *cobra.Command {
+func newAuthorizationCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "authorization on|off",
 		Short: "Enable or disable authorization for the cluster",
@@ -29,25 +29,26 @@ to disable authorization again.`,
 		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			on := args[0] == "on"
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.SetAuthorization(ctx, on); err != nil {
 					return err
 				}
 				v := struct {
 					Authorization bool `json:"authorization"`
 				}{on}
-				said := "Authorization is enabled. The cluster verified that every node can authenticate to the other nodes, and that you have permission to disable authorization again."
+				message := "Authorization is enabled. The cluster verified that every node can authenticate to the other nodes, and that you have permission to disable authorization again."
 				if !on {
-					said = howOff(ctx, c)
+					message = disabledMessage(ctx, c)
 				}
-				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, said) })
+				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, message) })
 			})
 		},
 	}
 }
 
-// howOff says what became of it: a node may go on asking, whatever the cluster says.
-func howOff(ctx context.Context, c *client.Client) string {
+// disabledMessage returns the message to print after authorization is disabled. A node started with
+// "--authorization on" still enforces ACLs, whatever the cluster setting is.
+func disabledMessage(ctx context.Context, c *client.Client) string {
 	if users, err := c.ListUsers(ctx); err == nil && users.GetAuthorization() {
 		return "Authorization is disabled for the cluster, but nodes started with --authorization on still enforce ACLs. Restart those nodes without the flag."
 	}

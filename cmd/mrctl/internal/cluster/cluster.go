@@ -23,24 +23,26 @@ func NewCommand(o *cli.Options) *cobra.Command {
 			"mrctl cluster status",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newClusterStatus(o), newClusterHealth(o), newClusterFinalize(o), newClusterAuthorization(o), newClusterKeepDeleted(o))
+	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newFinalizeCommand(o), newAuthorizationCommand(o), newKeepDeletedCommand(o))
 	return cmd
 }
 
 type clusterStatus struct {
 	ClusterID       string     `json:"cluster_id"`
 	MetadataLeader  uint64     `json:"metadata_leader"`
-	Nodes           []nodeLine `json:"nodes"`
+	Nodes           []nodeView `json:"nodes"`
 	Groups          uint32     `json:"groups"`
 	Leaderless      []uint64   `json:"leaderless"`
 	UnderReplicated []uint64   `json:"under_replicated"`
 	Version         uint32     `json:"version"`
-	Recovery        string     `json:"recovery"` // as multiraftd recover has called the latest one; empty = there was none
+	// Recovery is the name of the latest disaster recovery, as "multiraftd recover" printed it. It
+	// is empty if there has been none.
+	Recovery string `json:"recovery"`
 }
 
-type nodeLine struct {
+type nodeView struct {
 	ID         uint64 `json:"id"`
 	ClientAddr string `json:"client_addr"`
 	PeerAddr   string `json:"peer_addr"`
@@ -52,16 +54,16 @@ type nodeLine struct {
 	Version    uint32 `json:"version"`
 }
 
-func statusOf(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
-	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeLine{}, Groups: st.GetGroups(),
+func newStatusView(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
+	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeView{}, Groups: st.GetGroups(),
 		Leaderless: output.OrEmpty(st.GetLeaderless()), UnderReplicated: output.OrEmpty(st.GetUnderReplicated()), Version: st.GetVersion(), Recovery: recoveryName(st.GetRecovery())}
 	for _, n := range st.GetNodes() {
-		s.Nodes = append(s.Nodes, nodeLine{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
+		s.Nodes = append(s.Nodes, nodeView{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
 	}
 	return s
 }
 
-func (s *clusterStatus) text(w io.Writer) {
+func (s *clusterStatus) writeText(w io.Writer) {
 	down := []uint64{}
 	for _, n := range s.Nodes {
 		if !n.Alive {
@@ -78,10 +80,10 @@ func (s *clusterStatus) text(w io.Writer) {
 	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)
 	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.Leaderless), s.Leaderless)
 	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicated), s.UnderReplicated)
-	nodeTable(w, s.Nodes)
+	writeNodeTable(w, s.Nodes)
 }
 
-func nodeTable(w io.Writer, nodes []nodeLine) {
+func writeNodeTable(w io.Writer, nodes []nodeView) {
 	fmt.Fprintln(w, "ID\tCLIENT-ADDR\tPEER-ADDR\tRACK\tALIVE\tLEADERS\tREPLICAS\tDRAINING\tVERSION")
 	for _, n := range nodes {
 		rack := n.Rack
@@ -92,7 +94,7 @@ func nodeTable(w io.Writer, nodes []nodeLine) {
 	}
 }
 
-func newClusterStatus(o *cli.Options) *cobra.Command {
+func newStatusCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the nodes and any leaderless or under-replicated Raft groups",
@@ -102,13 +104,13 @@ func newClusterStatus(o *cli.Options) *cobra.Command {
 		),
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				st, err := c.ClusterStatus(ctx)
 				if err != nil {
 					return err
 				}
-				s := statusOf(st)
-				return o.Print(cmd.OutOrStdout(), s, s.text)
+				s := newStatusView(st)
+				return o.Print(cmd.OutOrStdout(), s, s.writeText)
 			})
 		},
 	}
@@ -120,33 +122,33 @@ type clusterHealth struct {
 	Notes   []output.HealthReason `json:"notes,omitempty"`
 }
 
-func (h *clusterHealth) text(w io.Writer) {
+func (h *clusterHealth) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Healthy:\t%t\n", h.Healthy)
-	output.ReasonsText(w, h.Reasons)
+	output.WriteReasons(w, h.Reasons)
 	if len(h.Notes) > 0 {
 		fmt.Fprintln(w, "\nNotes:")
-		output.ReasonsText(w, h.Notes)
+		output.WriteReasons(w, h.Notes)
 	}
 }
 
-func newClusterHealth(o *cli.Options) *cobra.Command {
+func newHealthCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "health",
 		Short:   "Check cluster health and suggest fixes; exit with code 10 if unhealthy",
 		Example: cli.Examples("mrctl cluster health"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ClusterHealth(ctx)
 				if err != nil {
 					return err
 				}
-				h := &clusterHealth{Healthy: resp.GetHealthy(), Reasons: output.ReasonsOf(resp.GetReasons()), Notes: output.ReasonsOf(resp.GetNotes())}
-				if err := o.Print(cmd.OutOrStdout(), h, h.text); err != nil {
+				h := &clusterHealth{Healthy: resp.GetHealthy(), Reasons: output.HealthReasons(resp.GetReasons()), Notes: output.HealthReasons(resp.GetNotes())}
+				if err := o.Print(cmd.OutOrStdout(), h, h.writeText); err != nil {
 					return err
 				}
 				if !h.Healthy {
-					return cli.ErrNo
+					return cli.ErrCheckFailed
 				}
 				return nil
 			})
@@ -154,15 +156,15 @@ func newClusterHealth(o *cli.Options) *cobra.Command {
 	}
 }
 
-type finalized struct {
+type finalizeResult struct {
 	Version uint32 `json:"version"`
 }
 
-func (f *finalized) text(w io.Writer) {
+func (f *finalizeResult) writeText(w io.Writer) {
 	fmt.Fprintf(w, "The cluster is finalized at version %d. Nodes can no longer be rolled back to an earlier release.\n", f.Version)
 }
 
-func newClusterFinalize(o *cli.Options) *cobra.Command {
+func newFinalizeCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "finalize",
 		Short: "Finalize an upgrade; nodes cannot be rolled back afterward",
@@ -174,13 +176,13 @@ release.`,
 		Example: cli.Examples("mrctl cluster finalize"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				v, err := c.FinalizeUpgrade(ctx)
 				if err != nil {
 					return err
 				}
-				f := &finalized{v}
-				return o.Print(cmd.OutOrStdout(), f, f.text)
+				f := &finalizeResult{v}
+				return o.Print(cmd.OutOrStdout(), f, f.writeText)
 			})
 		},
 	}

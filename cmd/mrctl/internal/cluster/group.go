@@ -22,7 +22,7 @@ func NewGroupCommand(o *cli.Options) *cobra.Command {
 		Short:   "Inspect Raft groups (for consumer groups, see mrctl consumer)",
 		Example: cli.Examples("mrctl group describe 1"),
 		Args:    cobra.NoArgs,
-		RunE:    cli.NeedCommand,
+		RunE:    cli.RequireSubcommand,
 	}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe ID",
@@ -36,15 +36,15 @@ GROUP column of "mrctl topic describe".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return cli.Usage(fmt.Errorf("the Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
+				return cli.UsageError(fmt.Errorf("the Raft group ID must be a number, not %q; for a consumer group, run: mrctl consumer describe %s", args[0], args[0]))
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeGroup(ctx, id)
 				if err != nil {
 					return err
 				}
-				g := groupOf(resp)
-				return o.Print(cmd.OutOrStdout(), g, g.text)
+				g := newGroupDescription(resp)
+				return o.Print(cmd.OutOrStdout(), g, g.writeText)
 			})
 		},
 	})
@@ -55,19 +55,21 @@ type groupDescription struct {
 	Group     uint64        `json:"group"`
 	Topic     string        `json:"topic"`
 	Partition uint32        `json:"partition"`
-	Replicas  []replicaLine `json:"replicas"`
+	Replicas  []replicaView `json:"replicas"`
 	Lost      []lostRange   `json:"lost"`
 }
 
-// lostRange is what a recovery from a minority of disks may have cost.
+// lostRange describes the records that a partition may have lost in a disaster recovery from a
+// minority of its replicas.
 type lostRange struct {
-	Recovery string `json:"recovery"` // as multiraftd recover has called it
-	Sure     int64  `json:"sure_offset"`
-	End      int64  `json:"end_offset"`
-	Proven   int64  `json:"proven_offset"` // 0 = nothing proves a loss
+	Recovery    string `json:"recovery"` // the name that "multiraftd recover" printed
+	IntactBelow int64  `json:"sure_offset"`
+	End         int64  `json:"end_offset"`
+	// Records below it were acknowledged; 0 if no loss is known.
+	AckedBelow int64 `json:"proven_offset"`
 }
 
-func lostOf(lost []*multiraftv1.LostRange) []lostRange {
+func lostRanges(lost []*multiraftv1.LostRange) []lostRange {
 	all := []lostRange{}
 	for _, l := range lost {
 		all = append(all, lostRange{recoveryName(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset()})
@@ -75,7 +77,8 @@ func lostOf(lost []*multiraftv1.LostRange) []lostRange {
 	return all
 }
 
-// recoveryName is what multiraftd recover calls a recovery by its number: how many there have been, and a digest.
+// recoveryName formats a recovery number as "multiraftd recover" does: the count of recoveries
+// (high 32 bits), then a digest (low 32 bits).
 func recoveryName(number uint64) string {
 	if number == 0 {
 		return ""
@@ -83,37 +86,40 @@ func recoveryName(number uint64) string {
 	return fmt.Sprintf("%d-%08x", number>>32, uint32(number))
 }
 
-func (l *lostRange) text(w io.Writer) {
-	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.Sure, l.End)
-	if l.Proven > l.End {
-		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.Proven-1)
+func (l *lostRange) writeText(w io.Writer) {
+	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.IntactBelow, l.End)
+	if l.AckedBelow > l.End {
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.AckedBelow-1)
 	}
 	fmt.Fprintln(w)
 }
 
-type replicaLine struct {
-	Node          uint64   `json:"node"`
-	Replica       uint64   `json:"replica"`
-	Role          string   `json:"role"`
-	Term          uint64   `json:"term"`
-	Leader        uint64   `json:"leader"`
-	LastIndex     uint64   `json:"last_index"`
-	Commit        uint64   `json:"commit"`
-	Applied       uint64   `json:"applied"`
-	HighWatermark int64    `json:"high_watermark"`
-	LogStart      int64    `json:"log_start"`
-	Hash          string   `json:"hash"`         // of what is applied, in hexadecimal: 64 bits do not fit a JSON number
-	MachineHash   string   `json:"machine_hash"` // of what the state machine has stored; likewise
-	Version       uint32   `json:"version"`
-	Voters        []uint64 `json:"voters"`
-	Learners      []uint64 `json:"learners"`
-	Failure       string   `json:"failure"`
+type replicaView struct {
+	Node          uint64 `json:"node"`
+	Replica       uint64 `json:"replica"`
+	Role          string `json:"role"`
+	Term          uint64 `json:"term"`
+	Leader        uint64 `json:"leader"`
+	LastIndex     uint64 `json:"last_index"`
+	Commit        uint64 `json:"commit"`
+	Applied       uint64 `json:"applied"`
+	HighWatermark int64  `json:"high_watermark"`
+	LogStart      int64  `json:"log_start"`
+	// Hash is the hash of the applied entries. It is a hexadecimal string because a JSON number
+	// cannot hold 64 bits.
+	Hash string `json:"hash"`
+	// MachineHash is the hash of the data that the state machine has stored, also in hexadecimal.
+	MachineHash string   `json:"machine_hash"`
+	Version     uint32   `json:"version"`
+	Voters      []uint64 `json:"voters"`
+	Learners    []uint64 `json:"learners"`
+	Failure     string   `json:"failure"`
 
 	Quiet       bool           `json:"quiet"`
 	Mailbox     uint32         `json:"mailbox_messages"`
 	RecordBytes int64          `json:"record_bytes"`
 	Lagging     []uint64       `json:"lagging"`
-	Detail      *replicaDetail `json:"detail"` // null: it did not answer
+	Detail      *replicaDetail `json:"detail"` // null if the replica did not respond
 }
 
 type replicaDetail struct {
@@ -125,15 +131,15 @@ type replicaDetail struct {
 	Unsynced   uint32       `json:"writes_unsynced"`
 	Sending    uint32       `json:"snapshots_sending"`
 	Receiving  bool         `json:"snapshot_receiving"`
-	Members    []memberLine `json:"members"`
-	Entries    []entryLine  `json:"entries"`
+	Members    []memberView `json:"members"`
+	Entries    []entryView  `json:"entries"`
 }
 
-type memberLine struct {
+type memberView struct {
 	Replica  uint64 `json:"replica"`
 	Node     uint64 `json:"node"`
 	Voter    bool   `json:"voter"`
-	State    string `json:"state"` // "unspecified" from any replica but the leader
+	State    string `json:"state"` // "unspecified" unless the leader reported it
 	Match    uint64 `json:"match"`
 	Next     uint64 `json:"next"`
 	Active   bool   `json:"active"`
@@ -142,7 +148,7 @@ type memberLine struct {
 	Snapshot uint64 `json:"pending_snapshot"`
 }
 
-type entryLine struct {
+type entryView struct {
 	Index   uint64 `json:"index"`
 	Term    uint64 `json:"term"`
 	Kind    string `json:"kind"`
@@ -151,44 +157,44 @@ type entryLine struct {
 	Time    int64  `json:"time_ms"`
 }
 
-func groupOf(g *multiraftv1.DescribeGroupResponse) *groupDescription {
-	d := &groupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaLine{}, Lost: lostOf(g.GetLost())}
+func newGroupDescription(g *multiraftv1.DescribeGroupResponse) *groupDescription {
+	d := &groupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaView{}, Lost: lostRanges(g.GetLost())}
 	for _, r := range g.GetReplicas() {
-		d.Replicas = append(d.Replicas, replicaLine{Node: r.GetNodeId(), Replica: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
+		d.Replicas = append(d.Replicas, replicaView{Node: r.GetNodeId(), Replica: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
 			Term: r.GetTerm(), Leader: r.GetLeader(), LastIndex: r.GetLastIndex(), Commit: r.GetCommit(), Applied: r.GetApplied(),
 			HighWatermark: r.GetHighWatermark(), LogStart: r.GetLogStart(), Hash: fmt.Sprintf("%016x", r.GetHash()),
 			MachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), Version: r.GetVersion(),
 			Voters: output.OrEmpty(r.GetVoters()), Learners: output.OrEmpty(r.GetLearners()), Failure: r.GetFailure(),
-			Quiet: r.GetQuiet(), Mailbox: r.GetMailboxMessages(), RecordBytes: r.GetRecordBytes(), Lagging: output.OrEmpty(r.GetLagging()), Detail: detailOf(r.GetDetail())})
+			Quiet: r.GetQuiet(), Mailbox: r.GetMailboxMessages(), RecordBytes: r.GetRecordBytes(), Lagging: output.OrEmpty(r.GetLagging()), Detail: newReplicaDetail(r.GetDetail())})
 	}
 	return d
 }
 
-func detailOf(d *multiraftv1.ReplicaDetail) *replicaDetail {
+func newReplicaDetail(d *multiraftv1.ReplicaDetail) *replicaDetail {
 	if d == nil {
 		return nil
 	}
 	v := &replicaDetail{Vote: d.GetVote(), Generation: d.GetGeneration(), Proposals: d.GetProposalsWaiting(), Reads: d.GetReadsWaiting(),
 		Readers: d.GetReadersWaiting(), Unsynced: d.GetWritesUnsynced(), Sending: d.GetSnapshotsSending(), Receiving: d.GetSnapshotReceiving(),
-		Members: []memberLine{}, Entries: []entryLine{}}
+		Members: []memberView{}, Entries: []entryView{}}
 	for _, m := range d.GetMembers() {
-		v.Members = append(v.Members, memberLine{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
+		v.Members = append(v.Members, memberView{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
 			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot()})
 	}
 	for _, e := range d.GetEntries() {
-		v.Entries = append(v.Entries, entryLine{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
+		v.Entries = append(v.Entries, entryView{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
 	}
 	return v
 }
 
-func (d *groupDescription) text(w io.Writer) {
+func (d *groupDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "GROUP\t%d\n", d.Group)
 	if d.Topic == "" {
 		fmt.Fprintf(w, "HOLDS\tmetadata\n\n")
 	} else {
 		fmt.Fprintf(w, "HOLDS\t%s/%d\n", d.Topic, d.Partition)
 		for i := range d.Lost {
-			d.Lost[i].text(w)
+			d.Lost[i].writeText(w)
 		}
 		fmt.Fprintln(w)
 	}
@@ -199,7 +205,7 @@ func (d *groupDescription) text(w io.Writer) {
 			failure = "-"
 		}
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.Node, r.Replica, r.Role, output.OrNone(r.Leader), r.Term, r.LastIndex,
-			r.Commit, r.Applied, r.LogStart, r.HighWatermark, r.Hash, output.List(r.Voters), output.List(r.Learners), failure)
+			r.Commit, r.Applied, r.LogStart, r.HighWatermark, r.Hash, output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
 	}
 	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
@@ -213,13 +219,14 @@ func (d *groupDescription) text(w io.Writer) {
 	}
 	for _, r := range d.Replicas {
 		if r.Role == "leader" && r.Detail != nil {
-			r.Detail.leaderText(w, r.Node)
+			r.Detail.writeLeaderText(w, r.Node)
 		}
 	}
 }
 
-// leaderText shows how far the members are, and the end of the log, as the leader sees them.
-func (v *replicaDetail) leaderText(w io.Writer, node uint64) {
+// writeLeaderText prints each member's replication progress and the latest log entries, as reported
+// by the leader.
+func (v *replicaDetail) writeLeaderText(w io.Writer, node uint64) {
 	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
 	for _, m := range v.Members {
 		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.Node, m.Replica, m.Voter, m.State, m.Match, m.Next, m.Active, m.Paused, m.Inflight, output.OrNone(m.Snapshot))

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 )
 
-func newClusterKeepDeleted(o *cli.Options) *cobra.Command {
+func newKeepDeletedCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keep-deleted DURATION",
 		Short: "Set how long a deleted topic is kept so that it can be undeleted",
@@ -30,9 +30,9 @@ DURATION ago is purged immediately.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keep, err := time.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
-				return cli.Usage(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0 that is a whole number of milliseconds", args[0]))
+				return cli.UsageError(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0 that is a whole number of milliseconds", args[0]))
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {
 					return err
 				}
@@ -44,7 +44,7 @@ DURATION ago is purged immediately.`,
 						fmt.Fprintln(w, "Topic deletion is now permanent: deleted topics cannot be undeleted.")
 						return
 					}
-					fmt.Fprintf(w, "Deleted topics can be undeleted for %s.\n", flagvalue.AgeText(v.KeepMs))
+					fmt.Fprintf(w, "Deleted topics can be undeleted for %s.\n", flagvalue.FormatAge(v.KeepMs))
 				})
 			})
 		},

@@ -25,49 +25,49 @@ func NewNodeCommand(o *cli.Options) *cobra.Command {
 			"mrctl node remove 3",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newNodeList(o), newNodeDrain(o), newNodeRemove(o), newNodeCanStop(o))
+	cmd.AddCommand(newNodeListCommand(o), newNodeDrainCommand(o), newNodeRemoveCommand(o), newNodeCanStopCommand(o))
 	return cmd
 }
 
-func newNodeList(o *cli.Options) *cobra.Command {
+func newNodeListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List the nodes with their addresses, leader counts and replica counts",
 		Example: cli.Examples("mrctl node list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				st, err := c.ClusterStatus(ctx)
 				if err != nil {
 					return err
 				}
-				nodes := statusOf(st).Nodes
-				return o.Print(cmd.OutOrStdout(), nodes, func(w io.Writer) { nodeTable(w, nodes) })
+				nodes := newStatusView(st).Nodes
+				return o.Print(cmd.OutOrStdout(), nodes, func(w io.Writer) { writeNodeTable(w, nodes) })
 			})
 		},
 	}
 }
 
-func nodeID(arg string) (uint64, error) {
+func parseNodeID(arg string) (uint64, error) {
 	id, err := strconv.ParseUint(arg, 10, 64)
 	if err != nil || id == 0 {
-		return 0, cli.Usage(fmt.Errorf("node ID must be a positive integer, not %q", arg))
+		return 0, cli.UsageError(fmt.Errorf("node ID must be a positive integer, not %q", arg))
 	}
 	return id, nil
 }
 
-type drained struct {
-	Node         uint64 `json:"node"`
-	Done         bool   `json:"done"`
-	ReplicasLeft uint32 `json:"replicas_left"`
-	LeadersLeft  uint32 `json:"leaders_left"`
-	Votes        bool   `json:"votes"`
-	Canceled     bool   `json:"canceled"`
+type drainResult struct {
+	Node          uint64 `json:"node"`
+	Done          bool   `json:"done"`
+	ReplicasLeft  uint32 `json:"replicas_left"`
+	LeadersLeft   uint32 `json:"leaders_left"`
+	MetadataVoter bool   `json:"votes"`
+	Canceled      bool   `json:"canceled"`
 }
 
-func newNodeDrain(o *cli.Options) *cobra.Command {
+func newNodeDrainCommand(o *cli.Options) *cobra.Command {
 	var cancel bool
 	cmd := &cobra.Command{
 		Use:   "drain ID [--cancel]",
@@ -84,22 +84,22 @@ have already moved.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := nodeID(args[0])
+			id, err := parseNodeID(args[0])
 			if err != nil {
 				return err
 			}
 			var resp *multiraftv1.DrainNodeResponse
-			err = o.Follow(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
+			err = o.WaitFor(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
 				var err error
 				if resp, err = c.DrainNode(ctx, id, cancel); err != nil {
 					return "", false, err
 				}
-				return drainText(resp, cancel), resp.GetDone() || cancel, nil
+				return formatDrainProgress(resp, cancel), resp.GetDone() || cancel, nil
 			})
 			if err != nil {
 				return err
 			}
-			d := drained{id, resp.GetDone(), resp.GetReplicasLeft(), resp.GetLeadersLeft(), resp.GetVotes(), cancel}
+			d := drainResult{id, resp.GetDone(), resp.GetReplicasLeft(), resp.GetLeadersLeft(), resp.GetVotes(), cancel}
 			return o.Print(cmd.OutOrStdout(), d, func(w io.Writer) {
 				status := "DRAINED"
 				if cancel {
@@ -113,7 +113,7 @@ have already moved.`,
 	return cmd
 }
 
-func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
+func formatDrainProgress(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	switch {
 	case cancel:
 		return "drain canceled; the node accepts replicas again"
@@ -130,7 +130,7 @@ func drainText(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	return s
 }
 
-func newNodeRemove(o *cli.Options) *cobra.Command {
+func newNodeRemoveCommand(o *cli.Options) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "remove ID [--force]",
@@ -146,11 +146,11 @@ If the node is permanently lost and cannot be drained, use --force.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := nodeID(args[0])
+			id, err := parseNodeID(args[0])
 			if err != nil {
 				return err
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.RemoveNode(ctx, id, force); err != nil {
 					return err
 				}
@@ -166,13 +166,13 @@ If the node is permanently lost and cannot be drained, use --force.`,
 	return cmd
 }
 
-type canStop struct {
+type canStopResult struct {
 	Node    uint64                `json:"node"`
 	CanStop bool                  `json:"can_stop"`
 	Reasons []output.HealthReason `json:"reasons"`
 }
 
-func newNodeCanStop(o *cli.Options) *cobra.Command {
+func newNodeCanStopCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "can-stop ID",
 		Short: "Check whether a node can be stopped safely; exit with code 10 if not",
@@ -181,21 +181,21 @@ group would become unavailable, print the reasons and exit with code 10.`,
 		Example: cli.Examples("mrctl node can-stop 2"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := nodeID(args[0])
+			id, err := parseNodeID(args[0])
 			if err != nil {
 				return err
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.CanStop(ctx, id)
 				if err != nil {
 					return err
 				}
-				v := canStop{id, resp.GetCanStop(), output.ReasonsOf(resp.GetReasons())}
-				if err := o.Print(cmd.OutOrStdout(), v, v.text); err != nil {
+				v := canStopResult{id, resp.GetCanStop(), output.HealthReasons(resp.GetReasons())}
+				if err := o.Print(cmd.OutOrStdout(), v, v.writeText); err != nil {
 					return err
 				}
 				if !v.CanStop {
-					return cli.ErrNo
+					return cli.ErrCheckFailed
 				}
 				return nil
 			})
@@ -203,7 +203,7 @@ group would become unavailable, print the reasons and exit with code 10.`,
 	}
 }
 
-func (v *canStop) text(w io.Writer) {
+func (v *canStopResult) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Can stop:\t%t\n", v.CanStop)
-	output.ReasonsText(w, v.Reasons)
+	output.WriteReasons(w, v.Reasons)
 }

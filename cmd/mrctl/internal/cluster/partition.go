@@ -28,24 +28,24 @@ func NewPartitionCommand(o *cli.Options) *cobra.Command {
 			"mrctl partition transfer-leader orders 0 --to 3",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newPartitionMove(o), newPartitionTransfer(o))
+	cmd.AddCommand(newMoveCommand(o), newTransferLeaderCommand(o))
 	return cmd
 }
 
-func partitionArg(arg string) (uint32, error) {
+func parsePartition(arg string) (uint32, error) {
 	p, err := strconv.ParseUint(arg, 10, 32)
 	if err != nil {
-		return 0, cli.Usage(fmt.Errorf("partition must be a non-negative integer, not %q", arg))
+		return 0, cli.UsageError(fmt.Errorf("partition must be a non-negative integer, not %q", arg))
 	}
 	return uint32(p), nil
 }
 
-func nodeIDs(list string) ([]uint64, error) {
+func parseNodeIDs(list string) ([]uint64, error) {
 	var nodes []uint64
 	for part := range strings.SplitSeq(list, ",") {
-		id, err := nodeID(strings.TrimSpace(part))
+		id, err := parseNodeID(strings.TrimSpace(part))
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ func nodeIDs(list string) ([]uint64, error) {
 	return nodes, nil
 }
 
-type moved struct {
+type moveResult struct {
 	Topic     string   `json:"topic"`
 	Partition uint32   `json:"partition"`
 	TargetID  uint64   `json:"target_id"`
@@ -63,7 +63,7 @@ type moved struct {
 	Learners  []uint64 `json:"learners"`
 }
 
-func newPartitionMove(o *cli.Options) *cobra.Command {
+func newMoveCommand(o *cli.Options) *cobra.Command {
 	var to string
 	var noWait, fewer, cancel bool
 	cmd := &cobra.Command{
@@ -83,23 +83,23 @@ partition is back on its original nodes.`,
 		),
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := partitionArg(args[1])
+			p, err := parsePartition(args[1])
 			switch {
 			case err != nil:
 				return err
 			case cancel && (to != "" || fewer):
-				return cli.Usage(errors.New("--cancel cannot be used with --to or --fewer-copies"))
+				return cli.UsageError(errors.New("--cancel cannot be used with --to or --fewer-copies"))
 			case cancel:
 				return cancelMove(o, cmd, args[0], p, noWait)
 			case !cmd.Flags().Changed("to"):
-				return cli.Usage(fmt.Errorf("%s needs --to or --cancel", cmd.CommandPath()))
+				return cli.UsageError(fmt.Errorf("%s needs --to or --cancel", cmd.CommandPath()))
 			}
-			nodes, err := nodeIDs(to)
+			nodes, err := parseNodeIDs(to)
 			if err != nil {
 				return err
 			}
 			if !fewer {
-				if err := keepCopies(o, cmd, args[0], p, nodes); err != nil {
+				if err := checkReplicaCount(o, cmd, args[0], p, nodes); err != nil {
 					return err
 				}
 			}
@@ -113,11 +113,12 @@ partition is back on its original nodes.`,
 	return cmd
 }
 
-// cancelMove takes a move back. What was not under way any more stays where it is, and that is said.
+// cancelMove cancels a partition's move and, unless noWait is set, waits until the partition is
+// back on its original nodes. If no move is in progress, it prints NOT MOVING.
 func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
 	status := "TAKEN BACK"
-	err := o.Follow(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+	err := o.WaitFor(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
 		var err error
 		if resp != nil {
 			resp, err = c.MoveProgress(ctx, topic, p, resp.GetTargetId())
@@ -127,7 +128,7 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWa
 		if err != nil {
 			return "", false, err
 		}
-		return moveText(resp), resp.GetDone() || noWait, nil
+		return formatMoveProgress(resp), resp.GetDone() || noWait, nil
 	})
 	if err != nil {
 		return err
@@ -135,19 +136,20 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWa
 	if !resp.GetDone() {
 		status = "GOING BACK"
 	}
-	return printMove(o, cmd, moved{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}, status)
+	return printMove(o, cmd, moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}, status)
 }
 
-func printMove(o *cli.Options, cmd *cobra.Command, m moved, status string) error {
+func printMove(o *cli.Options, cmd *cobra.Command, m moveResult, status string) error {
 	return o.Print(cmd.OutOrStdout(), m, func(w io.Writer) {
-		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status, output.List(m.Voters))
+		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status, output.FormatList(m.Voters))
 	})
 }
 
-// keepCopies refuses a move that leaves fewer copies than there are, unless the topic is meant to have no more. Nodes take it:
-// whoever calls them knows what they ask for.
-func keepCopies(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64) error {
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+// checkReplicaCount rejects a move that would leave fewer replicas than both the current count and
+// the topic's replication factor. Only mrctl has this safeguard: the nodes accept such a move from
+// API callers.
+func checkReplicaCount(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		desc, err := c.Describe(ctx, topic, false, p)
 		if err != nil {
 			return err
@@ -164,14 +166,14 @@ func keepCopies(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
-		return cli.Usage(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d. In --to, list every node that should have a replica, or add --fewer-copies to confirm the reduction",
+		return cli.UsageError(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d. In --to, list every node that should have a replica, or add --fewer-copies to confirm the reduction",
 			topic, p, len(now), now, len(nodes)))
 	})
 }
 
 func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
-	err := o.Follow(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+	err := o.WaitFor(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
 		var err error
 		if resp == nil {
 			resp, err = c.MovePartition(ctx, topic, p, nodes)
@@ -181,7 +183,7 @@ func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []ui
 		if err != nil {
 			return "", false, err
 		}
-		return moveText(resp), resp.GetDone() || noWait, nil
+		return formatMoveProgress(resp), resp.GetDone() || noWait, nil
 	})
 	if err != nil {
 		return err
@@ -190,9 +192,9 @@ func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []ui
 		return fmt.Errorf("the move of partition %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
 	}
 	if resp.GetDone() {
-		prefer(o, cmd, topic, p, nodes[0])
+		transferAfterMove(o, cmd, topic, p, nodes[0])
 	}
-	m := moved{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}
+	m := moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}
 	status := "MOVED"
 	if !m.Done {
 		status = "MOVING"
@@ -200,9 +202,10 @@ func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []ui
 	return printMove(o, cmd, m, status)
 }
 
-// prefer hands leadership to the first node of a move. The move is over all the same when that node can't lead now.
-func prefer(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uint64) {
-	err := o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+// transferAfterMove transfers leadership to node, the first node given in --to. A failure is only a
+// warning, because the move itself has succeeded.
+func transferAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uint64) {
+	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		_, err := c.TransferLeader(ctx, topic, p, node)
 		return err
 	})
@@ -213,7 +216,7 @@ func prefer(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uin
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the leader is node %d\n", topic, p, node)
 }
 
-func moveText(r *multiraftv1.MovePartitionResponse) string {
+func formatMoveProgress(r *multiraftv1.MovePartitionResponse) string {
 	s := fmt.Sprintf("replicas on nodes %v", r.GetVoters())
 	if r.GetDone() {
 		return s
@@ -243,7 +246,7 @@ func sameNodes(a, b []uint64) bool {
 	return true
 }
 
-func newPartitionTransfer(o *cli.Options) *cobra.Command {
+func newTransferLeaderCommand(o *cli.Options) *cobra.Command {
 	var to uint64
 	cmd := &cobra.Command{
 		Use:     "transfer-leader TOPIC PARTITION --to NODE",
@@ -251,14 +254,14 @@ func newPartitionTransfer(o *cli.Options) *cobra.Command {
 		Example: cli.Examples("mrctl partition transfer-leader orders 0 --to 3"),
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := partitionArg(args[1])
+			p, err := parsePartition(args[1])
 			if err == nil && to == 0 {
-				err = cli.Usage(errors.New("--to must be a node ID of at least 1"))
+				err = cli.UsageError(errors.New("--to must be a node ID of at least 1"))
 			}
 			if err != nil {
 				return err
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				leader, err := c.TransferLeader(ctx, args[0], p, to)
 				if err != nil {
 					return err

@@ -24,43 +24,45 @@ func NewCommand(o *cli.Options) *cobra.Command {
 			"mrctl consumer reset billing --topic orders --to earliest",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newConsumerList(o), newConsumerDescribe(o), newConsumerReset(o), newConsumerDelete(o))
+	cmd.AddCommand(newListCommand(o), newDescribeCommand(o), newResetCommand(o), newDeleteCommand(o))
 	return cmd
 }
 
-type consumerLine struct {
+type groupSummary struct {
 	Group       string `json:"group"`
 	State       string `json:"state"`
 	Members     uint32 `json:"members"`
 	Coordinator uint64 `json:"coordinator"`
-	LagSeconds  *int64 `json:"lag_seconds"` // in the partition where it is most, as of the last seconds; null: not known
+	// LagSeconds is the highest time lag of any partition, measured in the last few seconds. It is
+	// null if unknown.
+	LagSeconds *int64 `json:"lag_seconds"`
 }
 
-func newConsumerList(o *cli.Options) *cobra.Command {
+func newListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List consumer groups with their state, coordinator and lag",
 		Example: cli.Examples("mrctl consumer list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				groups, err := c.ListConsumerGroups(ctx)
 				if err != nil {
 					return err
 				}
 				if len(groups) == 0 {
-					o.TellLogin(ctx, c)
+					o.WarnIfAnonymous(ctx, c)
 				}
-				lines := make([]consumerLine, 0, len(groups))
+				lines := make([]groupSummary, 0, len(groups))
 				for _, g := range groups {
-					lines = append(lines, consumerLine{g.GetGroup(), stateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), seconds(g.LagMs)})
+					lines = append(lines, groupSummary{g.GetGroup(), stateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), millisToSeconds(g.LagMs)})
 				}
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.Members, l.Coordinator, known(l.LagSeconds))
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.Members, l.Coordinator, orUnknown(l.LagSeconds))
 					}
 				})
 			})
@@ -73,12 +75,13 @@ func stateName(s multiraftv1.ConsumerGroupState) string {
 }
 
 type consumerDescription struct {
-	Group       string                `json:"group"`
-	State       string                `json:"state"`
-	Coordinator uint64                `json:"coordinator"`
-	Members     []consumerMember      `json:"members"`
-	Partitions  []consumerPartition   `json:"partitions"`
-	Notes       []output.HealthReason `json:"notes"` // why it stays behind, and what to do
+	Group       string              `json:"group"`
+	State       string              `json:"state"`
+	Coordinator uint64              `json:"coordinator"`
+	Members     []consumerMember    `json:"members"`
+	Partitions  []consumerPartition `json:"partitions"`
+	// Why the consumer group lags, with suggested fixes.
+	Notes []output.HealthReason `json:"notes"`
 }
 
 type consumerMember struct {
@@ -86,28 +89,33 @@ type consumerMember struct {
 	Instance   string           `json:"instance"`
 	ClientID   string           `json:"client_id"`
 	Host       string           `json:"host"`
-	Partitions []partitionNamed `json:"partitions"`
+	Partitions []topicPartition `json:"partitions"`
 }
 
-type partitionNamed struct {
+type topicPartition struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 }
 
 type consumerPartition struct {
-	Topic      string `json:"topic"`
-	Partition  uint32 `json:"partition"`
-	Committed  *int64 `json:"committed"`   // null: nothing yet
-	End        *int64 `json:"end"`         // null: not known, like all that follows from it
-	Lag        *int64 `json:"lag"`         // records
-	LagSeconds *int64 `json:"lag_seconds"` // for how long there has been a record that is not committed; 0 at the end
-	Cause      string `json:"cause"`       // no_member, not_fetching, not_committing, slow, unsettled; empty where it keeps up
-	Member     string `json:"member"`      // its id; empty: nobody reads it
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Committed *int64 `json:"committed"` // null if no offset has been committed
+	End       *int64 `json:"end"`       // log end offset; null if unknown, as is the lag then
+	Lag       *int64 `json:"lag"`       // in records
+	// LagSeconds is the age of the oldest uncommitted record, or 0 if there is no such record.
+	LagSeconds *int64 `json:"lag_seconds"`
+	// Cause is the reason for the lag: no_member, not_fetching, not_committing, slow or unsettled.
+	// It is empty if the consumer group keeps up.
+	Cause  string `json:"cause"`
+	Member string `json:"member"` // ID of the assigned member; empty if unassigned
 
-	CatchesUp *int64 `json:"catches_up_seconds"` // of one that is slow; null: never
+	// CatchesUp is the estimated time until a slow member catches up. It is null if the member is
+	// not catching up.
+	CatchesUp *int64 `json:"catches_up_seconds"`
 }
 
-func newConsumerDescribe(o *cli.Options) *cobra.Command {
+func newDescribeCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe GROUP",
 		Short: "Show a consumer group's members, committed offsets and lag",
@@ -119,36 +127,36 @@ output includes the likely cause and a suggested fix.`,
 		Example: cli.Examples("mrctl consumer describe billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeConsumerGroup(ctx, args[0])
 				if err != nil {
 					return err
 				}
-				g := consumerOf(resp)
-				return o.Print(cmd.OutOrStdout(), g, g.text)
+				g := newDescription(resp)
+				return o.Print(cmd.OutOrStdout(), g, g.writeText)
 			})
 		},
 	}
 }
 
-func consumerOf(g *multiraftv1.DescribeConsumerGroupResponse) *consumerDescription {
+func newDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerDescription {
 	d := &consumerDescription{Group: g.GetGroup(), State: stateName(g.GetState()), Coordinator: g.GetCoordinator(),
-		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.ReasonsOf(g.GetNotes())}
+		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.HealthReasons(g.GetNotes())}
 	for _, m := range g.GetMembers() {
-		member := consumerMember{ID: m.GetMemberId(), Instance: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []partitionNamed{}}
+		member := consumerMember{ID: m.GetMemberId(), Instance: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []topicPartition{}}
 		for _, p := range m.GetPartitions() {
-			member.Partitions = append(member.Partitions, partitionNamed{p.GetTopic(), p.GetPartition()})
+			member.Partitions = append(member.Partitions, topicPartition{p.GetTopic(), p.GetPartition()})
 		}
 		d.Members = append(d.Members, member)
 	}
 	for _, p := range g.GetPositions() {
 		d.Partitions = append(d.Partitions, consumerPartition{Topic: p.GetTopic(), Partition: p.GetPartition(), Committed: p.Committed, End: p.End, Lag: p.Lag,
-			LagSeconds: seconds(p.LagMs), Cause: causeName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: seconds(p.CatchesUpMs)})
+			LagSeconds: millisToSeconds(p.LagMs), Cause: causeName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: millisToSeconds(p.CatchesUpMs)})
 	}
 	return d
 }
 
-func seconds(millis *int64) *int64 {
+func millisToSeconds(millis *int64) *int64 {
 	if millis == nil {
 		return nil
 	}
@@ -163,8 +171,9 @@ func causeName(c multiraftv1.LagCause) string {
 	return output.EnumName(c, "LAG_CAUSE_")
 }
 
-// text uses the columns of rpk group describe, as far as there are such.
-func (d *consumerDescription) text(w io.Writer) {
+// writeText prints the description, using the column names of "rpk group describe" where they
+// apply.
+func (d *consumerDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", d.Group, d.State, d.Coordinator, len(d.Members))
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
@@ -176,12 +185,12 @@ func (d *consumerDescription) text(w io.Writer) {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
 	}
 	for _, p := range d.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, known(p.Committed), known(p.End), known(p.Lag), known(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, orUnknown(p.Committed), orUnknown(p.End), orUnknown(p.Lag), orUnknown(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
 	}
-	output.ReasonsText(w, d.Notes)
+	output.WriteReasons(w, d.Notes)
 }
 
-func known(n *int64) string {
+func orUnknown(n *int64) string {
 	if n == nil {
 		return "-"
 	}

@@ -24,7 +24,7 @@ type resetOptions struct {
 	dryRun       bool
 }
 
-func newConsumerReset(o *cli.Options) *cobra.Command {
+func newResetCommand(o *cli.Options) *cobra.Command {
 	r := &resetOptions{Options: o}
 	cmd := &cobra.Command{
 		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|@TIME [--dry-run]",
@@ -45,13 +45,13 @@ group resumes from 15 minutes ago.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.group = args[0]
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
-				return cli.Usage(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
 			to, err := flagvalue.ParsePosition("--to", r.to)
 			if err != nil {
-				return cli.Usage(err)
+				return cli.UsageError(err)
 			}
-			return r.Call(cmd, func(ctx context.Context, c *client.Client) error { return r.reset(ctx, cmd, c, to) })
+			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.reset(ctx, cmd, c, to) })
 		},
 	}
 	f := cmd.Flags()
@@ -63,7 +63,7 @@ group resumes from 15 minutes ago.`,
 	return cmd
 }
 
-// groupReset is what consumer reset has done, or would do.
+// groupReset is the output of "mrctl consumer reset", with or without --dry-run.
 type groupReset struct {
 	Group      string           `json:"group"`
 	DryRun     bool             `json:"dry_run"`
@@ -73,16 +73,16 @@ type groupReset struct {
 type partitionReset struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
-	Prior     *int64 `json:"prior"` // null: nothing was committed
+	Prior     *int64 `json:"prior"` // null if no offset had been committed
 	Committed int64  `json:"committed"`
 }
 
 func (r *resetOptions) reset(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
-	prior, err := r.positions(ctx, c)
+	prior, err := r.committedOffsets(ctx, c)
 	if err != nil {
 		return err
 	}
-	var partitions []uint32 // none = all
+	var partitions []uint32 // empty means all partitions
 	if r.partition >= 0 {
 		partitions = append(partitions, uint32(r.partition))
 	}
@@ -93,36 +93,38 @@ func (r *resetOptions) reset(ctx context.Context, cmd *cobra.Command, c *client.
 	done := groupReset{Group: r.group, DryRun: r.dryRun, Partitions: []partitionReset{}}
 	var offsets []*multiraftv1.OffsetToCommit
 	for _, p := range topic.GetPartitions() {
-		offset, err := r.offsetIn(ctx, c, p, to)
+		offset, err := r.resolveOffset(ctx, c, p, to)
 		if err != nil {
 			return err
 		}
-		done.Partitions = append(done.Partitions, partitionReset{r.topic, p.GetPartition(), prior[place{topic.GetTopicId(), p.GetPartition()}], offset})
+		done.Partitions = append(done.Partitions, partitionReset{r.topic, p.GetPartition(), prior[partitionKey{topic.GetTopicId(), p.GetPartition()}], offset})
 		offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Partition: p.GetPartition(), Offset: offset})
 	}
 	if !r.dryRun {
 		if err := c.CommitOffsets(ctx, r.group, offsets...); err != nil {
-			return withoutMembers(err, r.group)
+			return explainInUse(err, r.group)
 		}
 	}
-	return r.Print(cmd.OutOrStdout(), done, done.text)
+	return r.Print(cmd.OutOrStdout(), done, done.writeText)
 }
 
-func (g groupReset) text(w io.Writer) {
+func (g groupReset) writeText(w io.Writer) {
 	fmt.Fprintln(w, "TOPIC\tPARTITION\tPRIOR-OFFSET\tNEW-OFFSET")
 	for _, p := range g.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, known(p.Prior), p.Committed)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, orUnknown(p.Prior), p.Committed)
 	}
 }
 
-// place is a partition of a topic that has this id, and no other one of its name.
-type place struct {
-	topic     uint64
+// partitionKey identifies a partition by topic ID, because a deleted topic can have the same name
+// as a current one.
+type partitionKey struct {
+	topicID   uint64
 	partition uint32
 }
 
-// positions is what the group has committed. A group that there is not may begin with a reset.
-func (r *resetOptions) positions(ctx context.Context, c *client.Client) (map[place]*int64, error) {
+// committedOffsets returns the consumer group's committed offsets, and fails if the group has
+// members. An unknown group is not an error, because a reset creates it.
+func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
 	group, err := c.DescribeConsumerGroup(ctx, r.group)
 	if errors.Is(err, client.UnknownConsumerGroup) {
 		if !r.dryRun {
@@ -133,15 +135,16 @@ func (r *resetOptions) positions(ctx context.Context, c *client.Client) (map[pla
 	if err == nil && len(group.GetMembers()) > 0 {
 		err = errInUse(r.group)
 	}
-	positions := map[place]*int64{}
+	positions := map[partitionKey]*int64{}
 	for _, p := range group.GetPositions() {
-		positions[place{p.GetTopicId(), p.GetPartition()}] = p.Committed
+		positions[partitionKey{p.GetTopicId(), p.GetPartition()}] = p.Committed
 	}
 	return positions, err
 }
 
-// offsetIn is where to is in a partition. An offset that is not stored there becomes the next one that is, or the end.
-func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, to client.Position) (int64, error) {
+// resolveOffset converts the position to into an offset in partition p. It clamps an offset that is
+// out of range to the log start or log end.
+func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, to client.Position) (int64, error) {
 	start, end := p.GetLogStart(), p.GetHighWatermark()
 	switch to {
 	case client.Start():
@@ -161,7 +164,7 @@ func (r *resetOptions) offsetIn(ctx context.Context, c *client.Client, p *multir
 		return 0, err
 	}
 	first, err := reader.Next(ctx)
-	if errors.Is(err, io.EOF) { // all are older
+	if errors.Is(err, io.EOF) { // all records are older than the requested time
 		return end, reader.Close()
 	}
 	return first.Offset, errors.Join(err, reader.Close())
@@ -171,24 +174,24 @@ func errInUse(group string) error {
 	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
 }
 
-// withoutMembers says what to do when a group has members that it must not have.
-func withoutMembers(err error, group string) error {
+// explainInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
+func explainInUse(err error, group string) error {
 	if errors.Is(err, client.ConsumerGroupInUse) {
 		return errInUse(group)
 	}
 	return err
 }
 
-func newConsumerDelete(o *cli.Options) *cobra.Command {
+func newDeleteCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete GROUP",
 		Short:   "Permanently delete an inactive consumer group and its committed offsets",
 		Example: cli.Examples("mrctl consumer delete billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.DeleteConsumerGroup(ctx, args[0]); err != nil {
-					return withoutMembers(err, args[0])
+					return explainInUse(err, args[0])
 				}
 				v := struct {
 					Group string `json:"group"`

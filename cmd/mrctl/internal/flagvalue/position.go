@@ -22,7 +22,8 @@ func CanonicalPosition(s string) string {
 	return s
 }
 
-// ParsePosition reads a place in a topic: an offset, a time, how long ago, start or end.
+// ParsePosition parses a position in a partition: start, end, an offset, a time, or a duration that
+// counts back from now. Errors name the given flag.
 func ParsePosition(flag, s string) (client.Position, error) {
 	switch CanonicalPosition(s) {
 	case "start":
@@ -37,7 +38,7 @@ func ParsePosition(flag, s string) (client.Position, error) {
 	if ago, err := cliutil.Duration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
 		return client.Time(time.Now().Add(-ago)), nil
 	}
-	t, errTime := ParseMoment(s, time.Local)
+	t, errTime := ParseTime(s, time.Local)
 	if errTime == nil {
 		return client.Time(t), nil
 	}

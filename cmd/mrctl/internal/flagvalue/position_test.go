@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzPositions: --from and --to are a position, an offset or a time, and mean what they say; or are refused.
+// FuzzPositions checks that a value of --from or --to either parses to the expected position or
+// fails with an error that names the flag.
 func FuzzPositions(f *testing.F) {
 	for _, s := range []string{
 		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
@@ -24,22 +25,22 @@ func FuzzPositions(f *testing.F) {
 		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
 		switch word := strings.ToLower(strings.TrimSpace(s)); {
 		case word == "start" || word == "earliest":
-			want(t, s, from, errFrom, client.Start())
+			checkPosition(t, s, from, errFrom, client.Start())
 			if errTo == nil {
 				t.Error("--to start")
 			}
 		case word == "end" || word == "latest":
-			want(t, s, from, errFrom, client.End())
-			want(t, s, to, errTo, client.End())
+			checkPosition(t, s, from, errFrom, client.End())
+			checkPosition(t, s, to, errTo, client.End())
 		case errNumber == nil && n >= 0:
-			want(t, s, from, errFrom, client.Offset(n))
-			want(t, s, to, errTo, client.Offset(n))
+			checkPosition(t, s, from, errFrom, client.Offset(n))
+			checkPosition(t, s, to, errTo, client.Offset(n))
 		case strings.HasPrefix(s, "@") && errTime == nil:
-			want(t, s, from, errFrom, client.Time(at))
+			checkPosition(t, s, from, errFrom, client.Time(at))
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
-		case errFrom == nil: // so long ago, or a time as people write it
+		case errFrom == nil: // a duration, or a time in another accepted format
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
@@ -49,7 +50,7 @@ func FuzzPositions(f *testing.F) {
 	})
 }
 
-func want(t *testing.T, s string, got client.Position, err error, want client.Position) {
+func checkPosition(t *testing.T, s string, got client.Position, err error, want client.Position) {
 	t.Helper()
 	if err != nil || got != want {
 		t.Errorf("%q is %+v, %v, want %+v", s, got, err, want)

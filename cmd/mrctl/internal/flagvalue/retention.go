@@ -10,11 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// Unlimited is how a limit is taken away.
+// Unlimited is the flag value that removes a limit.
 const Unlimited = "unlimited"
 
-// ParseAge reads a duration of whole milliseconds; 0 stands for unlimited and can't be typed: it looks like "keep
-// nothing".
+// ParseAge parses a retention time in whole milliseconds. It returns 0 for Unlimited. It rejects a
+// literal 0, which a user could mistake for "keep nothing".
 func ParseAge(s string) (time.Duration, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
@@ -29,7 +29,8 @@ func ParseAge(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// ParseSize reads a number of bytes; 0 as in ParseAge.
+// ParseSize parses a size in bytes. Like ParseAge, it returns 0 for Unlimited and rejects a literal
+// 0.
 func ParseSize(s string) (int64, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
@@ -41,8 +42,8 @@ func ParseSize(s string) (int64, error) {
 	return n, nil
 }
 
-// AgeText formats a retention time so that ParseAge accepts it.
-func AgeText(millis int64) string {
+// FormatAge formats a retention time so that ParseAge accepts it.
+func FormatAge(millis int64) string {
 	if millis == 0 {
 		return Unlimited
 	}
@@ -59,8 +60,8 @@ func AgeText(millis int64) string {
 	return s
 }
 
-// SizeText formats a size so that ParseSize accepts it.
-func SizeText(bytes int64) string {
+// FormatSize formats a size so that ParseSize accepts it.
+func FormatSize(bytes int64) string {
 	switch {
 	case bytes == 0:
 		return Unlimited

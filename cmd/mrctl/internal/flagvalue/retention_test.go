@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestARetentionIsUnlimitedOrAtLeastSomething(t *testing.T) {
+func TestParseRetentionRejectsZero(t *testing.T) {
 	for in, want := range map[string]time.Duration{"7d": 7 * 24 * time.Hour, "1h30m": 90 * time.Minute, "1ms": time.Millisecond, "unlimited": 0, "Unlimited": 0} {
 		if got, err := ParseAge(in); err != nil || got != want {
 			t.Errorf("%q: %v, %v", in, got, err)
@@ -14,7 +14,7 @@ func TestARetentionIsUnlimitedOrAtLeastSomething(t *testing.T) {
 	}
 	for _, in := range []string{"", "0", "0s", "7", "-1h", "1us", "1ms1us"} {
 		if got, err := ParseAge(in); err == nil {
-			t.Errorf("%q is taken for %v", in, got)
+			t.Errorf("%q was accepted as %v", in, got)
 		}
 	}
 	for in, want := range map[string]int64{"10GiB": 10 << 30, "500MB": 500e6, "UNLIMITED": 0} {
@@ -23,22 +23,22 @@ func TestARetentionIsUnlimitedOrAtLeastSomething(t *testing.T) {
 		}
 	}
 	if got, err := ParseSize("0"); err == nil {
-		t.Errorf("0 is taken for %v", got)
+		t.Errorf("0 was accepted as %v", got)
 	}
 }
 
-func TestWhatIsShownCanBeTyped(t *testing.T) {
+func TestFormatRetentionRoundTrip(t *testing.T) {
 	for _, millis := range []int64{0, 1, 1500, 60_000, 90 * 60_000, 168 * 3600_000, 3600_000 + 1} {
-		if back, err := ParseAge(AgeText(millis)); err != nil || back.Milliseconds() != millis {
-			t.Errorf("%d ms is shown as %q", millis, AgeText(millis))
+		if back, err := ParseAge(FormatAge(millis)); err != nil || back.Milliseconds() != millis {
+			t.Errorf("%d ms is shown as %q", millis, FormatAge(millis))
 		}
 	}
 	for _, bytes := range []int64{0, 1, 1000, 1 << 10, 5 << 20, 10 << 30, 1<<30 + 1<<20} {
-		if back, err := ParseSize(SizeText(bytes)); err != nil || back != bytes {
-			t.Errorf("%d bytes are shown as %q", bytes, SizeText(bytes))
+		if back, err := ParseSize(FormatSize(bytes)); err != nil || back != bytes {
+			t.Errorf("%d bytes are shown as %q", bytes, FormatSize(bytes))
 		}
 	}
-	if s := AgeText(math.MaxInt64); s != "9223372036854775807ms" {
+	if s := FormatAge(math.MaxInt64); s != "9223372036854775807ms" {
 		t.Error(s)
 	}
 }

@@ -14,8 +14,8 @@ type HealthReason struct {
 	Try  string `json:"try"`
 }
 
-// ReasonsOf converts health findings for printing. The result is never nil, so JSON shows [].
-func ReasonsOf(all []*multiraftv1.HealthReason) []HealthReason {
+// HealthReasons converts health findings for printing. The result is never nil, so JSON shows [].
+func HealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	reasons := []HealthReason{}
 	for _, r := range all {
 		reasons = append(reasons, HealthReason{r.GetWhat(), r.GetWhy(), r.GetTry()})
@@ -23,8 +23,8 @@ func ReasonsOf(all []*multiraftv1.HealthReason) []HealthReason {
 	return reasons
 }
 
-// ReasonsText writes health findings as text.
-func ReasonsText(w io.Writer, reasons []HealthReason) {
+// WriteReasons writes health findings as text.
+func WriteReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
 		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", r.What, r.Why, r.Try)
 	}

@@ -8,15 +8,15 @@ import (
 	"syscall"
 )
 
-// Stdout has a reader that may go away, as head does. It has seen enough then: what follows is dropped, and a
-// command's exit code is what it would have been. Those that write for as long as there is something to write
-// set Gone, which is called then, to end.
+// Stdout wraps standard output, whose reader may exit early, as head does. Later writes are
+// discarded without an error, so the command's exit code does not change. A command that streams
+// output sets OnClosed in order to stop when a write finds the pipe closed.
 type Stdout struct {
 	io.Writer
-	Gone func()
+	OnClosed func()
 
-	unread bool     // the reader went away before it had everything
-	piped  *os.File // set by count
+	closed bool     // a write failed with EPIPE
+	pipe   *os.File // set by TrackReads if stdout is a pipe
 }
 
 func (o *Stdout) Write(p []byte) (int, error) {
@@ -24,32 +24,33 @@ func (o *Stdout) Write(p []byte) (int, error) {
 	if !errors.Is(err, syscall.EPIPE) {
 		return n, err
 	}
-	o.unread = true
-	if o.Gone != nil {
-		o.Gone()
+	o.closed = true
+	if o.OnClosed != nil {
+		o.OnClosed()
 	}
 	return len(p), nil
 }
 
-// Count has Taken know what a pipe's reader has read.
-func (o *Stdout) Count(ctx context.Context) {
-	if f, ok := o.Writer.(*os.File); ok && narrow(ctx, f) {
-		o.piped = f
+// TrackReads lets WaitConsumed detect when the reader has read all output. It has an effect only on
+// Linux, and only if stdout is a pipe.
+func (o *Stdout) TrackReads(ctx context.Context) {
+	if f, ok := o.Writer.(*os.File); ok && shrinkPipe(ctx, f) {
+		o.pipe = f
 	}
 }
 
-// Taken says whether the reader has what was written, and waits for that: head reads three lines and leaves the rest. What goes to a
-// file or a terminal is taken when it is written.
-func (o *Stdout) Taken(ctx context.Context) bool {
-	return !o.unread && (o.piped == nil || emptied(ctx, o.piped))
+// WaitConsumed waits until the reader has read all output so far. It returns false if the reader
+// exits or ctx ends first. Output to a file or terminal counts as read as soon as it is written.
+func (o *Stdout) WaitConsumed(ctx context.Context) bool {
+	return !o.closed && (o.pipe == nil || waitDrained(ctx, o.pipe))
 }
 
-// EndWith sets Gone for who may have nothing to write for long: it is called as soon as the system tells that the reader has
-// gone. The function that it returns ends that.
-func (o *Stdout) EndWith(gone func()) (stop func()) {
-	o.Gone = gone
+// NotifyClosed sets OnClosed and also watches the pipe, so that onClosed is called when the reader
+// exits even if the command has nothing to write. The returned function stops watching.
+func (o *Stdout) NotifyClosed(onClosed func()) (stop func()) {
+	o.OnClosed = onClosed
 	if f, ok := o.Writer.(*os.File); ok {
-		return whenUnread(f, gone)
+		return watchClosed(f, onClosed)
 	}
 	return func() {}
 }

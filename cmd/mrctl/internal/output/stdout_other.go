@@ -4,5 +4,5 @@ package output
 
 import "os"
 
-// whenUnread does nothing: the next write will tell.
-func whenUnread(*os.File, func()) (stop func()) { return func() {} }
+// watchClosed does nothing on this platform. The next write detects a closed pipe.
+func watchClosed(*os.File, func()) (stop func()) { return func() {} }

@@ -9,28 +9,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// whenUnread calls gone once when nobody can read any more what is written to f, a pipe or the like.
-func whenUnread(f *os.File, gone func()) (stop func()) {
+// watchClosed calls onClosed once, on a new goroutine, when the read end of f is closed. The
+// returned function stops watching.
+func watchClosed(f *os.File, onClosed func()) (stop func()) {
 	wake, end, err := os.Pipe()
 	if err != nil {
-		return func() {} // the next write will tell
+		return func() {} // the next write still detects a closed pipe
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if unread(f, wake) {
-			gone()
+		if waitClosed(f, wake) {
+			onClosed()
 		}
 	}()
 	return func() {
-		_ = end.Close() // wakes unread
+		_ = end.Close() // wakes waitClosed
 		<-done
 		_ = wake.Close()
 	}
 }
 
-// unread waits until f has no reader, or wake no writer; it is false for the latter.
-func unread(f, wake *os.File) bool {
+// waitClosed blocks until the read end of f is closed, and returns true. It returns false if the
+// write end of wake is closed first, or if polling fails.
+func waitClosed(f, wake *os.File) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd())}, {Fd: int32(wake.Fd())}}
 	for {
 		if _, err := unix.Poll(fds, -1); err != nil && !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
@@ -41,7 +43,7 @@ func unread(f, wake *os.File) bool {
 			return false
 		case fds[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0:
 			return true
-		case fds[0].Revents != 0: // it is closed, or cannot be asked
+		case fds[0].Revents != 0: // f itself is closed or cannot be polled
 			return false
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// OrEmpty makes JSON show [] rather than null.
+// OrEmpty returns an empty slice in place of nil, so that JSON shows [] rather than null.
 func OrEmpty[T any](s []T) []T {
 	if s == nil {
 		return []T{}
@@ -13,8 +13,8 @@ func OrEmpty[T any](s []T) []T {
 	return s
 }
 
-// List shows ids as [1 2 3], or - for none.
-func List[T any](ids []T) string {
+// FormatList formats ids as "[1 2 3]", or as "-" if there are none.
+func FormatList[T any](ids []T) string {
 	if len(ids) == 0 {
 		return "-"
 	}
@@ -37,7 +37,7 @@ func OrDash(s string) string {
 	return s
 }
 
-// EnumName is the name of an enum's value without what all of them begin with.
+// EnumName returns the name of a protobuf enum value in lowercase and without prefix.
 func EnumName(v fmt.Stringer, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(v.String(), prefix))
 }

@@ -24,8 +24,8 @@ import (
 
 const (
 	appendLinger = 5 * time.Millisecond
-	// receiptsInterval bounds how late a receipt is printed when more of them keep coming.
-	receiptsInterval = 10 * time.Millisecond
+	// receiptFlushInterval is how long receipts stay buffered while acknowledgements keep arriving.
+	receiptFlushInterval = 10 * time.Millisecond
 )
 
 type appendOptions struct {
@@ -41,7 +41,7 @@ type appendOptions struct {
 	compression  client.Compression
 	receipt      bool
 	trace        bool
-	otlp         string
+	otlpEndpoint string
 	hasKey       bool
 }
 
@@ -93,7 +93,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
 	f.BoolVar(&a.receipt, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
 	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracesMax))
-	f.StringVar(&a.otlp, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
+	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
 	cliutil.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
@@ -104,33 +104,33 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	}
 	switch f := cmd.Flags(); {
 	case f.Changed("partition") && a.partition < 0:
-		return cli.Usage(errors.New("--partition must not be negative"))
+		return cli.UsageError(errors.New("--partition must not be negative"))
 	case a.hasKey && f.Changed("key-separator"):
-		return cli.Usage(errors.New("--key and --key-separator cannot be used together"))
+		return cli.UsageError(errors.New("--key and --key-separator cannot be used together"))
 	case f.Changed("input") && a.input != inputBytes && a.input != inputText:
-		return cli.Usage(fmt.Errorf("--input must be bytes or text, not %q", a.input))
+		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.input))
 	case f.Changed("otlp-endpoint") && !a.trace:
-		return cli.Usage(errors.New("--otlp-endpoint requires --trace"))
+		return cli.UsageError(errors.New("--otlp-endpoint requires --trace"))
 	case a.rate < 0 || a.batchBytes < 0:
-		return cli.Usage(errors.New("--rate and --batch-bytes must not be negative"))
+		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
 	}
 	var err error
 	if a.compression, err = recordbatch.ParseCodec(a.compress); err != nil {
-		return cli.Usage(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compress))
+		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compress))
 	}
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
 	}
-	return cli.Usage(err)
+	return cli.UsageError(err)
 }
 
-// run appends until stdin ends, something fails for good, or the command is interrupted.
+// run appends records until stdin ends, a permanent error occurs, or the command is interrupted.
 func (a *appendOptions) run(cmd *cobra.Command) error {
 	tracer, err := a.newTracer(cmd.Context())
 	if err != nil {
 		return err
 	}
-	var sampler client.Tracer // A nil *firstTraces would make a non-nil interface.
+	var sampler client.Tracer // A nil *batchSampler would make a non-nil interface.
 	if tracer != nil {
 		sampler = tracer
 	}
@@ -140,17 +140,17 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	}
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
-	t := &tally{options: a, stderr: cmd.ErrOrStderr(), out: bufio.NewWriter(cmd.OutOrStdout()), fail: fail, begun: time.Now(), flushed: time.Now()}
+	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), out: bufio.NewWriter(cmd.OutOrStdout()), fail: fail, started: time.Now(), lastFlush: time.Now()}
 	err = a.produce(ctx, c, cmd.InOrStdin(), t)
-	fmt.Fprintf(t.stderr, "appended %d records\n", t.records())
+	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
-	if unexported := tracer.close(); unexported != nil { // the records are stored all the same
-		fmt.Fprintf(t.stderr, "mrctl: %v\n", unexported)
+	if exportErr := tracer.close(); exportErr != nil { // only a warning: the records are stored
+		fmt.Fprintf(t.stderr, "mrctl: %v\n", exportErr)
 	}
 	return err
 }
 
-func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.Reader, t *tally) error {
+func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.Reader, t *ackTracker) error {
 	open, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	p, err := c.NewProducer(open, a.topic, client.ProducerConfig{BatchBytes: a.batchBytes, Linger: appendLinger,
@@ -164,21 +164,25 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	if a.receipt {
-		a.Stdout.Gone = func() { stop(errUnread) } // at the next receipt: all of stdin may be done before
+		// A closed stdout is detected at the next receipt. By then, all of stdin may have been
+		// read.
+		a.Stdout.OnClosed = func() { stop(errStdoutClosed) }
 	}
 	report := t.report
-	if atTerminal(stdin) {
+	if isTerminal(stdin) {
 		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
-		report = t.flush // a line a second would stand between those that are typed
+		report = t.flush // progress lines would interleave with the user's typing
 	}
 	stopProgress := cli.Repeat(cli.ProgressInterval, report)
-	whole := ReadWhole(stdin)
-	err = a.feed(feeding, p, whole, newSource(whole, p.RecordBytesMax(), a.input, a.keySeparator, t.stderr))
-	// What has been taken in is delivered even when a later line cannot be: DeliveryTimeout ends this. After
-	// an interruption or a failure nothing is waited for.
+	eofReader := NewEOFReader(stdin)
+	err = a.feed(feeding, p, eofReader, newRecordSource(eofReader, p.RecordBytesMax(), a.input, a.keySeparator, t.stderr))
+	// Close delivers the records that the producer has accepted, even if a later line failed, and
+	// waits at most DeliveryTimeout. It does not wait after an interrupt or a failed batch, because
+	// those cancel ctx.
 	closed := p.Close(ctx)
 	stopProgress()
-	for _, err := range []error{t.result(), err, closed} { // each repeats the one before in other words
+	// Return only the first error, because the later ones are its consequences.
+	for _, err := range []error{t.finish(), err, closed} {
 		if err != nil {
 			return err
 		}
@@ -186,57 +190,59 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	return nil
 }
 
-// feed appends line after line. It returns why it stopped before the end of stdin; a failed batch has been
-// noted by tally.
-func (a *appendOptions) feed(ctx context.Context, p *client.Producer, stdin *WholeReader, in *source) error {
-	pace := newPacer(a.rate)
+// feed appends the lines of stdin, and returns an error if it stops before the end. It returns nil
+// if a failed batch stopped it, because ackTracker reports that error.
+func (a *appendOptions) feed(ctx context.Context, p *client.Producer, stdin *EOFReader, in *recordSource) error {
+	limiter := newRateLimiter(a.rate)
 	stop := make(chan error, 1)
-	// A read of stdin cannot be interrupted: the goroutine is left behind when the command ends first.
-	go func() { stop <- a.feedLines(ctx, p, in, pace) }()
+	// A read of stdin cannot be interrupted, so this goroutine is abandoned if ctx ends first.
+	go func() { stop <- a.feedLines(ctx, p, in, limiter) }()
 	select {
 	case err := <-stop:
 		return err
 	case <-ctx.Done():
-		if stdin.Ended.Load() { // it reads no more, so it ends at once, and knows whether it has appended everything
+		// After EOF the goroutine cannot block on stdin. Wait for its result, which shows whether
+		// every line was appended.
+		if stdin.AtEOF.Load() {
 			return <-stop
 		}
-		return interrupted(ctx)
+		return interruptError(ctx)
 	}
 }
 
-// WholeReader knows whether everything was read.
-type WholeReader struct {
+// EOFReader is a reader that records whether it has reached EOF.
+type EOFReader struct {
 	io.Reader
-	Ended atomic.Bool
+	AtEOF atomic.Bool
 }
 
-// ReadWhole returns a reader that knows, which may be the one that there is.
-func ReadWhole(stdin io.Reader) *WholeReader {
-	if whole, ok := stdin.(*WholeReader); ok {
-		return whole
+// NewEOFReader wraps stdin in an EOFReader, or returns stdin itself if it already is one.
+func NewEOFReader(stdin io.Reader) *EOFReader {
+	if eofReader, ok := stdin.(*EOFReader); ok {
+		return eofReader
 	}
-	return &WholeReader{Reader: stdin}
+	return &EOFReader{Reader: stdin}
 }
 
-func (r *WholeReader) Read(p []byte) (int, error) {
+func (r *EOFReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if errors.Is(err, io.EOF) {
-		r.Ended.Store(true)
+		r.AtEOF.Store(true)
 	}
 	return n, err
 }
 
-func interrupted(ctx context.Context) error {
+func interruptError(ctx context.Context) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, context.Canceled):
 		return errors.New("interrupted before all of stdin was appended")
-	case errors.Is(cause, errUnread):
+	case errors.Is(cause, errStdoutClosed):
 		return cause
 	}
-	return nil // a failed batch, which tally reports
+	return nil // a batch failed, and ackTracker reports that error
 }
 
-func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *source, pace *pacer) error {
+func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *recordSource, limiter *rateLimiter) error {
 	for {
 		line, err := in.next()
 		if errors.Is(err, io.EOF) {
@@ -245,14 +251,14 @@ func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *s
 		if err != nil {
 			return fmt.Errorf("reading stdin: %w", err)
 		}
-		if err := pace.wait(ctx); err != nil {
-			return interrupted(ctx)
+		if err := limiter.wait(ctx); err != nil {
+			return interruptError(ctx)
 		}
 		if _, err := p.Append(ctx, a.partition, a.record(line)); err != nil {
 			if ctx.Err() != nil {
-				return interrupted(ctx)
+				return interruptError(ctx)
 			}
-			return fmt.Errorf("line %d: %w", in.number, err)
+			return fmt.Errorf("line %d: %w", in.lineNumber, err)
 		}
 	}
 }
@@ -269,21 +275,22 @@ func (a *appendOptions) record(line []byte) client.Record {
 	return client.Record{Value: line}
 }
 
-// tally counts acknowledgements and prints receipts. The producer calls ack from one goroutine.
-type tally struct {
+// ackTracker counts acknowledged records, prints receipts and keeps the error to report. The
+// producer calls ack from one goroutine.
+type ackTracker struct {
 	options *appendOptions
 	stderr  io.Writer
 	out     *bufio.Writer
 	fail    context.CancelCauseFunc
-	begun   time.Time
+	started time.Time
 
-	mu      sync.Mutex
-	acked   int
-	err     error
-	flushed time.Time
+	mu        sync.Mutex
+	acked     int
+	err       error
+	lastFlush time.Time
 }
 
-func (t *tally) ack(ack client.Ack) {
+func (t *ackTracker) ack(ack client.Ack) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if ack.TraceID != "" {
@@ -293,22 +300,23 @@ func (t *tally) ack(ack client.Ack) {
 	if err == nil {
 		t.acked += ack.Records
 		if t.options.receipt {
-			err = t.print(ack.Receipt)
+			err = t.printReceipt(ack.Receipt)
 		}
 	}
-	if err != nil && worse(err, t.err) {
+	if err != nil && takesPrecedence(err, t.err) {
 		t.err = err
 		t.fail(err)
 	}
 }
 
-// worse decides which of many errors is told: an unknown outcome is what a script must know. When the topic is gone, none is:
-// what was on its way is gone with it.
-func worse(err, than error) bool {
-	return than == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(than, client.OutcomeUnknown) && !errors.Is(than, client.UnknownTopic)
+// takesPrecedence reports whether err should replace current as the command's error. The first
+// error wins, except that an unknown outcome replaces it, because scripts must detect that case.
+// UnknownTopic is never replaced: records in flight were deleted with the topic.
+func takesPrecedence(err, current error) bool {
+	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown) && !errors.Is(current, client.UnknownTopic)
 }
 
-func (t *tally) print(r client.Receipt) error {
+func (t *ackTracker) printReceipt(r client.Receipt) error {
 	if t.options.Output == "json" {
 		line, err := json.Marshal(Receipt{r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced, r.Duplicate})
 		if err != nil {
@@ -320,8 +328,8 @@ func (t *tally) print(r client.Receipt) error {
 	} else if _, err := fmt.Fprintf(t.out, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
 		return err
 	}
-	if now := time.Now(); now.Sub(t.flushed) >= receiptsInterval {
-		t.flushed = now
+	if now := time.Now(); now.Sub(t.lastFlush) >= receiptFlushInterval {
+		t.lastFlush = now
 		return t.out.Flush()
 	}
 	return nil
@@ -338,14 +346,14 @@ type Receipt struct {
 	Duplicate bool   `json:"duplicate"`
 }
 
-func (t *tally) records() int {
+func (t *ackTracker) ackedRecords() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.acked
 }
 
-// result is the failure, and writes what is left of the receipts.
-func (t *tally) result() error {
+// finish flushes the remaining receipts and returns the error to report, if any.
+func (t *ackTracker) finish() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.options.receipt {
@@ -356,8 +364,8 @@ func (t *tally) result() error {
 	return t.err
 }
 
-// flush prints the receipts that there are.
-func (t *tally) flush() {
+// flush writes the buffered receipts to stdout.
+func (t *ackTracker) flush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.options.receipt {
@@ -369,22 +377,22 @@ func (t *tally) flush() {
 	}
 }
 
-// report prints how far it is, and receipts that nothing pushed out.
-func (t *tally) report() {
+// report flushes the buffered receipts and prints a progress line to stderr.
+func (t *ackTracker) report() {
 	t.flush()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.acked, float64(t.acked)/time.Since(t.begun).Seconds())
+	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.acked, float64(t.acked)/time.Since(t.started).Seconds())
 }
 
-// atTerminal says whether somebody types what is read.
-func atTerminal(stdin io.Reader) bool {
-	if whole, ok := stdin.(*WholeReader); ok {
-		stdin = whole.Reader
+// isTerminal reports whether stdin is a terminal.
+func isTerminal(stdin io.Reader) bool {
+	if eofReader, ok := stdin.(*EOFReader); ok {
+		stdin = eofReader.Reader
 	}
 	f, ok := stdin.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// errUnread ends an append whose receipts nobody reads any more.
-var errUnread = errors.New("stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")
+// errStdoutClosed stops "append --receipt" when the reader of stdout has exited.
+var errStdoutClosed = errors.New("stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")

@@ -16,9 +16,12 @@ type recordWriter func(out *bufio.Writer, partition uint32, r *client.Record) er
 // fieldWriter prints one field of a record.
 type fieldWriter func(out *bufio.Writer, partition uint32, r *client.Record)
 
-// fields are what --print can list. An absent key or value prints like an empty one: JSON tells them apart.
-// The writers drop errors because a bufio.Writer keeps its first one for the write that ends the record.
-var fields = map[string]fieldWriter{
+// fieldWriters maps each field name that --print accepts to its writer. A null key or value prints
+// like an empty one; only the JSON format distinguishes them.
+//
+// The writers ignore errors, because a bufio.Writer returns its first error again from the write
+// that ends the record.
+var fieldWriters = map[string]fieldWriter{
 	"partition": func(out *bufio.Writer, partition uint32, _ *client.Record) { writeInt(out, int64(partition)) },
 	"offset":    func(out *bufio.Writer, _ uint32, r *client.Record) { writeInt(out, r.Offset) },
 	"timestamp": func(out *bufio.Writer, _ uint32, r *client.Record) { writeInt(out, r.TimestampMillis) },
@@ -27,17 +30,18 @@ var fields = map[string]fieldWriter{
 }
 
 func writeInt(out *bufio.Writer, n int64) {
-	_, _ = out.Write(strconv.AppendInt(out.AvailableBuffer(), n, 10)) // see fields
+	// The record's last write reports any error.
+	_, _ = out.Write(strconv.AppendInt(out.AvailableBuffer(), n, 10))
 }
 
-// parseFormat understands --print.
+// parseFormat parses the value of --print and returns the matching recordWriter.
 func parseFormat(format string) (recordWriter, error) {
 	if format == "json" {
 		return writeJSON, nil
 	}
 	var writers []fieldWriter
 	for name := range strings.SplitSeq(format, ",") {
-		w, ok := fields[name]
+		w, ok := fieldWriters[name]
 		if !ok {
 			return nil, fmt.Errorf("--print must be json or a comma-separated list of partition, offset, timestamp, key and value, not %q", format)
 		}
@@ -46,7 +50,7 @@ func parseFormat(format string) (recordWriter, error) {
 	return func(out *bufio.Writer, partition uint32, r *client.Record) error {
 		for i, w := range writers {
 			if i > 0 {
-				_ = out.WriteByte('\t') // see fields
+				_ = out.WriteByte('\t') // the record's last write reports any error
 			}
 			w(out, partition, r)
 		}

@@ -14,17 +14,18 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzLines: stdin is split at line ends and nowhere else, however it arrives, and a line beyond the limit is
-// the end. A key and its value are the line, without the separator.
+// FuzzLines checks that input is split only at newlines, whatever the size of each read, and that a
+// line above the size limit is an error. It also checks that key, separator and value together
+// equal the line.
 func FuzzLines(f *testing.F) {
 	f.Add([]byte("a\nb\r\n\n\x00\xff\nlast"), uint16(100), "\r", byte(1))
 	f.Add([]byte("key:value\n:\nno\n"), uint16(9), ":", byte(255))
 	f.Add([]byte("\n"), uint16(0), "", byte(3))
 	f.Add(bytes.Repeat([]byte("x"), 3000), uint16(2999), "x", byte(7))
 	f.Fuzz(func(t *testing.T, input []byte, bytesMax uint16, separator string, chunk byte) {
-		in := newLines(&chopped{input, 1 + int(chunk)}, int(bytesMax))
-		if chunk%2 == 0 { // a line that is longer than the buffer takes another way
-			in.in = bufio.NewReaderSize(&chopped{input, 1 + int(chunk)}, 16)
+		in := newLineReader(&chunkedReader{input, 1 + int(chunk)}, int(bytesMax))
+		if chunk%2 == 0 { // a small buffer exercises the code for lines that exceed the buffer
+			in.in = bufio.NewReaderSize(&chunkedReader{input, 1 + int(chunk)}, 16)
 		}
 		parts := bytes.Split(input, []byte("\n"))
 		if last := len(parts) - 1; len(parts[last]) == 0 {
@@ -44,18 +45,18 @@ func FuzzLines(f *testing.F) {
 			checkKey(t, line, separator)
 		}
 		if _, err := in.next(); !errors.Is(err, io.EOF) {
-			t.Fatalf("behind the last line: %v", err)
+			t.Fatalf("after the last line: %v", err)
 		}
 	})
 }
 
-// chopped is a reader that gives a few bytes at a time.
-type chopped struct {
+// chunkedReader returns at most n bytes per Read.
+type chunkedReader struct {
 	rest []byte
 	n    int
 }
 
-func (c *chopped) Read(p []byte) (int, error) {
+func (c *chunkedReader) Read(p []byte) (int, error) {
 	if len(c.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -77,7 +78,8 @@ func checkKey(t *testing.T, line []byte, separator string) {
 	}
 }
 
-// FuzzPrint: a list of fields prints one line with a tab between any two; JSON gives every byte back.
+// FuzzPrint checks that a field list prints one line of tab-separated fields, and that the JSON
+// format preserves every byte.
 func FuzzPrint(f *testing.F) {
 	f.Add("value", []byte("v"), []byte("k"), "h", []byte("x"), int64(7))
 	f.Add("offset,key,value", []byte{0xff, '\n'}, []byte("a\"\\\u2028"), "\xff", []byte{}, int64(-1))
@@ -90,16 +92,17 @@ func FuzzPrint(f *testing.F) {
 		}
 		if write, err := parseFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") + bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
-			if line := printed(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
+			if line := printRecord(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
 				t.Errorf("%s prints %q", format, line)
 			}
 		}
-		checkJSON(t, &r, printed(t, writeJSON, &r))
+		checkJSON(t, &r, printRecord(t, writeJSON, &r))
 	})
 }
 
-// printed is what write prints, without the line end, which is there.
-func printed(t *testing.T, write recordWriter, r *client.Record) []byte {
+// printRecord returns the output of write without its final newline. It fails the test if the
+// newline is missing.
+func printRecord(t *testing.T, write recordWriter, r *client.Record) []byte {
 	var b bytes.Buffer
 	out := bufio.NewWriter(&b)
 	if err := errors.Join(write(out, 3, r), out.Flush()); err != nil {
@@ -137,7 +140,7 @@ func checkJSON(t *testing.T, r *client.Record, line []byte) {
 	}
 }
 
-// sameBytes says whether a field, as text or in base64, is want.
+// sameBytes reports whether a JSON field, given as text or as base64, equals want.
 func sameBytes(text, base *string, want []byte) bool {
 	switch {
 	case base != nil:

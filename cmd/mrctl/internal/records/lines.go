@@ -10,25 +10,25 @@ import (
 // LineBufferBytes is the size of the buffer through which append reads stdin.
 const LineBufferBytes = 256 << 10
 
-// lines splits its input at "\n", and at nothing else: CR, NUL and invalid UTF-8 are content. A last line
-// without "\n" counts. Memory is bounded by the longest line allowed.
-type lines struct {
-	in       *bufio.Reader
-	bytesMax int
-	long     []byte // a line that did not fit the reader's buffer
-	number   int
+// lineReader splits its input at "\n" only: CR, NUL and invalid UTF-8 are ordinary content. A last
+// line without "\n" is also a line. Memory use is bounded by the maximum line length, bytesMax.
+type lineReader struct {
+	in         *bufio.Reader
+	bytesMax   int
+	longLine   []byte // holds a line that did not fit the reader's buffer
+	lineNumber int
 }
 
-func newLines(in io.Reader, bytesMax int) *lines {
-	return &lines{in: bufio.NewReaderSize(in, LineBufferBytes), bytesMax: bytesMax}
+func newLineReader(in io.Reader, bytesMax int) *lineReader {
+	return &lineReader{in: bufio.NewReaderSize(in, LineBufferBytes), bytesMax: bytesMax}
 }
 
 // next returns a line without its "\n", valid until the next call, or io.EOF.
-func (l *lines) next() ([]byte, error) {
-	l.number++
+func (l *lineReader) next() ([]byte, error) {
+	l.lineNumber++
 	line, err := l.in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		line, err = l.rest(line)
+		line, err = l.readLong(line)
 	}
 	switch {
 	case err == nil:
@@ -39,22 +39,23 @@ func (l *lines) next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	if len(line) > l.bytesMax {
-		return nil, fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.number, len(line), l.bytesMax)
+		return nil, fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.bytesMax)
 	}
 	return line, nil
 }
 
-// rest reads on from the first part of a line that is longer than the buffer.
-func (l *lines) rest(part []byte) ([]byte, error) {
-	l.long = append(l.long[:0], part...)
+// readLong reads the rest of a line that exceeds the buffer. It returns the whole line, which
+// starts with part.
+func (l *lineReader) readLong(part []byte) ([]byte, error) {
+	l.longLine = append(l.longLine[:0], part...)
 	for {
 		part, err := l.in.ReadSlice('\n')
-		l.long = append(l.long, part...)
-		if len(l.long) > l.bytesMax+1 {
-			return nil, fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.number, l.bytesMax)
+		l.longLine = append(l.longLine, part...)
+		if len(l.longLine) > l.bytesMax+1 {
+			return nil, fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.bytesMax)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
-			return l.long, err
+			return l.longLine, err
 		}
 	}
 }

@@ -19,9 +19,11 @@ import (
 const (
 	// ReadBufferBytes is the size of the buffer through which read writes stdout.
 	ReadBufferBytes = 256 << 10
-	// runRecordsMax bounds how many records of one partition are printed before another one's turn.
-	runRecordsMax = 1024
-	// contextCheckRecords is how often a loop over records that are there looks whether it is to end.
+	// batchRecordsMax limits how many records of one partition are printed in a row when several
+	// partitions are followed.
+	batchRecordsMax = 1024
+	// contextCheckRecords is the number of records that printPartition prints between two checks
+	// for cancellation.
 	contextCheckRecords = 1024
 )
 
@@ -97,29 +99,29 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	}
 	f := cmd.Flags()
 	if f.Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
-		return cli.Usage(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+		return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 	}
 	if r.follow && f.Changed("to") {
-		return cli.Usage(errors.New("--follow and --to cannot be used together"))
+		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
 	}
 	if r.max < 0 {
-		return cli.Usage(errors.New("--max must not be negative"))
+		return cli.UsageError(errors.New("--max must not be negative"))
 	}
 	r.from, r.to = flagvalue.CanonicalPosition(r.from), flagvalue.CanonicalPosition(r.to)
 	from, err := flagvalue.ParsePosition("--from", r.from)
 	if err != nil {
-		return cli.Usage(err)
+		return cli.UsageError(err)
 	}
 	to, err := flagvalue.ParseTo(r.to)
 	if err != nil {
-		return cli.Usage(err)
+		return cli.UsageError(err)
 	}
 	if r.Output == "json" && !f.Changed("print") {
 		r.format = "json"
 	}
 	r.config = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout}
 	if r.write, err = parseFormat(r.format); err != nil {
-		return cli.Usage(err)
+		return cli.UsageError(err)
 	}
 	return r.validateGroup(cmd)
 }
@@ -131,7 +133,7 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 	}
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	defer r.Stdout.EndWith(cancel)()
+	defer r.Stdout.NotifyClosed(cancel)()
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
 	if r.group != "" {
 		err = r.readGroup(ctx, c, out)
@@ -139,13 +141,13 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 		err = r.read(ctx, c, out)
 	}
 	if errors.Is(err, context.Canceled) && (r.follow || cmd.Context().Err() == nil) {
-		err = nil // the way to end a read that follows, or that nobody reads
+		err = nil // an interrupt is the normal end of --follow, and a closed stdout is not an error
 	}
 	return errors.Join(err, out.Flush(), c.Close())
 }
 
 func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Writer) error {
-	readers, err := r.readers(ctx, c)
+	readers, err := r.openReaders(ctx, c)
 	defer closeAll(readers)
 	if err != nil {
 		return err
@@ -158,7 +160,7 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 		return r.merge(ctx, readers, out, left)
 	}
 	for _, pr := range readers {
-		if left, err = r.copy(ctx, pr, out, left); err != nil || left == 0 {
+		if left, err = r.printPartition(ctx, pr, out, left); err != nil || left == 0 {
 			return err
 		}
 	}
@@ -167,14 +169,14 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 
 func closeAll(readers []partitionReader) {
 	for _, pr := range readers {
-		_ = pr.Close() // it only ends a stream, and cannot fail
+		_ = pr.Close() // Close only ends a stream and cannot fail
 	}
 }
 
 type partitionReader struct {
 	*client.Reader
 	partition uint32
-	from      int64 // records before it are left out
+	from      int64 // Next skips records below this offset
 }
 
 func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
@@ -186,12 +188,12 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 	}
 }
 
-// readers prepares one reader per partition. The ends are asked for all partitions at once, so that all are
-// those of the time when the command started.
-func (r *readOptions) readers(ctx context.Context, c *client.Client) ([]partitionReader, error) {
+// openReaders opens one reader per partition. It fetches the end offsets of all partitions in one
+// call, so that they all date from the start of the command.
+func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	configs, err := r.configs(opening, c)
+	configs, err := r.readConfigs(opening, c)
 	if err != nil {
 		return nil, err
 	}
@@ -202,21 +204,21 @@ func (r *readOptions) readers(ctx context.Context, c *client.Client) ([]partitio
 		if err != nil {
 			return readers, err
 		}
-		r.goOn(reader, cfg)
+		r.skipTruncated(reader, cfg)
 		readers = append(readers, partitionReader{reader, cfg.Partition, from})
 	}
 	return readers, nil
 }
 
-// fromOffset is 0 where --from is no offset.
+// fromOffset returns the offset given in --from, or 0 if --from is not an offset.
 func (r *readOptions) fromOffset() int64 {
 	from, _ := strconv.ParseInt(r.from, 10, 64)
 	return from
 }
 
-func (r *readOptions) configs(ctx context.Context, c *client.Client) ([]client.ReadConfig, error) {
+func (r *readOptions) readConfigs(ctx context.Context, c *client.Client) ([]client.ReadConfig, error) {
 	cfg, from := r.config, r.fromOffset()
-	var partitions []uint32 // none = all
+	var partitions []uint32 // empty means all partitions
 	if r.partition >= 0 {
 		cfg.Partition = uint32(r.partition)
 		if !r.follow || from == 0 {
@@ -232,7 +234,7 @@ func (r *readOptions) configs(ctx context.Context, c *client.Client) ([]client.R
 	var configs, shorter, later []client.ReadConfig
 	for _, p := range desc.GetPartitions() {
 		cfg.Partition = p.GetPartition()
-		end := p.GetHighWatermark() // -1 = not known
+		end := p.GetHighWatermark() // -1 if unknown
 		if toEnd && end >= 0 && r.from != "end" {
 			cfg.To = client.Offset(end)
 		}
@@ -241,21 +243,23 @@ func (r *readOptions) configs(ctx context.Context, c *client.Client) ([]client.R
 			continue
 		}
 		shorter = append(shorter, cfg)
-		if r.follow { // it may get there
+		if r.follow { // the partition may reach the offset later
 			cfg.From = client.Offset(end)
 			later = append(later, cfg)
 			cfg.From = r.config.From
 		}
 	}
-	if len(configs) == 0 && !r.follow { // nobody has that offset, which the first one will say
+	// No partition has reached the offset. Read them anyway, so that the first reader reports the
+	// out-of-range error.
+	if len(configs) == 0 && !r.follow {
 		return shorter, nil
 	}
 	return append(configs, later...), nil
 }
 
-// goOn has a reader go on when retention takes records before their turn: who reads from the start, or since a time, reads
-// what is there. One that was to begin at an offset fails, unless it has not reached that yet.
-func (r *readOptions) goOn(reader *client.Reader, cfg client.ReadConfig) {
+// skipTruncated makes reader print a warning and continue when retention deletes records before
+// they are read. A reader that starts exactly at the offset given in --from fails instead.
+func (r *readOptions) skipTruncated(reader *client.Reader, cfg client.ReadConfig) {
 	from := r.fromOffset()
 	if cfg.From == client.Offset(from) {
 		return
@@ -267,8 +271,9 @@ func (r *readOptions) goOn(reader *client.Reader, cfg client.ReadConfig) {
 	})
 }
 
-// copy prints one partition. left counts down to 0; negative = no limit.
-func (r *readOptions) copy(ctx context.Context, pr partitionReader, out *bufio.Writer, left int64) (int64, error) {
+// printPartition prints at most left records of one partition, and returns how many may still be
+// printed. A negative left means no limit.
+func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, out *bufio.Writer, left int64) (int64, error) {
 	for n := 0; left != 0; n++ {
 		if n%contextCheckRecords == 0 && ctx.Err() != nil {
 			return left, ctx.Err()
@@ -293,21 +298,22 @@ func (r *readOptions) copy(ctx context.Context, pr partitionReader, out *bufio.W
 	return left, nil
 }
 
-// merge follows several partitions: each is read by a goroutine of its own, in runs, and printed by this one.
+// merge follows several partitions. One goroutine per partition reads batches of records, and the
+// calling goroutine prints them.
 func (r *readOptions) merge(ctx context.Context, readers []partitionReader, out *bufio.Writer, left int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	runs := make(chan recordRun)
+	batches := make(chan partitionBatch)
 	var wg sync.WaitGroup
-	defer wg.Wait() // before the readers are closed
+	defer wg.Wait() // the goroutines must exit before the caller closes the readers
 	defer cancel(nil)
 	for _, pr := range readers {
-		wg.Go(func() { follow(ctx, cancel, pr, runs) })
+		wg.Go(func() { followPartition(ctx, cancel, pr, batches) })
 	}
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case next := <-runs:
+		case next := <-batches:
 			for i := range next.records {
 				if left == 0 {
 					return nil
@@ -324,17 +330,18 @@ func (r *readOptions) merge(ctx context.Context, readers []partitionReader, out 
 	}
 }
 
-// recordRun is what one partition had to give at once.
-type recordRun struct {
+// partitionBatch holds consecutive records of one partition that were available without waiting.
+type partitionBatch struct {
 	partition uint32
 	records   []client.Record
 }
 
-// follow sends a partition's records in runs; its failure ends them all.
-func follow(ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, runs chan<- recordRun) {
+// followPartition sends the records of one partition to batches until ctx ends. On an error it
+// calls fail, which stops all partitions.
+func followPartition(ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, batches chan<- partitionBatch) {
 	for {
-		next := recordRun{partition: pr.partition}
-		for len(next.records) == 0 || pr.Buffered() > 0 && len(next.records) < runRecordsMax {
+		next := partitionBatch{partition: pr.partition}
+		for len(next.records) == 0 || pr.Buffered() > 0 && len(next.records) < batchRecordsMax {
 			rec, err := pr.Next(ctx)
 			if err != nil {
 				fail(err)
@@ -343,7 +350,7 @@ func follow(ctx context.Context, fail context.CancelCauseFunc, pr partitionReade
 			next.records = append(next.records, rec)
 		}
 		select {
-		case runs <- next:
+		case batches <- next:
 		case <-ctx.Done():
 			return
 		}

@@ -12,25 +12,27 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// validateGroup refuses what a member of a group can't do: others decide with it who reads what.
+// validateGroup rejects the flags that conflict with --group. The consumer group determines which
+// partitions a member reads, and from which offsets.
 func (r *readOptions) validateGroup(cmd *cobra.Command) error {
 	f := cmd.Flags()
 	switch {
 	case !f.Changed("group"):
 		return nil
 	case r.group == "":
-		return cli.Usage(errors.New("--group needs a consumer group name"))
+		return cli.UsageError(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
-		return cli.Usage(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
+		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
 	case f.Changed("to"):
-		return cli.Usage(errors.New("--group and --to cannot be used together; use --max to stop early"))
+		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.config.From == client.Offset(r.fromOffset()):
-		return cli.Usage(errors.New("with --group, --from cannot be an offset: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
+		return cli.UsageError(errors.New("with --group, --from cannot be an offset: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
 	}
 	return nil
 }
 
-// readGroup reads as a member of a group. A record is done when it has been written, and, where stdout is a pipe, read from there.
+// readGroup consumes as a member of a consumer group. A record counts as processed, and can be
+// committed, once it has been written to stdout and, if stdout is a pipe, read from the pipe.
 func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -39,7 +41,7 @@ func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufi
 		return err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
-	r.Stdout.Count(ctx)
+	r.Stdout.TrackReads(ctx)
 	for n := int64(0); r.max == 0 || n < r.max; n++ {
 		rec, err := k.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -51,7 +53,7 @@ func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufi
 		if err := errors.Join(r.write(out, rec.Partition, &rec.Record), out.Flush()); err != nil {
 			return err
 		}
-		if !r.Stdout.Taken(ctx) {
+		if !r.Stdout.WaitConsumed(ctx) {
 			return ctx.Err()
 		}
 	}

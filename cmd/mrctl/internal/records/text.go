@@ -14,89 +14,91 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// What --input says that stdin is.
+// The values of --input.
 const (
 	inputBytes = "bytes"
 	inputText  = "text"
 )
 
-// Byte-order marks, with which editors and Windows begin a file of text.
+// Byte-order marks (BOMs), which some editors and Windows tools write at the start of a text file.
 var (
-	markUTF8    = []byte("\xef\xbb\xbf")
-	markUTF16LE = []byte("\xff\xfe")
-	markUTF16BE = []byte("\xfe\xff")
+	bomUTF8    = []byte("\xef\xbb\xbf")
+	bomUTF16LE = []byte("\xff\xfe")
+	bomUTF16BE = []byte("\xfe\xff")
 )
 
-// textReader gives text in UTF-8, without a byte-order mark. A mark says what the encoding is; without one it is UTF-8.
+// textReader converts its input to UTF-8 and strips the byte-order mark. The mark selects the
+// encoding; input without one must be UTF-8.
 type textReader struct {
-	in   *bufio.Reader
-	text io.Reader // nil until there is something to judge by
-	// recoded says that the text was UTF-16, where what has no meaning becomes U+FFFD.
-	recoded bool
+	in      *bufio.Reader
+	decoded io.Reader // nil until the first Read has detected the encoding
+	// fromUTF16 is true if the input is UTF-16, whose decoder turns invalid sequences into U+FFFD.
+	fromUTF16 bool
 }
 
 func (r *textReader) Read(p []byte) (int, error) {
-	if r.text == nil {
-		r.text = r.begin()
+	if r.decoded == nil {
+		r.decoded = r.detectEncoding()
 	}
-	return r.text.Read(p)
+	return r.decoded.Read(p)
 }
 
-// begin waits for the bytes of a mark only where the first one may begin it: who types a line waits for nothing else.
-func (r *textReader) begin() io.Reader {
-	first, _ := r.in.Peek(1) // what keeps it from reading shows at the next read
-	if len(first) == 0 || !bytes.Contains([]byte{markUTF8[0], markUTF16LE[0], markUTF16BE[0]}, first) {
+// detectEncoding returns a reader that decodes the input. It waits for more than one byte only if
+// the first byte could start a byte-order mark, so that interactive input is not delayed.
+func (r *textReader) detectEncoding() io.Reader {
+	first, _ := r.in.Peek(1) // the next Read reports any error
+	if len(first) == 0 || !bytes.Contains([]byte{bomUTF8[0], bomUTF16LE[0], bomUTF16BE[0]}, first) {
 		return r.in
 	}
-	mark, _ := r.in.Peek(len(markUTF8))
+	mark, _ := r.in.Peek(len(bomUTF8))
 	switch {
-	case bytes.Equal(mark, markUTF8):
-		_, _ = r.in.Discard(len(mark)) // they are there
-	case bytes.HasPrefix(mark, markUTF16LE), bytes.HasPrefix(mark, markUTF16BE):
-		r.recoded = true
+	case bytes.Equal(mark, bomUTF8):
+		_, _ = r.in.Discard(len(mark)) // cannot fail: Peek has buffered these bytes
+	case bytes.HasPrefix(mark, bomUTF16LE), bytes.HasPrefix(mark, bomUTF16BE):
+		r.fromUTF16 = true
 		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r.in)
 	}
 	return r.in
 }
 
-// errNoText says what to do about input that is not the text that --input says it is.
-var errNoText = errors.New("input must be UTF-8 text, or UTF-16 text that starts with a byte-order mark; convert the input first, for example with iconv -f WINDOWS-1252 -t UTF-8")
+// errNotText reports input that is not valid for --input text.
+var errNotText = errors.New("input must be UTF-8 text, or UTF-16 text that starts with a byte-order mark; convert the input first, for example with iconv -f WINDOWS-1252 -t UTF-8")
 
-// line returns a line without the CR before its end.
-func (r *textReader) line(line []byte) ([]byte, error) {
-	if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 || r.recoded && bytes.ContainsRune(line, utf8.RuneError) {
-		return nil, errNoText
+// cleanLine checks that line is valid text and strips a trailing CR.
+func (r *textReader) cleanLine(line []byte) ([]byte, error) {
+	if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 || r.fromUTF16 && bytes.ContainsRune(line, utf8.RuneError) {
+		return nil, errNotText
 	}
 	return bytes.TrimSuffix(line, []byte("\r")), nil
 }
 
-// source is stdin as records: its lines, as --input has them.
-type source struct {
-	*lines
-	separator string      // between key and value; "" = none
-	text      *textReader // of --input text, else nil
-	doubts    *doubts     // nil where --input says what stdin is
-	stderr    io.Writer
-	keys      bool // some line had the separator
+// recordSource reads stdin as one record per line, decoded as --input specifies.
+type recordSource struct {
+	*lineReader
+	separator    string           // between key and value; empty if lines have no key
+	text         *textReader      // nil except with --input text
+	checker      *encodingChecker // nil if --input is set
+	stderr       io.Writer
+	sawSeparator bool // at least one line contained the separator
 }
 
-func newSource(stdin io.Reader, bytesMax int, input, separator string, stderr io.Writer) *source {
-	s := &source{separator: separator, stderr: stderr}
+func newRecordSource(stdin io.Reader, bytesMax int, input, separator string, stderr io.Writer) *recordSource {
+	s := &recordSource{separator: separator, stderr: stderr}
 	switch input {
 	case inputText:
 		s.text = &textReader{in: bufio.NewReader(stdin)}
 		stdin = s.text
 	case "":
-		s.doubts = &doubts{stderr: stderr}
+		s.checker = &encodingChecker{stderr: stderr}
 	}
-	s.lines = newLines(stdin, bytesMax)
+	s.lineReader = newLineReader(stdin, bytesMax)
 	return s
 }
 
 // next returns the line of the next record, or io.EOF.
-func (s *source) next() ([]byte, error) {
-	line, err := s.lines.next()
-	if errors.Is(err, io.EOF) && s.separator != "" && !s.keys && s.number > 1 {
+func (s *recordSource) next() ([]byte, error) {
+	line, err := s.lineReader.next()
+	if errors.Is(err, io.EOF) && s.separator != "" && !s.sawSeparator && s.lineNumber > 1 {
 		fmt.Fprintf(s.stderr, "mrctl: no input line contains the key separator %q, so no record has a key\n", s.separator)
 	}
 	if err != nil {
@@ -104,65 +106,67 @@ func (s *source) next() ([]byte, error) {
 	}
 	switch {
 	case s.text != nil:
-		line, err = s.text.line(line)
-	case s.doubts != nil:
-		err = s.doubts.look(line, s.number, s.separator != "")
+		line, err = s.text.cleanLine(line)
+	case s.checker != nil:
+		err = s.checker.check(line, s.lineNumber, s.separator != "")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("line %d: %w", s.number, err)
+		return nil, fmt.Errorf("line %d: %w", s.lineNumber, err)
 	}
-	s.keys = s.keys || s.separator != "" && bytes.Contains(line, []byte(s.separator))
+	s.sawSeparator = s.sawSeparator || s.separator != "" && bytes.Contains(line, []byte(s.separator))
 	return line, nil
 }
 
-// doubts looks for what is seldom meant in lines whose bytes become records as they are, and says it, each thing once.
-type doubts struct {
-	stderr io.Writer
-	utf16  bool
-	cr     bool // told
+// encodingChecker warns about input bytes that are probably unintended: UTF-16, a byte-order mark
+// or CR LF line endings. It prints each warning once.
+type encodingChecker struct {
+	stderr   io.Writer
+	utf16    bool
+	warnedCR bool // the CR LF warning has been printed
 }
 
-const howToMean = "use --input text to convert the input to UTF-8, or --input bytes to store it unchanged"
+const inputFlagHint = "use --input text to convert the input to UTF-8, or --input bytes to store it unchanged"
 
-// errKeysInUTF16 is the one doubt that ends an append, before anything is stored: what is cut at a separator there is
-// neither key nor value, and nobody can have used it.
-var errKeysInUTF16 = errors.New("--key-separator cannot split UTF-16 input; " + howToMean)
+// errKeysInUTF16 is the only encoding problem that stops an append, before any record is stored.
+// Splitting UTF-16 at a separator cannot produce a usable key or value.
+var errKeysInUTF16 = errors.New("--key-separator cannot split UTF-16 input; " + inputFlagHint)
 
-// look judges a line.
-func (d *doubts) look(line []byte, number int, keyed bool) error {
+// check inspects the line with the given number, counted from 1, and prints any warning.
+func (d *encodingChecker) check(line []byte, number int, keyed bool) error {
 	if number == 1 {
-		if err := d.begin(line, keyed); err != nil {
+		if err := d.checkFirstLine(line, keyed); err != nil {
 			return err
 		}
 	}
-	if !d.cr && !d.utf16 && bytes.HasSuffix(line, []byte("\r")) && utf8.Valid(line) {
-		d.cr = true
-		d.say("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", number)
+	if !d.warnedCR && !d.utf16 && bytes.HasSuffix(line, []byte("\r")) && utf8.Valid(line) {
+		d.warnedCR = true
+		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", number)
 	}
 	return nil
 }
 
-func (d *doubts) begin(line []byte, keyed bool) error {
-	marked := bytes.HasPrefix(line, markUTF16LE) || bytes.HasPrefix(line, markUTF16BE)
+func (d *encodingChecker) checkFirstLine(line []byte, keyed bool) error {
+	marked := bytes.HasPrefix(line, bomUTF16LE) || bytes.HasPrefix(line, bomUTF16BE)
 	d.utf16 = marked || isUTF16(line)
 	switch {
 	case marked && keyed && bytes.IndexByte(line, 0) >= 0:
 		return errKeysInUTF16
 	case d.utf16:
-		d.say("stdin looks like UTF-16, so records will be split in the middle of characters; %s", howToMean)
-	case bytes.HasPrefix(line, markUTF8) && keyed:
-		d.say("stdin begins with a byte-order mark, which is stored in the first key; use --input text to strip the mark, or --input bytes to silence this warning")
-	case bytes.HasPrefix(line, markUTF8):
-		d.say("stdin begins with a byte-order mark, which is stored in the first record; use --input text to strip the mark, or --input bytes to silence this warning")
+		d.warn("stdin looks like UTF-16, so records will be split in the middle of characters; %s", inputFlagHint)
+	case bytes.HasPrefix(line, bomUTF8) && keyed:
+		d.warn("stdin begins with a byte-order mark, which is stored in the first key; use --input text to strip the mark, or --input bytes to silence this warning")
+	case bytes.HasPrefix(line, bomUTF8):
+		d.warn("stdin begins with a byte-order mark, which is stored in the first record; use --input text to strip the mark, or --input bytes to silence this warning")
 	}
 	return nil
 }
 
-func (d *doubts) say(format string, args ...any) {
+func (d *encodingChecker) warn(format string, args ...any) {
 	fmt.Fprintf(d.stderr, "mrctl: "+format+"\n", args...)
 }
 
-// isUTF16 judges a first line without a mark: every other byte is 0, as in Latin text.
+// isUTF16 reports whether a first line without a byte-order mark looks like Latin text in UTF-16,
+// in which every other byte is 0.
 func isUTF16(line []byte) bool {
 	var zeros [2]int
 	for i, b := range line {
@@ -174,11 +178,12 @@ func isUTF16(line []byte) bool {
 	return half > 1 && (zeros[0] == (len(line)+1)/2 && zeros[1] == 0 || zeros[1] == half && zeros[0] == 0)
 }
 
-var escape = regexp.MustCompile(`\\?\\(t|n|r|x[0-9a-fA-F]{2})`)
+var escapePattern = regexp.MustCompile(`\\?\\(t|n|r|x[0-9a-fA-F]{2})`)
 
-// parseSeparator reads --key-separator, in which \t, \r and \xNN are bytes that are hard to type; \\t is a backslash and a t.
+// parseSeparator parses --key-separator and expands the escapes \t, \r and \xNN. A doubled
+// backslash disables an escape: \\t is a backslash followed by t.
 func parseSeparator(s string) (string, error) {
-	s = escape.ReplaceAllStringFunc(s, func(typed string) string {
+	s = escapePattern.ReplaceAllStringFunc(s, func(typed string) string {
 		code := strings.TrimPrefix(typed, `\`)
 		switch code {
 		case "t":
@@ -193,7 +198,7 @@ func parseSeparator(s string) (string, error) {
 		}
 		n, err := strconv.ParseUint(code[1:], 16, 8)
 		if err != nil {
-			return typed // not with two hexadecimal digits
+			return typed // unreachable: escapePattern matches only two hexadecimal digits
 		}
 		return string([]byte{byte(n)})
 	})

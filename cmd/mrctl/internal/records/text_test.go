@@ -11,7 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzSeparator: what has no escape is what it was, and a line can have whatever is accepted.
+// FuzzSeparator checks that a separator without escapes is unchanged, and that an accepted
+// separator is not empty and contains no newline.
 func FuzzSeparator(f *testing.F) {
 	for _, s := range []string{`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü"} {
 		f.Add(s)
@@ -27,7 +28,7 @@ func FuzzSeparator(f *testing.F) {
 	})
 }
 
-func TestEscapesInASeparator(t *testing.T) {
+func TestParseSeparatorEscapes(t *testing.T) {
 	for typed, want := range map[string]string{`\t`: "\t", `\\t`: `\t`, `\`: `\`, `\\`: `\\`, `\|`: `\|`, `\x1F`: "\x1f", `\x1`: `\x1`, `a\tb`: "a\tb", `\\n`: `\n`} {
 		if got, err := parseSeparator(typed); err != nil || got != want {
 			t.Errorf("%s is %q, %v, want %q", typed, got, err, want)
@@ -35,7 +36,8 @@ func TestEscapesInASeparator(t *testing.T) {
 	}
 }
 
-// FuzzText: text comes out as UTF-8 and without a mark, however it arrives, and what was UTF-8 is what it was.
+// FuzzText checks that textReader returns UTF-8 without a byte-order mark, whatever the size of
+// each read, and otherwise leaves UTF-8 input unchanged.
 func FuzzText(f *testing.F) {
 	f.Add([]byte("a\r\nb\n"), byte(3))
 	f.Add([]byte("\xef\xbb\xbfa\n"), byte(1))
@@ -43,27 +45,27 @@ func FuzzText(f *testing.F) {
 	f.Add([]byte("\xfe\xff\x00a\x00\n"), byte(7))
 	f.Add([]byte("\xef"), byte(0))
 	f.Fuzz(func(t *testing.T, input []byte, chunk byte) {
-		r := &textReader{in: bufio.NewReader(&chopped{input, 1 + int(chunk)})}
+		r := &textReader{in: bufio.NewReader(&chunkedReader{input, 1 + int(chunk)})}
 		got, err := io.ReadAll(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := bytes.TrimPrefix(input, markUTF8); !r.recoded && !bytes.Equal(got, want) {
+		if want := bytes.TrimPrefix(input, bomUTF8); !r.fromUTF16 && !bytes.Equal(got, want) {
 			t.Errorf("%q is read as %q", input, got)
 		}
-		if r.recoded && !utf8.Valid(got) {
+		if r.fromUTF16 && !utf8.Valid(got) {
 			t.Errorf("%q is recoded as %q", input, got)
 		}
-		line, err := r.line(got)
-		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNoText) {
+		line, err := r.cleanLine(got)
+		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNotText) {
 			t.Errorf("%q: %q, %v", got, line, err)
 		}
 	})
 }
 
-func TestALineThatIsTypedIsTakenAtOnce(t *testing.T) {
+func TestTextInputDoesNotDelayShortLine(t *testing.T) {
 	in, typist := io.Pipe()
-	s := newSource(in, 100, inputText, "", io.Discard)
+	s := newRecordSource(in, 100, inputText, "", io.Discard)
 	go fmt.Fprint(typist, "a\n")
 	if line, err := s.next(); err != nil || string(line) != "a" {
 		t.Errorf("%q, %v", line, err)

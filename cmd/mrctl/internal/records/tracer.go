@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	// TracesMax is how many batches append --trace samples: whoever asks for it wants to look at some.
+	// TracesMax is how many batches "append --trace" samples. A few traces are enough to inspect.
 	TracesMax = 16
-	// exportTimeout is how long the end of a command waits for its spans to be exported.
+	// exportTimeout is how long the command waits at exit for its spans to be exported.
 	exportTimeout = 5 * time.Second
 )
 
-// firstTraces samples the first batches that a command sends.
-type firstTraces struct {
-	tracer *tracing.Tracer
-	begun  atomic.Int64
+// batchSampler is a client.Tracer that samples the first TracesMax batches.
+type batchSampler struct {
+	tracer  *tracing.Tracer
+	started atomic.Int64
 }
 
-// newTracer returns what append --trace samples with; nil without it.
-func (a *appendOptions) newTracer(ctx context.Context) (*firstTraces, error) {
+// newTracer returns the sampler for --trace, or nil if that flag is not set.
+func (a *appendOptions) newTracer(ctx context.Context) (*batchSampler, error) {
 	if !a.trace {
 		return nil, nil
 	}
-	t, err := tracing.New(ctx, tracing.Config{Service: "mrctl", Instance: "mrctl", Version: a.Version, Ratio: 1, Endpoint: a.otlp, RingSpansMax: -1})
+	t, err := tracing.New(ctx, tracing.Config{Service: "mrctl", Instance: "mrctl", Version: a.Version, Ratio: 1, Endpoint: a.otlpEndpoint, RingSpansMax: -1})
 	if err != nil {
-		return nil, cli.Usage(err)
+		return nil, cli.UsageError(err)
 	}
-	return &firstTraces{tracer: t}, nil
+	return &batchSampler{tracer: t}, nil
 }
 
-// Start is part of client.Tracer.
-func (f *firstTraces) Start(name string, parent trace.Context) *trace.Span {
-	if !parent.Valid() && f.begun.Add(1) > TracesMax {
+// Start implements client.Tracer.
+func (f *batchSampler) Start(name string, parent trace.Context) *trace.Span {
+	if !parent.Valid() && f.started.Add(1) > TracesMax {
 		return nil
 	}
 	return f.tracer.Start(name, parent)
 }
 
-// close exports what is left. nil has nothing.
-func (f *firstTraces) close() error {
+// close exports the remaining spans. It does nothing on a nil receiver.
+func (f *batchSampler) close() error {
 	if f == nil {
 		return nil
 	}

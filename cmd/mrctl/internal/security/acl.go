@@ -15,7 +15,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const aboutRules = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
+const aclSyntaxHelp = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
 
 OPERATION is read, write, create, delete, alter, describe, describe-configs,
 alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
@@ -32,25 +32,26 @@ func NewACLCommand(o *cli.Options) *cobra.Command {
 		Long: `Manage access control lists (ACLs). An ACL allows or denies one operation on a resource
 for a principal (a user).
 
-` + aboutRules,
+` + aclSyntaxHelp,
 		Example: cli.Examples(
 			"mrctl acl allow User:billing read 'topic:orders.*'",
 			"mrctl acl list",
 			"mrctl acl explain User:billing read topic:orders.eu",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newACLList(o), newACLAdd(o, "allow", "Add an ACL that allows an operation", client.Allow),
-		newACLAdd(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow", client.Deny), newACLRemove(o), newACLExplain(o))
+	cmd.AddCommand(newACLListCommand(o), newACLAddCommand(o, "allow", "Add an ACL that allows an operation", client.Allow),
+		newACLAddCommand(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow", client.Deny), newACLRemoveCommand(o), newACLExplainCommand(o))
 	return cmd
 }
 
-// operations are offered to who completes a command line; the cluster knows which there are on what.
+// operations lists the ACL operations for shell completion. The cluster, not mrctl, checks which
+// operations are valid for a resource.
 var operations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all"}
 
-// completeRule offers the arguments of a rule.
-func completeRule(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+// completeACL provides shell completion for the arguments PRINCIPAL OPERATION RESOURCE.
+func completeACL(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	switch len(args) {
 	case 0:
 		return []string{"User:"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
@@ -62,41 +63,42 @@ func completeRule(_ *cobra.Command, args []string, _ string) ([]string, cobra.Sh
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
-// parseRule reads PRINCIPAL OPERATION RESOURCE.
-func parseRule(args []string, from string, as func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
+// parseACL parses the arguments PRINCIPAL OPERATION RESOURCE. newACL is client.Allow or
+// client.Deny, and from is the client IP address, or empty for any address.
+func parseACL(args []string, from string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
-		return nil, cli.Usage(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
+		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
 	}
-	r := as(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
+	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
 	r.Host = from
 	return r, nil
 }
 
-// bareWord needs no quotes in any shell.
-var bareWord = regexp.MustCompile(`^[A-Za-z0-9_.:/@%+=-]+$`)
+// shellSafeWord matches a word that needs no quoting in any shell.
+var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_.:/@%+=-]+$`)
 
-func quoted(word string) string {
-	if bareWord.MatchString(word) {
+func shellQuote(word string) string {
+	if shellSafeWord.MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// ruleText is a rule as what goes after mrctl acl.
-func ruleText(r *multiraftv1.AccessRule) string { return strings.Join(ruleWords(r), " ") }
+// formatACL formats an ACL as the arguments of the "mrctl acl" command that would create it.
+func formatACL(r *multiraftv1.AccessRule) string { return strings.Join(aclArgs(r), " ") }
 
-func ruleWords(r *multiraftv1.AccessRule) []string {
-	words := []string{"allow", quoted(r.GetPrincipal()), r.GetOperation(), quoted(resourceText(r))}
+func aclArgs(r *multiraftv1.AccessRule) []string {
+	words := []string{"allow", shellQuote(r.GetPrincipal()), r.GetOperation(), shellQuote(formatResource(r))}
 	if r.GetDeny() {
 		words[0] = "deny"
 	}
 	if r.GetHost() != "" {
-		words = append(words, "--from", quoted(r.GetHost()))
+		words = append(words, "--from", shellQuote(r.GetHost()))
 	}
 	return words
 }
 
-func resourceText(r *multiraftv1.AccessRule) string {
+func formatResource(r *multiraftv1.AccessRule) string {
 	switch {
 	case r.GetKind() == "cluster":
 		return r.GetKind()
@@ -106,8 +108,8 @@ func resourceText(r *multiraftv1.AccessRule) string {
 	return r.GetKind() + ":" + r.GetName()
 }
 
-// ruleLine is a rule in JSON.
-type ruleLine struct {
+// aclView is the JSON form of an ACL.
+type aclView struct {
 	Principal string `json:"principal"`
 	Operation string `json:"operation"`
 	Resource  string `json:"resource"`
@@ -115,14 +117,14 @@ type ruleLine struct {
 	From      string `json:"from,omitempty"`
 }
 
-func lineOf(r *multiraftv1.AccessRule) *ruleLine {
+func newACLView(r *multiraftv1.AccessRule) *aclView {
 	if r == nil {
 		return nil
 	}
-	return &ruleLine{r.GetPrincipal(), r.GetOperation(), resourceText(r), r.GetDeny(), r.GetHost()}
+	return &aclView{r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost()}
 }
 
-func newACLList(o *cli.Options) *cobra.Command {
+func newACLListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PRINCIPAL]",
 		Short: "List ACLs, printed as mrctl commands that would recreate them",
@@ -136,18 +138,18 @@ func newACLList(o *cli.Options) *cobra.Command {
 			if len(args) > 0 {
 				principal = "User:" + strings.TrimPrefix(args[0], "User:")
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				rules, err := c.ListRules(ctx, principal)
 				if err != nil {
 					return err
 				}
-				lines := make([]*ruleLine, 0, len(rules))
+				lines := make([]*aclView, 0, len(rules))
 				for _, r := range rules {
-					lines = append(lines, lineOf(r))
+					lines = append(lines, newACLView(r))
 				}
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					for _, r := range rules {
-						fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(ruleWords(r), "\t"))
+						fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(aclArgs(r), "\t"))
 					}
 				})
 			})
@@ -155,18 +157,18 @@ func newACLList(o *cli.Options) *cobra.Command {
 	}
 }
 
-func newACLAdd(o *cli.Options, verb, short string, as func(user, operation, resource string) *multiraftv1.AccessRule) *cobra.Command {
+func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
-		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aboutRules,
+		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
 		Example: cli.Examples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
-		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeRule,
+		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			rule, err := parseRule(args, from, as)
+			rule, err := parseACL(args, from, newACL)
 			if err != nil {
 				return err
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, []*multiraftv1.AccessRule{rule}, nil)
 				if err != nil {
 					return err
@@ -175,7 +177,7 @@ func newACLAdd(o *cli.Options, verb, short string, as func(user, operation, reso
 				if resp.GetAdded() == 0 {
 					status = "there already"
 				}
-				return sayRule(o, cmd, ruleText(rule), resp.GetAdded(), status)
+				return printACLChange(o, cmd, formatACL(rule), resp.GetAdded(), status)
 			})
 		},
 	}
@@ -183,14 +185,14 @@ func newACLAdd(o *cli.Options, verb, short string, as func(user, operation, reso
 	return cmd
 }
 
-func sayRule(o *cli.Options, cmd *cobra.Command, rule string, changed uint32, status string) error {
+func printACLChange(o *cli.Options, cmd *cobra.Command, rule string, changed uint32, status string) error {
 	v := struct {
-		Changed uint32 `json:"changed"` // rules
+		Changed uint32 `json:"changed"` // number of ACLs added or removed
 	}{changed}
 	return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "RULE\tSTATUS\n%s\t%s\n", rule, status) })
 }
 
-func newACLRemove(o *cli.Options) *cobra.Command {
+func newACLRemoveCommand(o *cli.Options) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
 		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
@@ -198,26 +200,27 @@ func newACLRemove(o *cli.Options) *cobra.Command {
 		Long: `Remove the ACLs that match the arguments, whether they allow or deny the operation. To
 remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny ...".
 
-` + aboutRules,
+` + aclSyntaxHelp,
 		Example: cli.Examples(
 			"mrctl acl remove User:billing read 'topic:orders.*'",
 			"mrctl acl remove deny User:billing read topic:orders.secret",
 		),
 		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, withoutVerb(args)) },
-		ValidArgsFunction: completeRule,
+		ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var rules []*multiraftv1.AccessRule
-			for verb, as := range map[string]func(user, operation, resource string) *multiraftv1.AccessRule{"allow": client.Allow, "deny": client.Deny} { // in any order: they go together
+			// The iteration order does not matter, because both ACLs go into one request.
+			for verb, newACL := range map[string]func(user, operation, resource string) *multiraftv1.AccessRule{"allow": client.Allow, "deny": client.Deny} {
 				if len(args) == 4 && args[0] != verb {
 					continue
 				}
-				rule, err := parseRule(withoutVerb(args), from, as)
+				rule, err := parseACL(withoutVerb(args), from, newACL)
 				if err != nil {
 					return err
 				}
 				rules = append(rules, rule)
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, nil, rules)
 				if err == nil && resp.GetRemoved() == 0 {
 					err = errors.New("no matching ACL to remove; to see the existing ACLs, run mrctl acl list")
@@ -225,7 +228,7 @@ remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny
 				if err != nil {
 					return err
 				}
-				return sayRule(o, cmd, strings.Join(args, " "), resp.GetRemoved(), "removed")
+				return printACLChange(o, cmd, strings.Join(args, " "), resp.GetRemoved(), "removed")
 			})
 		},
 	}
@@ -240,15 +243,15 @@ func withoutVerb(args []string) []string {
 	return args
 }
 
-// Explanation is the answer to whether somebody may do something.
+// Explanation is the JSON output of "mrctl acl explain".
 type Explanation struct {
-	Allowed       bool      `json:"allowed"`
-	Rule          *ruleLine `json:"rule"` // that decides; null = there is none
-	Admin         bool      `json:"admin"`
-	Authorization bool      `json:"authorization"`
+	Allowed       bool     `json:"allowed"`
+	Rule          *aclView `json:"rule"` // the deciding ACL; null if none matches
+	Admin         bool     `json:"admin"`
+	Authorization bool     `json:"authorization"`
 }
 
-func newACLExplain(o *cli.Options) *cobra.Command {
+func newACLExplainCommand(o *cli.Options) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
 		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP]",
@@ -257,30 +260,31 @@ func newACLExplain(o *cli.Options) *cobra.Command {
 denies it. The command exits with code 10 if the operation is denied. The check
 evaluates the ACLs even when authorization is disabled.
 
-` + aboutRules,
+` + aclSyntaxHelp,
 		Example:           cli.Examples("mrctl acl explain User:billing read topic:orders.eu"),
 		Args:              cobra.ExactArgs(3),
-		ValidArgsFunction: completeRule,
+		ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			asked, err := parseRule(args, from, client.Allow)
+			asked, err := parseACL(args, from, client.Allow)
 			if err != nil {
 				return err
 			}
-			_, name, _ := strings.Cut(args[2], ":") // a last * means nothing in a name
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			// A trailing * is literal here, not a prefix match.
+			_, name, _ := strings.Cut(args[2], ":")
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ExplainAccess(ctx, &multiraftv1.ExplainAccessRequest{Principal: asked.GetPrincipal(), Operation: asked.GetOperation(), Kind: asked.GetKind(), Name: name, Host: from})
 				if err != nil {
 					return err
 				}
-				v := Explanation{resp.GetAllowed(), lineOf(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
-				if err := o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, whyAllowed(asked, resp)) }); err != nil {
+				v := Explanation{resp.GetAllowed(), newACLView(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
+				if err := o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, formatDecision(asked, resp)) }); err != nil {
 					return err
 				}
 				if !resp.GetAuthorization() {
 					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
 				}
 				if !resp.GetAllowed() {
-					return cli.ErrNo
+					return cli.ErrCheckFailed
 				}
 				return nil
 			})
@@ -290,17 +294,17 @@ evaluates the ACLs even when authorization is disabled.
 	return cmd
 }
 
-func whyAllowed(asked *multiraftv1.AccessRule, resp *multiraftv1.ExplainAccessResponse) string {
+func formatDecision(asked *multiraftv1.AccessRule, resp *multiraftv1.ExplainAccessResponse) string {
 	may, decided := "may", "allowed"
 	if !resp.GetAllowed() {
 		may, decided = "may not", "denied"
 	}
-	said := fmt.Sprintf("%s %s %s %s: ", asked.GetPrincipal(), may, asked.GetOperation(), resourceText(asked))
+	prefix := fmt.Sprintf("%s %s %s %s: ", asked.GetPrincipal(), may, asked.GetOperation(), formatResource(asked))
 	switch {
 	case resp.GetAdmin():
-		return said + "the user is a super user (--admins) and needs no ACL"
+		return prefix + "the user is a super user (--admins) and needs no ACL"
 	case resp.GetRule() != nil:
-		return said + decided + " by the ACL [" + ruleText(resp.GetRule()) + "]"
+		return prefix + decided + " by the ACL [" + formatACL(resp.GetRule()) + "]"
 	}
-	return said + "no ACL allows the operation. To allow it, run: mrctl acl " + ruleText(asked)
+	return prefix + "no ACL allows the operation. To allow it, run: mrctl acl " + formatACL(asked)
 }

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	caDays   = 3650
-	leafDays = 365
-	daysMax  = 36500
-	day      = 24 * time.Hour
-	anyNode  = "any" // in place of an id
+	caValidityDays   = 3650
+	leafValidityDays = 365
+	daysMax          = 36500
+	day              = 24 * time.Hour
+	anyNode          = "any" // the ID argument for a certificate that is valid for every node
 )
 
-// clientName is what a client may be called: it becomes part of a file's name.
-var clientName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$`)
+// clientNamePattern restricts client names, because the name becomes part of a file name.
+var clientNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$`)
 
 // NewCertCommand returns the "mrctl cert" command.
 func NewCertCommand(o *cli.Options) *cobra.Command {
@@ -43,13 +43,13 @@ so do not copy it to the nodes.`,
 			"mrctl cert client certs billing",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newCertCA(o), newCertNode(o), newCertClient(o))
+	cmd.AddCommand(newCertCACommand(o), newCertNodeCommand(o), newCertClientCommand(o))
 	return cmd
 }
 
-func newCertCA(o *cli.Options) *cobra.Command {
+func newCertCACommand(o *cli.Options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
 		Use:     "ca DIR",
@@ -57,7 +57,7 @@ func newCertCA(o *cli.Options) *cobra.Command {
 		Example: cli.Examples("mrctl cert ca certs"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			until, err := ends(o, days)
+			until, err := expiryTime(o, days)
 			if err != nil {
 				return err
 			}
@@ -65,14 +65,14 @@ func newCertCA(o *cli.Options) *cobra.Command {
 				return err
 			}
 			_, pair, err := issue.NewAuthority(until)
-			return written(o, cmd, args[0], "ca", pair, until, err)
+			return writeCert(o, cmd, args[0], "ca", pair, until, err)
 		},
 	}
-	bindDays(cmd, &days, caDays)
+	bindDays(cmd, &days, caValidityDays)
 	return cmd
 }
 
-func newCertNode(o *cli.Options) *cobra.Command {
+func newCertNodeCommand(o *cli.Options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
 		Use:   "node DIR ID|any HOST...",
@@ -94,17 +94,17 @@ pass "any" to make the certificate valid for every node ID.`,
 			if args[1] != anyNode {
 				var err error
 				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
-					return cli.Usage(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNode))
+					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNode))
 				}
 			}
-			return issued(o, cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
+			return issueCert(o, cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
 		},
 	}
-	bindDays(cmd, &days, leafDays)
+	bindDays(cmd, &days, leafValidityDays)
 	return cmd
 }
 
-func newCertClient(o *cli.Options) *cobra.Command {
+func newCertClientCommand(o *cli.Options) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
 		Use:   "client DIR NAME",
@@ -117,13 +117,13 @@ DIR/client-NAME.crt and DIR/client-NAME.key.`,
 		),
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !clientName.MatchString(args[1]) {
-				return cli.Usage(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, underscores or hyphens, not starting with a dot", args[1]))
+			if !clientNamePattern.MatchString(args[1]) {
+				return cli.UsageError(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, underscores or hyphens, not starting with a dot", args[1]))
 			}
-			return issued(o, cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
+			return issueCert(o, cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
 		},
 	}
-	bindDays(cmd, &days, leafDays)
+	bindDays(cmd, &days, leafValidityDays)
 	return cmd
 }
 
@@ -131,20 +131,22 @@ func bindDays(cmd *cobra.Command, days *int, fallback int) {
 	cmd.Flags().IntVar(days, "days", fallback, "number of days that the certificate is valid")
 }
 
-// ends is when a certificate of so many days ends.
-func ends(o *cli.Options, days int) (time.Time, error) {
+// expiryTime validates the flags and returns the expiry time of a certificate that is valid for the
+// given number of days.
+func expiryTime(o *cli.Options, days int) (time.Time, error) {
 	if err := o.Validate(); err != nil {
 		return time.Time{}, err
 	}
 	if days < 1 || days > daysMax {
-		return time.Time{}, cli.Usage(fmt.Errorf("--days must be between 1 and %d, not %d", daysMax, days))
+		return time.Time{}, cli.UsageError(fmt.Errorf("--days must be between 1 and %d, not %d", daysMax, days))
 	}
 	return time.Now().Add(time.Duration(days) * day), nil
 }
 
-// issued has the CA in a directory sign something.
-func issued(o *cli.Options, cmd *cobra.Command, dir, name string, days int, sign func(*issue.Authority, time.Time) (issue.Pair, error)) error {
-	until, err := ends(o, days)
+// issueCert opens the CA in dir, calls sign to create a certificate, and writes the certificate and
+// its key to dir.
+func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, sign func(*issue.Authority, time.Time) (issue.Pair, error)) error {
+	until, err := expiryTime(o, days)
 	if err != nil {
 		return err
 	}
@@ -156,11 +158,12 @@ func issued(o *cli.Options, cmd *cobra.Command, dir, name string, days int, sign
 		return err
 	}
 	pair, err := sign(ca, until)
-	return written(o, cmd, dir, name, pair, until, err)
+	return writeCert(o, cmd, dir, name, pair, until, err)
 }
 
-// written writes a pair and says where.
-func written(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, until time.Time, err error) error {
+// writeCert writes a certificate and its key to dir and prints their paths. If err, the error from
+// creating the pair, is not nil, writeCert only returns it.
+func writeCert(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, until time.Time, err error) error {
 	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	if err == nil {
 		err = pair.Write(cert, key)

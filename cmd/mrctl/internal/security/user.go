@@ -26,14 +26,14 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 			"mrctl user list",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newUserCreate(o), newUserList(o), newUserDelete(o), newUserPassword(o), newUserQuota(o))
+	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o), newUserQuotaCommand(o))
 	return cmd
 }
 
-// newPassword is where a user's new password comes from.
-type newPassword struct {
+// passwordSource obtains a user's new password from a file, a random generator or a prompt.
+type passwordSource struct {
 	o        *cli.Options
 	file     string
 	generate bool
@@ -42,24 +42,25 @@ type newPassword struct {
 // PasswordFlag names both the global login flag and the flag for a new password, which shadows it.
 const PasswordFlag = "password-file"
 
-func (p *newPassword) bind(cmd *cobra.Command) {
+func (p *passwordSource) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.file, PasswordFlag, "", "`file` that contains the user's new password. Your own login password goes before the command: mrctl --password-file FILE user ...")
 	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
 	cmd.MarkFlagsMutuallyExclusive(PasswordFlag, "generate")
 }
 
-// get returns the password; made = nobody knows it yet.
-func (p *newPassword) get(ctx context.Context, user string) (password string, made bool, err error) {
+// get returns the new password. generated is true if the password is random, in which case the
+// caller must print it.
+func (p *passwordSource) get(ctx context.Context, user string) (password string, generated bool, err error) {
 	switch {
 	case p.generate:
 		return rand.Text(), true, nil
 	case p.file != "":
 		password, err = cliutil.Password(p.file)
-		return password, false, cli.Usage(err)
+		return password, false, cli.UsageError(err)
 	}
-	password, err = p.o.Ask(ctx, "New password for "+user+" (leave empty to generate one): ")
+	password, err = p.o.Prompt(ctx, "New password for "+user+" (leave empty to generate one): ")
 	if errors.Is(err, cli.ErrNoTerminal) {
-		return "", false, cli.Usage(fmt.Errorf("%w: use --%s or --generate", err, PasswordFlag))
+		return "", false, cli.UsageError(fmt.Errorf("%w: use --%s or --generate", err, PasswordFlag))
 	}
 	if err != nil {
 		return "", false, err
@@ -67,23 +68,24 @@ func (p *newPassword) get(ctx context.Context, user string) (password string, ma
 	if password == "" {
 		return rand.Text(), true, nil
 	}
-	again, err := p.o.Ask(ctx, "Repeat the password: ")
+	again, err := p.o.Prompt(ctx, "Repeat the password: ")
 	if err == nil && again != password {
 		err = errors.New("the passwords do not match")
 	}
 	return password, false, err
 }
 
-// changedUser is what has become of a user.
-type changedUser struct {
+// userResult is the output of "mrctl user create" and "mrctl user password".
+type userResult struct {
 	Name     string   `json:"name"`
-	Rules    []string `json:"rules,omitempty"`    // that came with it
-	Password string   `json:"password,omitempty"` // if it was made here
+	Rules    []string `json:"rules,omitempty"`    // the ACLs created with the user
+	Password string   `json:"password,omitempty"` // set only if mrctl generated the password
 	status   string
 }
 
-// say prints a password that was made as the only line of stdout, which may become a file for --password-file.
-func (u *changedUser) say(o *cli.Options, cmd *cobra.Command) error {
+// print prints the result. In text format, a generated password is the only line on stdout, so that
+// it can be redirected to a file for --password-file.
+func (u *userResult) print(o *cli.Options, cmd *cobra.Command) error {
 	if u.Password != "" && o.Output == "text" {
 		fmt.Fprintf(o.Stderr, "%s: %s; save the generated password, which cannot be shown again:\n", u.Name, u.status)
 	}
@@ -96,10 +98,10 @@ func (u *changedUser) say(o *cli.Options, cmd *cobra.Command) error {
 	})
 }
 
-func newUserCreate(o *cli.Options) *cobra.Command {
-	password := newPassword{o: o}
+func newUserCreateCommand(o *cli.Options) *cobra.Command {
+	password := passwordSource{o: o}
 	var certificate bool
-	may := map[string]*[]string{"read": {}, "write": {}, "group": {}}
+	patterns := map[string]*[]string{"read": {}, "write": {}, "group": {}}
 	cmd := &cobra.Command{
 		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate]",
 		Short: "Create a user and grant access to topics and consumer groups",
@@ -122,14 +124,14 @@ user's password.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			rules := append(rulesFor(args[0], "read", "topic", *may["read"]), rulesFor(args[0], "write", "topic", *may["write"])...)
-			rules = append(rules, rulesFor(args[0], "read", "group", *may["group"])...)
+			rules := append(allowACLs(args[0], "read", "topic", *patterns["read"]), allowACLs(args[0], "write", "topic", *patterns["write"])...)
+			rules = append(rules, allowACLs(args[0], "read", "group", *patterns["group"])...)
 			return createUser(o, cmd, args[0], &password, certificate, rules)
 		},
 	}
-	cmd.Flags().StringArrayVar(may["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
-	cmd.Flags().StringArrayVar(may["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
-	cmd.Flags().StringArrayVar(may["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
+	cmd.Flags().StringArrayVar(patterns["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(patterns["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
 	cmd.Flags().BoolVar(&certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", PasswordFlag)
@@ -137,42 +139,42 @@ user's password.`,
 	return cmd
 }
 
-func rulesFor(user, operation, kind string, patterns []string) (rules []*multiraftv1.AccessRule) {
+func allowACLs(user, operation, kind string, patterns []string) (rules []*multiraftv1.AccessRule) {
 	for _, p := range patterns {
 		rules = append(rules, client.Allow(user, operation, kind+":"+p))
 	}
 	return rules
 }
 
-func createUser(o *cli.Options, cmd *cobra.Command, name string, from *newPassword, certificate bool, rules []*multiraftv1.AccessRule) error {
+func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, certificate bool, rules []*multiraftv1.AccessRule) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
-	user := &changedUser{Name: name, status: "created"}
+	user := &userResult{Name: name, status: "created"}
 	for _, r := range rules {
-		user.Rules = append(user.Rules, ruleText(r))
+		user.Rules = append(user.Rules, formatACL(r))
 	}
 	var password string
 	if !certificate {
-		var made bool
+		var generated bool
 		var err error
-		if password, made, err = from.get(cmd.Context(), name); err != nil {
+		if password, generated, err = source.get(cmd.Context(), name); err != nil {
 			return err
 		}
-		if made {
+		if generated {
 			user.Password = password
 		}
 	}
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		if err := c.CreateUser(ctx, name, password, rules...); err != nil {
 			return err
 		}
-		return user.say(o, cmd)
+		return user.print(o, cmd)
 	})
 }
 
-func newUserPassword(o *cli.Options) *cobra.Command {
-	from := newPassword{o: o}
+func newUserPasswordCommand(o *cli.Options) *cobra.Command {
+	source := passwordSource{o: o}
 	cmd := &cobra.Command{
 		Use:   "password NAME [--generate]",
 		Short: "Change a user's password",
@@ -190,41 +192,41 @@ you change the password.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
-			password, made, err := from.get(cmd.Context(), args[0])
+			password, generated, err := source.get(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			user := &changedUser{Name: args[0], status: "password changed"}
-			if made {
+			user := &userResult{Name: args[0], status: "password changed"}
+			if generated {
 				user.Password = password
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.SetPassword(ctx, args[0], password); err != nil {
 					return err
 				}
-				return user.say(o, cmd)
+				return user.print(o, cmd)
 			})
 		},
 	}
-	from.bind(cmd)
+	source.bind(cmd)
 	return cmd
 }
 
-type userLine struct {
+type userView struct {
 	Name       string   `json:"name"`
-	Mechanisms []string `json:"mechanisms"` // by which it logs in; none = with a certificate
+	Mechanisms []string `json:"mechanisms"` // SASL mechanisms; empty for a certificate user
 	Rules      uint32   `json:"rules"`
 	Quota      quota    `json:"quota"`
 }
 
-func newUserList(o *cli.Options) *cobra.Command {
+func newUserListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List users with their authentication method, ACL count and quotas",
 		Example: cli.Examples("mrctl user list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ListUsers(ctx)
 				if err != nil {
 					return err
@@ -232,9 +234,9 @@ func newUserList(o *cli.Options) *cobra.Command {
 				if !resp.GetAuthorization() {
 					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so every client has full access; to enable it, run: mrctl cluster authorization on")
 				}
-				lines := make([]userLine, 0, len(resp.GetUsers()))
+				lines := make([]userView, 0, len(resp.GetUsers()))
 				for _, u := range resp.GetUsers() {
-					lines = append(lines, userLine{u.GetName(), output.OrEmpty(u.GetMechanisms()), u.GetRules(), quotaOf(u.GetQuota(), resp.GetQuota())})
+					lines = append(lines, userView{u.GetName(), output.OrEmpty(u.GetMechanisms()), u.GetRules(), effectiveQuota(u.GetQuota(), resp.GetQuota())})
 				}
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
@@ -251,14 +253,14 @@ func newUserList(o *cli.Options) *cobra.Command {
 	}
 }
 
-func newUserDelete(o *cli.Options) *cobra.Command {
+func newUserDeleteCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a user and all of the user's ACLs",
 		Example: cli.Examples("mrctl user delete billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				rules, err := c.DeleteUser(ctx, args[0])
 				if err != nil {
 					return err

@@ -16,55 +16,56 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// asAll has a user bounded as all are that have no bound of their own.
-const asAll = "default"
+// useDefault is the flag value that makes a user inherit the default quota.
+const useDefault = "default"
 
-// pace is a bound as it is shown.
-type pace struct {
-	Bytes uint64 `json:"bytes"` // per second; 0 = no bound
-	Own   bool   `json:"own"`   // false: that of all users without one of their own
+// rateLimit is the produce or consume limit of a quota.
+type rateLimit struct {
+	Bytes uint64 `json:"bytes"` // per second; 0 means unlimited
+	Own   bool   `json:"own"`   // false if inherited from the default quota
 }
 
-func (p pace) String() string {
+func (p rateLimit) String() string {
 	if p.Own || p.Bytes == 0 {
-		return paceText(p.Bytes)
+		return formatRate(p.Bytes)
 	}
-	return paceText(p.Bytes) + " (" + asAll + ")"
+	return formatRate(p.Bytes) + " (" + useDefault + ")"
 }
 
-// quota is what all clients of a user may do on each node.
+// quota limits the combined throughput of a user's clients on each node.
 type quota struct {
-	Appends pace `json:"appends"`
-	Reads   pace `json:"reads"`
+	Appends rateLimit `json:"appends"`
+	Reads   rateLimit `json:"reads"`
 }
 
-// quotaOf is what holds for a user, by its own quota and that of all.
-func quotaOf(own, all *multiraftv1.UserQuota) quota {
-	q := quota{pace{own.GetAppendBytes(), true}, pace{own.GetReadBytes(), true}}
+// effectiveQuota returns the quota that applies to a user, given the user's own quota and the
+// default quota.
+func effectiveQuota(own, defaults *multiraftv1.UserQuota) quota {
+	q := quota{rateLimit{own.GetAppendBytes(), true}, rateLimit{own.GetReadBytes(), true}}
 	if own == nil || own.GetAppendsAsAll() {
-		q.Appends = pace{Bytes: all.GetAppendBytes()}
+		q.Appends = rateLimit{Bytes: defaults.GetAppendBytes()}
 	}
 	if own == nil || own.GetReadsAsAll() {
-		q.Reads = pace{Bytes: all.GetReadBytes()}
+		q.Reads = rateLimit{Bytes: defaults.GetReadBytes()}
 	}
 	return q
 }
 
-// paceUnits are decimal, as those of networks.
-var paceUnits = []struct {
+// rateUnits are decimal units, as is usual for network throughput.
+var rateUnits = []struct {
 	suffix string
 	factor uint64
 }{{"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}}
 
-// parsePace reads bytes per second.
-func parsePace(s string) (uint64, error) {
+// parseRate parses a rate such as "10MB/s" into bytes per second.
+func parseRate(s string) (uint64, error) {
 	n, err := flagvalue.ParseSize(strings.TrimSuffix(s, "/s"))
 	return uint64(n), err
 }
 
-// paceText writes what parsePace reads.
-func paceText(bytes uint64) string {
-	for _, u := range paceUnits {
+// formatRate formats bytes per second so that parseRate accepts the result.
+func formatRate(bytes uint64) string {
+	for _, u := range rateUnits {
 		if bytes > 0 && bytes%u.factor == 0 {
 			return fmt.Sprintf("%d%s/s", bytes/u.factor, u.suffix)
 		}
@@ -72,34 +73,34 @@ func paceText(bytes uint64) string {
 	if bytes == 0 {
 		return flagvalue.Unlimited
 	}
-	return flagvalue.SizeText(int64(bytes)) + "/s"
+	return flagvalue.FormatSize(int64(bytes)) + "/s"
 }
 
-// typedQuota is one as people type it; empty = that stays as it is.
-type typedQuota struct{ appends, reads string }
+// quotaFlags holds the values of --append and --read. An empty value leaves that limit unchanged.
+type quotaFlags struct{ appends, reads string }
 
-// change changes a quota to what was typed.
-func (t typedQuota) change(q *multiraftv1.UserQuota) error {
-	return cli.Usage(errors.Join(typedPace("--append", t.appends, &q.AppendBytes, &q.AppendsAsAll), typedPace("--read", t.reads, &q.ReadBytes, &q.ReadsAsAll)))
+// applyTo parses the flags and updates q with their values.
+func (t quotaFlags) applyTo(q *multiraftv1.UserQuota) error {
+	return cli.UsageError(errors.Join(parseRateFlag("--append", t.appends, &q.AppendBytes, &q.AppendsAsAll), parseRateFlag("--read", t.reads, &q.ReadBytes, &q.ReadsAsAll)))
 }
 
-func typedPace(flag, typed string, bytes *uint64, as *bool) (err error) {
-	if typed == "" {
+func parseRateFlag(flag, value string, bytes *uint64, inherit *bool) (err error) {
+	if value == "" {
 		return nil
 	}
-	if *as = typed == asAll; *as {
+	if *inherit = value == useDefault; *inherit {
 		*bytes = 0
 		return nil
 	}
-	if *bytes, err = parsePace(typed); err != nil {
-		return fmt.Errorf("invalid %s %q: %w", flag, typed, err)
+	if *bytes, err = parseRate(value); err != nil {
+		return fmt.Errorf("invalid %s %q: %w", flag, value, err)
 	}
 	return nil
 }
 
-func newUserQuota(o *cli.Options) *cobra.Command {
-	var typed typedQuota
-	var ofAll bool
+func newUserQuotaCommand(o *cli.Options) *cobra.Command {
+	var flags quotaFlags
+	var isDefault bool
 	cmd := &cobra.Command{
 		Use:   "quota NAME|--all [--append 10MB/s] [--read 10MB/s]",
 		Short: "Show or change a user's produce and consume quotas",
@@ -120,49 +121,51 @@ one user.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
-			case ofAll == (len(args) == 1):
-				return cli.Usage(errors.New("user quota needs either a user name or --all"))
-			case ofAll && (typed.appends == asAll || typed.reads == asAll):
-				return cli.Usage(errors.New("\"" + asAll + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
+			case isDefault == (len(args) == 1):
+				return cli.UsageError(errors.New("user quota needs either a user name or --all"))
+			case isDefault && (flags.appends == useDefault || flags.reads == useDefault):
+				return cli.UsageError(errors.New("\"" + useDefault + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
 			}
-			if err := typed.change(new(multiraftv1.UserQuota)); err != nil {
+			if err := flags.applyTo(new(multiraftv1.UserQuota)); err != nil {
 				return err
 			}
-			return applyQuota(o, cmd, strings.Join(args, ""), typed)
+			return applyQuota(o, cmd, strings.Join(args, ""), flags)
 		},
 	}
-	cmd.Flags().StringVar(&typed.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+asAll+"\" applies the default quota")
-	cmd.Flags().StringVar(&typed.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+asAll+"\" applies the default quota")
-	cmd.Flags().BoolVar(&ofAll, "all", false, "show or change the default quota instead of one user's quota")
+	cmd.Flags().StringVar(&flags.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
+	cmd.Flags().BoolVar(&isDefault, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }
 
-// quota shows a quota, after a change if one was typed. Without a name it is that of all.
-func applyQuota(o *cli.Options, cmd *cobra.Command, name string, typed typedQuota) error {
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+// applyQuota applies any change in flags to a user's quota and prints the result. An empty name
+// selects the default quota.
+func applyQuota(o *cli.Options, cmd *cobra.Command, name string, flags quotaFlags) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		users, err := c.ListUsers(ctx)
 		if err != nil {
 			return err
 		}
-		all := users.GetQuota()
+		defaults := users.GetQuota()
 		own, err := ownQuota(users, name)
 		if err != nil {
 			return err
 		}
-		if typed != (typedQuota{}) {
-			if err := typed.change(own); err != nil {
+		if flags != (quotaFlags{}) {
+			if err := flags.applyTo(own); err != nil {
 				return err
 			}
 			if err := c.SetQuota(ctx, name, own); err != nil {
 				return err
 			}
 		}
-		q := quotaOf(own, all)
+		q := effectiveQuota(own, defaults)
 		return o.Print(cmd.OutOrStdout(), q, func(w io.Writer) { fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.Appends, q.Reads) })
 	})
 }
 
-// ownQuota is a user's quota, which may say that it is as all have it; without a name that of all.
+// ownQuota returns the quota stored for a user, which may inherit limits from the default quota. An
+// empty name selects the default quota.
 func ownQuota(users *multiraftv1.ListUsersResponse, name string) (*multiraftv1.UserQuota, error) {
 	own := users.GetQuota()
 	if name != "" {

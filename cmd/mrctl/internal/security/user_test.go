@@ -7,19 +7,19 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestAPasswordIsAskedForWhereNobodyHasSaidIt(t *testing.T) {
+func TestPasswordSourcePromptsTwice(t *testing.T) {
 	answers := map[string]string{"New password for ada (leave empty to generate one): ": "x", "Repeat the password: ": "x"}
-	o := &cli.Options{Output: "text", Ask: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
-	from := &newPassword{o: o}
-	if password, made, err := from.get(t.Context(), "ada"); password != "x" || made || err != nil {
-		t.Errorf("%q, %v, %v", password, made, err)
+	o := &cli.Options{Output: "text", Prompt: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
+	source := &passwordSource{o: o}
+	if password, generated, err := source.get(t.Context(), "ada"); password != "x" || generated || err != nil {
+		t.Errorf("%q, %v, %v", password, generated, err)
 	}
 	answers["Repeat the password: "] = "other"
-	if _, _, err := from.get(t.Context(), "ada"); err == nil {
-		t.Error("two passwords that differ are taken")
+	if _, _, err := source.get(t.Context(), "ada"); err == nil {
+		t.Error("mismatched passwords were accepted")
 	}
 	answers["New password for ada (leave empty to generate one): "] = ""
-	if password, made, err := from.get(t.Context(), "ada"); len(password) < 20 || !made || err != nil {
-		t.Errorf("%q, %v, %v", password, made, err)
+	if password, generated, err := source.get(t.Context(), "ada"); len(password) < 20 || !generated || err != nil {
+		t.Errorf("%q, %v, %v", password, generated, err)
 	}
 }

@@ -13,17 +13,18 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 )
 
-type topicAltered struct {
+type alterResult struct {
 	Name           string `json:"name"`
 	ID             uint64 `json:"id"`
-	RetentionMs    int64  `json:"retention_ms"`       // 0 = unlimited
-	RetentionBytes int64  `json:"retention_bytes"`    // 0 = unlimited
-	Replicas       uint32 `json:"replicas,omitempty"` // only where they were altered, like what follows
-	Partitions     uint32 `json:"partitions,omitempty"`
+	RetentionMs    int64  `json:"retention_ms"`    // 0 means unlimited
+	RetentionBytes int64  `json:"retention_bytes"` // 0 means unlimited
+	// Replicas and Partitions are omitted unless the command changed them.
+	Replicas   uint32 `json:"replicas,omitempty"`
+	Partitions uint32 `json:"partitions,omitempty"`
 }
 
-func (t *topicAltered) text(w io.Writer) {
-	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.AgeText(t.RetentionMs), flagvalue.SizeText(t.RetentionBytes))
+func (t *alterResult) writeText(w io.Writer) {
+	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatAge(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	if t.Replicas > 0 {
 		head, line = head+"\tREPLICAS", fmt.Sprintf("%s\t%d", line, t.Replicas)
 	}
@@ -33,12 +34,12 @@ func (t *topicAltered) text(w io.Writer) {
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
 }
 
-// alteration is what topic alter is asked for.
-type alteration struct {
+// alterOptions holds the changes requested with "mrctl topic alter".
+type alterOptions struct {
 	topic      string
 	retention  client.RetentionChange
-	replicas   uint32 // 0 = as they are
-	partitions uint32 // 0 = as they are
+	replicas   uint32 // 0 means unchanged
+	partitions uint32 // 0 means unchanged
 	noWait     bool
 }
 
@@ -58,9 +59,9 @@ waits until every partition has the requested number of replicas. If "mrctl part
 move" left a partition with too few or too many replicas, set --replicas to the topic's
 current replication factor to correct the count.`
 
-func newTopicAlter(o *cli.Options) *cobra.Command {
-	var keep retentionFlags
-	var a alteration
+func newAlterCommand(o *cli.Options) *cobra.Command {
+	var retention retentionFlags
+	var a alterOptions
 	cmd := &cobra.Command{
 		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--partitions N] [--replicas N [--no-wait]]",
 		Short: "Change a topic's retention, partition count or replication factor",
@@ -72,7 +73,7 @@ func newTopicAlter(o *cli.Options) *cobra.Command {
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			age, bytes, err := keep.values()
+			age, bytes, err := retention.parse()
 			if err != nil {
 				return err
 			}
@@ -84,30 +85,31 @@ func newTopicAlter(o *cli.Options) *cobra.Command {
 			}
 			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
 			case resize && a.replicas == 0:
-				return cli.Usage(errors.New("--replicas must be at least 1"))
+				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			case extend && a.partitions == 0:
-				return cli.Usage(errors.New("--partitions must be at least 1"))
+				return cli.UsageError(errors.New("--partitions must be at least 1"))
 			case !resize && !extend && a.retention == (client.RetentionChange{}):
-				return cli.Usage(errors.New("topic alter needs --retention, --retention-bytes, --partitions or --replicas"))
+				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --partitions or --replicas"))
 			}
 			a.topic = args[0]
 			return alter(o, cmd, &a)
 		},
 	}
-	keep.bind(cmd)
+	retention.bind(cmd)
 	cli.BindReplicas(cmd, &a.replicas, "new number of replicas of each partition")
 	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
 	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
 	return cmd
 }
 
-// alter changes partitions and replicas first, which may be refused, by calls of their own: a node that does not know them refuses
-// that, and would pass over them in a call that asks for something else too.
-func alter(o *cli.Options, cmd *cobra.Command, a *alteration) error {
-	v := topicAltered{Name: a.topic, Replicas: a.replicas, Partitions: a.partitions}
-	err := o.Call(cmd, func(ctx context.Context, c *client.Client) (err error) {
+// alter applies the requested changes. It changes the partition count and the replication factor
+// first, because the cluster may reject them. Each change gets its own request, because an older
+// node would silently ignore an unknown field in a combined request.
+func alter(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
+	v := alterResult{Name: a.topic, Replicas: a.replicas, Partitions: a.partitions}
+	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 		if a.partitions > 0 || a.replicas > 0 {
-			if err := a.reshape(ctx, c, &v); err != nil {
+			if err := a.alterCounts(ctx, c, &v); err != nil {
 				return err
 			}
 		}
@@ -120,18 +122,19 @@ func alter(o *cli.Options, cmd *cobra.Command, a *alteration) error {
 		return err
 	})
 	if err == nil && a.replicas > 0 && !a.noWait {
-		err = o.Follow(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
-			return resized(ctx, c, a.topic, a.replicas)
+		err = o.WaitFor(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
+			return replicaProgress(ctx, c, a.topic, a.replicas)
 		})
 	}
 	if err != nil {
 		return err
 	}
-	return o.Print(cmd.OutOrStdout(), &v, v.text)
+	return o.Print(cmd.OutOrStdout(), &v, v.writeText)
 }
 
-// reshape changes the numbers of partitions and replicas, and notes what stays.
-func (a *alteration) reshape(ctx context.Context, c *client.Client, v *topicAltered) (err error) {
+// alterCounts changes the partition count and the replication factor. It stores the topic's ID and
+// current retention in v.
+func (a *alterOptions) alterCounts(ctx context.Context, c *client.Client, v *alterResult) (err error) {
 	if a.partitions > 0 {
 		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitions); err != nil {
 			return err
@@ -147,18 +150,18 @@ func (a *alteration) reshape(ctx context.Context, c *client.Client, v *topicAlte
 	return err
 }
 
-// resized says how many partitions of a topic have so many replicas.
-func resized(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
+// replicaProgress reports how many partitions of a topic have reached the given replica count.
+func replicaProgress(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return "", false, err
 	}
-	there := 0
+	ready := 0
 	for _, p := range desc.GetPartitions() {
 		if len(p.GetReplicas()) == int(replicas) && len(p.GetLearners()) == 0 {
-			there++
+			ready++
 		}
 	}
 	all := len(desc.GetPartitions())
-	return fmt.Sprintf("%d of %d partitions have %d replicas", there, all, replicas), there == all, nil
+	return fmt.Sprintf("%d of %d partitions have %d replicas", ready, all, replicas), ready == all, nil
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 )
 
-func newTopicCreate(o *cli.Options) *cobra.Command {
+func newCreateCommand(o *cli.Options) *cobra.Command {
 	var partitions, replicas uint32
-	var keep retentionFlags
+	var retention retentionFlags
 	cmd := &cobra.Command{
 		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE]",
 		Short: "Create a topic",
@@ -30,11 +30,11 @@ mrctl creates.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			age, bytes, err := keep.values()
+			age, bytes, err := retention.parse()
 			if err != nil {
 				return err
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) (err error) {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 				var id uint64
 				var ready bool
 				create := func(n uint32) (err error) {
@@ -58,7 +58,7 @@ mrctl creates.`,
 	}
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.Partitions, "number of partitions")
 	cli.BindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.Replicas))
-	keep.bind(cmd)
+	retention.bind(cmd)
 	return cmd
 }
 

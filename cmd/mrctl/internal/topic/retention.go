@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 )
 
-// retentionFlags are --retention and --retention-bytes.
+// retentionFlags holds the values of --retention and --retention-bytes.
 type retentionFlags struct{ age, bytes string }
 
 func (f *retentionFlags) bind(cmd *cobra.Command) {
@@ -19,8 +19,8 @@ func (f *retentionFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.bytes, "retention-bytes", flagvalue.Unlimited, "how much data to keep per partition: a `size` such as 10GiB or 512MiB, or "+flagvalue.Unlimited)
 }
 
-// values reads both flags.
-func (f *retentionFlags) values() (age time.Duration, bytes int64, err error) {
+// parse parses both flags. A result of 0 means unlimited.
+func (f *retentionFlags) parse() (age time.Duration, bytes int64, err error) {
 	age, errAge := flagvalue.ParseAge(f.age)
 	bytes, errBytes := flagvalue.ParseSize(f.bytes)
 	if errAge != nil {
@@ -30,7 +30,7 @@ func (f *retentionFlags) values() (age time.Duration, bytes int64, err error) {
 		errBytes = fmt.Errorf("invalid --retention-bytes %q: %w", f.bytes, errBytes)
 	}
 	if err := errors.Join(errAge, errBytes); err != nil {
-		return 0, 0, cli.Usage(err)
+		return 0, 0, cli.UsageError(err)
 	}
 	return age, bytes, nil
 }

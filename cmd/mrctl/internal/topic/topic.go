@@ -28,9 +28,9 @@ func NewCommand(o *cli.Options) *cobra.Command {
 			"mrctl topic describe orders",
 		),
 		Args: cobra.NoArgs,
-		RunE: cli.NeedCommand,
+		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newTopicCreate(o), newTopicList(o), newTopicDescribe(o), newTopicAlter(o), newTopicDelete(o), newTopicUndelete(o))
+	cmd.AddCommand(newCreateCommand(o), newListCommand(o), newDescribeCommand(o), newAlterCommand(o), newDeleteCommand(o), newUndeleteCommand(o))
 	return cmd
 }
 
@@ -41,11 +41,11 @@ type Summary struct {
 	Partitions uint32 `json:"partitions"`
 	Replicas   uint32 `json:"replicas"`
 
-	RetentionMs    int64 `json:"retention_ms"`    // 0 = unlimited
-	RetentionBytes int64 `json:"retention_bytes"` // 0 = unlimited
+	RetentionMs    int64 `json:"retention_ms"`    // 0 means unlimited
+	RetentionBytes int64 `json:"retention_bytes"` // 0 means unlimited
 }
 
-func newTopicList(o *cli.Options) *cobra.Command {
+func newListCommand(o *cli.Options) *cobra.Command {
 	var deleted bool
 	cmd := &cobra.Command{
 		Use:   "list [--deleted]",
@@ -59,13 +59,13 @@ func newTopicList(o *cli.Options) *cobra.Command {
 			if deleted {
 				return listDeleted(o, cmd)
 			}
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				topics, err := c.ListTopics(ctx)
 				if err != nil {
 					return err
 				}
 				if len(topics) == 0 {
-					o.TellLogin(ctx, c)
+					o.WarnIfAnonymous(ctx, c)
 				}
 				lines := make([]Summary, 0, len(topics))
 				for _, t := range topics {
@@ -75,7 +75,7 @@ func newTopicList(o *cli.Options) *cobra.Command {
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.Replicas, flagvalue.AgeText(l.RetentionMs), flagvalue.SizeText(l.RetentionBytes))
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.Replicas, flagvalue.FormatAge(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
 					}
 				})
 			})
@@ -91,10 +91,11 @@ type Description struct {
 	ID         uint64                 `json:"id"`
 	Partitions []partitionDescription `json:"partitions"`
 
-	RetentionMs    int64 `json:"retention_ms"`    // 0 = unlimited
-	RetentionBytes int64 `json:"retention_bytes"` // 0 = unlimited
+	RetentionMs    int64 `json:"retention_ms"`    // 0 means unlimited
+	RetentionBytes int64 `json:"retention_bytes"` // 0 means unlimited
 
-	Settings map[string]string `json:"settings,omitempty"` // Kafka's, that somebody has set
+	// Settings holds the Kafka topic configs that were set explicitly.
+	Settings map[string]string `json:"settings,omitempty"`
 }
 
 type partitionDescription struct {
@@ -108,7 +109,7 @@ type partitionDescription struct {
 	LogStart      int64    `json:"log_start"`
 }
 
-func newTopicDescribe(o *cli.Options) *cobra.Command {
+func newDescribeCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe NAME",
 		Short: "Show a topic's settings and the leader, replicas and offsets of each partition",
@@ -120,33 +121,35 @@ group, which you can pass to "mrctl group describe".`,
 		Example: cli.Examples("mrctl topic describe orders"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				desc, err := describe(ctx, c, args[0])
 				if err != nil {
 					return err
 				}
-				return o.Print(cmd.OutOrStdout(), desc, desc.text)
+				return o.Print(cmd.OutOrStdout(), desc, desc.writeText)
 			})
 		},
 	}
 }
 
-// describe asks for the linearizable bounds, and without a leader takes what a node knows.
+// describe returns a topic's description with linearizable offsets. If a partition leader is
+// unavailable, it falls back to one node's local view.
 func describe(ctx context.Context, c *client.Client, topic string) (*Description, error) {
-	// The plain question first: it finds an unknown topic, and it is the answer when the other has none.
-	plain, err := c.Describe(ctx, topic, false)
+	// Request the local view first. It detects an unknown topic, and it is the fallback if the
+	// linearizable request fails.
+	local, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
 	}
 	exact, cancel := context.WithTimeout(ctx, linearizableTimeout)
 	defer cancel()
 	if desc, err := c.Describe(exact, topic, true); err == nil {
-		return descriptionOf(desc), nil
+		return newDescription(desc), nil
 	}
-	return descriptionOf(plain), ctx.Err()
+	return newDescription(local), ctx.Err()
 }
 
-func descriptionOf(desc *multiraftv1.DescribeResponse) *Description {
+func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 	t := &Description{Name: desc.GetName(), ID: desc.GetTopicId(), Partitions: []partitionDescription{},
 		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), Settings: map[string]string{}}
 	for _, s := range desc.GetSettings() {
@@ -160,17 +163,18 @@ func descriptionOf(desc *multiraftv1.DescribeResponse) *Description {
 	return t
 }
 
-// text uses the columns of rpk topic describe -p; EPOCH is the Raft term.
-func (t *Description) text(w io.Writer) {
-	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.AgeText(t.RetentionMs), flagvalue.SizeText(t.RetentionBytes))
+// writeText prints the description with the columns of "rpk topic describe -p". EPOCH is the Raft
+// term.
+func (t *Description) writeText(w io.Writer) {
+	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatAge(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
 		fmt.Fprintf(w, "%s\t%s\n", name, t.Settings[name])
 	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.OrNone(p.Leader), p.Term, output.List(p.Replicas),
-			orUnknown(p.LogStart), orUnknown(p.HighWatermark), output.List(p.Learners), p.Group)
+		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.OrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
+			orUnknown(p.LogStart), orUnknown(p.HighWatermark), output.FormatList(p.Learners), p.Group)
 	}
 }
 

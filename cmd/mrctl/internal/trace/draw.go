@@ -17,16 +17,17 @@ import (
 const (
 	barColumnsMin = 20
 	barColumnsMax = 80
-	depthMax      = 32 // what is deeper is drawn at this depth
+	depthMax      = 32 // deeper spans are not indented any further
 )
 
-// barColumns is how wide the bars are: a third of the terminal, if that says how wide it is.
+// barColumns returns the width of the timeline bars: a third of $COLUMNS, or of 120 if that is
+// unset.
 func barColumns() int {
-	wide, err := strconv.Atoi(os.Getenv("COLUMNS"))
+	width, err := strconv.Atoi(os.Getenv("COLUMNS"))
 	if err != nil {
-		wide = 120
+		width = 120
 	}
-	return min(max(wide/3, barColumnsMin), barColumnsMax)
+	return min(max(width/3, barColumnsMin), barColumnsMax)
 }
 
 func (t *Tree) sort() {
@@ -35,19 +36,20 @@ func (t *Tree) sort() {
 	})
 }
 
-// drawing lays a tree out. Its spans come from strangers: parents may be missing, and may go in circles.
-type drawing struct {
+// timeline lays out a trace as one row per span. The spans are untrusted input: a parent may be
+// missing, and parent links may form a cycle.
+type timeline struct {
 	tree       *Tree
 	columns    int
 	begin, end int64
 	children   map[string][]int
 	drawn      []bool
-	rows       [][4]string // tree, process, duration, notes
+	rows       [][4]string // columns: indented span name, process, duration, notes
 	bars       []string
 }
 
-func newDrawing(t *Tree, columns int) *drawing {
-	d := &drawing{tree: t, columns: columns, children: map[string][]int{}, drawn: make([]bool, len(t.Spans))}
+func newTimeline(t *Tree, columns int) *timeline {
+	d := &timeline{tree: t, columns: columns, children: map[string][]int{}, drawn: make([]bool, len(t.Spans))}
 	known := map[string]bool{}
 	for _, s := range t.Spans {
 		known[s.ID] = true
@@ -63,38 +65,40 @@ func newDrawing(t *Tree, columns int) *drawing {
 	}
 	for i, s := range t.Spans {
 		if !known[s.Parent] {
-			d.span(i, "", "", 0)
+			d.addSpan(i, "", "", 0)
 		}
 	}
-	for i := range t.Spans { // a circle has no beginning
-		d.span(i, "", "", 0)
+	for i := range t.Spans { // add the spans in cycles, which no root reaches
+		d.addSpan(i, "", "", 0)
 	}
 	return d
 }
 
-// span draws one span and what stands below it.
-func (d *drawing) span(i int, lead, below string, depth int) {
+// addSpan adds the rows for span i and its descendants. prefix indents the span's own row, and
+// childPrefix the rows below it.
+func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
 	if d.drawn[i] {
 		return
 	}
 	d.drawn[i] = true
 	s := &d.tree.Spans[i]
-	d.rows = append(d.rows, [4]string{lead + s.Name, s.Process, duration(s.Duration), d.notes(s)})
+	d.rows = append(d.rows, [4]string{prefix + s.Name, s.Process, formatDuration(s.Duration), d.notes(s)})
 	d.bars = append(d.bars, d.bar(s))
 	for n, c := range d.children[s.ID] {
-		branch, further := "├ ", "│ "
+		branch, indent := "├ ", "│ "
 		if n == len(d.children[s.ID])-1 {
-			branch, further = "└ ", "  "
+			branch, indent = "└ ", "  "
 		}
 		if depth >= depthMax {
-			branch, further = "", ""
+			branch, indent = "", ""
 		}
-		d.span(c, below+branch, below+further, depth+1)
+		d.addSpan(c, childPrefix+branch, childPrefix+indent, depth+1)
 	}
 }
 
-// bar shows when a span was under way within the whole trace: at least a thin stroke.
-func (d *drawing) bar(s *traceSpan) string {
+// bar draws the time range of a span relative to the whole trace. A span shorter than one column
+// gets a thin stroke.
+func (d *timeline) bar(s *traceSpan) string {
 	whole := max(d.end-d.begin, 1)
 	from := int((s.Start - d.begin) * int64(d.columns) / whole)
 	to := int((s.Start + max(s.Duration, 0) - d.begin) * int64(d.columns) / whole)
@@ -106,18 +110,18 @@ func (d *drawing) bar(s *traceSpan) string {
 	return strings.Repeat(" ", from) + stroke + strings.Repeat(" ", d.columns-from-max(to-from, 1))
 }
 
-// shown are the attributes that a line has room for, and what they are called there.
-var shown = []struct{ key, as string }{
+// shownAttributes lists the span attributes that the timeline prints, with a short label for each.
+var shownAttributes = []struct{ key, label string }{
 	{trace.AttrMerged, "merged"}, {trace.AttrTo, "to node"}, {trace.AttrQuorum, "quorum"}, {trace.AttrOffset, "offset"}, {trace.AttrFsynced, "fsynced"},
 	{trace.AttrSharedWrites, "writes"}, {trace.AttrSharedAppends, "appends"}, {trace.AttrChange, "change"}, {trace.AttrResult, "result"}, {trace.AttrTarget, "target"},
 	{trace.AttrClient, "client"}, {trace.AttrMember, "member"}, {trace.AttrConsumerGroup, "group"},
 }
 
-func (d *drawing) notes(s *traceSpan) string {
+func (d *timeline) notes(s *traceSpan) string {
 	var notes []string
-	for _, a := range shown {
+	for _, a := range shownAttributes {
 		if v, ok := s.Attributes[a.key]; ok {
-			notes = append(notes, fmt.Sprintf("%s=%v", a.as, v))
+			notes = append(notes, fmt.Sprintf("%s=%v", a.label, v))
 		}
 	}
 	others := map[string]bool{}
@@ -135,7 +139,7 @@ func (d *drawing) notes(s *traceSpan) string {
 	return strings.Join(notes, " ")
 }
 
-func (d *drawing) lines() []string {
+func (d *timeline) lines() []string {
 	var widths [3]int
 	processes := map[string]bool{}
 	for _, r := range d.rows {
@@ -145,7 +149,7 @@ func (d *drawing) lines() []string {
 		}
 	}
 	lines := []string{
-		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, duration(d.end-d.begin), len(d.rows), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
+		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.end-d.begin), len(d.rows), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
 		fmt.Sprintf("began %s", time.Unix(0, d.begin).UTC().Format(time.RFC3339Nano)),
 	}
 	for i, r := range d.rows {
@@ -162,8 +166,8 @@ func pad(s string, width int) string {
 	return s + strings.Repeat(" ", width-utf8.RuneCountInString(s))
 }
 
-// duration has three digits that count: more is noise.
-func duration(nanos int64) string {
+// formatDuration rounds a duration to about three significant digits and formats it.
+func formatDuration(nanos int64) string {
 	d := time.Duration(nanos)
 	switch {
 	case d < time.Microsecond:

@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// jaegerBytesMax bounds an answer of Jaeger's.
+// jaegerBytesMax limits the size of a response from Jaeger.
 const jaegerBytesMax = 64 << 20
 
-// jaegerAnswer is what Jaeger's query API says of a trace, as far as it is needed.
-type jaegerAnswer struct {
+// jaegerResponse holds the fields of a Jaeger query API response that mrctl uses.
+type jaegerResponse struct {
 	Data []struct {
 		Spans []struct {
 			SpanID        string      `json:"spanID"`
@@ -45,21 +45,21 @@ type jaegerTag struct {
 	Value any    `json:"value"`
 }
 
-// askJaeger gets a trace from Jaeger's query API.
-func askJaeger(ctx context.Context, base, id string) (*Tree, error) {
+// fetchFromJaeger fetches a trace from the Jaeger query API at the URL base.
+func fetchFromJaeger(ctx context.Context, base, id string) (*Tree, error) {
 	address, err := url.JoinPath(base, "api", "traces", id)
 	if err != nil {
-		return nil, cli.Usage(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
+		return nil, cli.UsageError(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return nil, cli.Usage(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
+		return nil, cli.UsageError(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("cannot query Jaeger: %w", err)
 	}
-	defer resp.Body.Close() // read only
+	defer resp.Body.Close() // the body is only read, so a close error does not matter
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
@@ -67,17 +67,17 @@ func askJaeger(ctx context.Context, base, id string) (*Tree, error) {
 	default:
 		return nil, fmt.Errorf("the Jaeger query API at %s returned HTTP status %s", base, resp.Status)
 	}
-	var answer jaegerAnswer
-	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerBytesMax)).Decode(&answer); err != nil {
+	var response jaegerResponse
+	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerBytesMax)).Decode(&response); err != nil {
 		return nil, fmt.Errorf("cannot decode the response from Jaeger: %w", err)
 	}
-	if len(answer.Data) == 0 || len(answer.Data[0].Spans) == 0 {
+	if len(response.Data) == 0 || len(response.Data[0].Spans) == 0 {
 		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	}
-	return answer.tree(id), nil
+	return response.tree(id), nil
 }
 
-func (a *jaegerAnswer) tree(id string) *Tree {
+func (a *jaegerResponse) tree(id string) *Tree {
 	t := &Tree{ID: id}
 	data := a.Data[0]
 	for _, s := range data.Spans {

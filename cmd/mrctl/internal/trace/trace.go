@@ -35,7 +35,7 @@ spans. The command exits with code 1 if the trace is not found.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := strings.ToLower(args[0])
 			if _, ok := trace.ParseID(id); !ok {
-				return cli.Usage(fmt.Errorf("invalid trace ID %q: want 32 hexadecimal digits", args[0]))
+				return cli.UsageError(fmt.Errorf("invalid trace ID %q: want 32 hexadecimal digits", args[0]))
 			}
 			t, err := findTrace(o, cmd, id, jaeger)
 			if err != nil {
@@ -51,7 +51,7 @@ spans. The command exits with code 1 if the trace is not found.`,
 	return cmd
 }
 
-// findTrace asks Jaeger or the nodes.
+// findTrace fetches a trace from Jaeger if its URL is given, and otherwise from the nodes.
 func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, error) {
 	if jaeger != "" {
 		if err := o.Validate(); err != nil {
@@ -59,36 +59,36 @@ func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, er
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
 		defer cancel()
-		return askJaeger(ctx, jaeger, id)
+		return fetchFromJaeger(ctx, jaeger, id)
 	}
 	var t *Tree
-	err := o.Call(cmd, func(ctx context.Context, c *client.Client) error {
-		found, silent := c.Trace(ctx, id)
+	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+		found, nodeErr := c.Trace(ctx, id)
 		switch {
-		case len(found) > 0 && silent != nil:
-			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n", silent)
-		case errors.Is(silent, client.ErrUnreachable) && found == nil:
-			return silent
-		case len(found) == 0 && silent != nil:
-			return fmt.Errorf("trace %s not found on any reachable node: %v", id, silent)
+		case len(found) > 0 && nodeErr != nil:
+			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n", nodeErr)
+		case errors.Is(nodeErr, client.ErrUnreachable) && found == nil:
+			return nodeErr
+		case len(found) == 0 && nodeErr != nil:
+			return fmt.Errorf("trace %s not found on any reachable node: %v", id, nodeErr)
 		case len(found) == 0:
 			return fmt.Errorf("trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", id)
 		}
-		t = fromNodes(id, found)
+		t = treeFromNodes(id, found)
 		return nil
 	})
 	return t, err
 }
 
-// Tree is a trace for printing.
+// Tree holds the spans of one trace. It is the JSON output of "mrctl trace".
 type Tree struct {
 	ID    string      `json:"trace_id"`
-	Spans []traceSpan `json:"spans"` // by start
+	Spans []traceSpan `json:"spans"` // sorted by start time
 }
 
 type traceSpan struct {
 	ID         string         `json:"span_id"`
-	Parent     string         `json:"parent_span_id"` // empty = the trace begins here
+	Parent     string         `json:"parent_span_id"` // empty for the root span
 	Name       string         `json:"name"`
 	Process    string         `json:"process"`
 	Start      int64          `json:"start_unix_nano"`
@@ -103,9 +103,9 @@ type traceLink struct {
 	Span  string `json:"span_id"`
 }
 
-func fromNodes(id string, answers []*multiraftv1.GetTraceResponse) *Tree {
+func treeFromNodes(id string, responses []*multiraftv1.GetTraceResponse) *Tree {
 	t := &Tree{ID: id}
-	for _, a := range answers {
+	for _, a := range responses {
 		for _, s := range a.GetSpans() {
 			span := traceSpan{ID: fmt.Sprintf("%x", s.GetSpanId()), Parent: fmt.Sprintf("%x", s.GetParentSpanId()), Name: s.GetName(),
 				Process: fmt.Sprintf("node %d", a.GetNodeId()), Start: s.GetStartUnixNano(), Duration: s.GetEndUnixNano() - s.GetStartUnixNano(),
@@ -130,9 +130,9 @@ func fromNodes(id string, answers []*multiraftv1.GetTraceResponse) *Tree {
 	return t
 }
 
-// draw prints the tree, a line for each span, with a bar for its time.
+// draw prints the trace with one line and one timeline bar per span.
 func (t *Tree) draw(w io.Writer, columns int) error {
-	d := newDrawing(t, columns)
+	d := newTimeline(t, columns)
 	for _, line := range d.lines() {
 		if _, err := fmt.Fprintln(w, line); err != nil {
 			return err

@@ -49,27 +49,28 @@ func appendRecords(t *testing.T, cluster *clienttest.Cluster, topic string, n in
 	}
 }
 
-// night is a keeper whose clock jumps to whenever it waits for.
-type night struct {
-	keeper
-	out, said bytes.Buffer
-	clock     time.Time
-	waits     []time.Duration
+// testScheduler is a scheduler with a fake clock, which jumps forward instead of waiting.
+type testScheduler struct {
+	scheduler
+	out, stderr bytes.Buffer
+	clock       time.Time
+	waits       []time.Duration
 }
 
-// newNight makes backups into a folder each hour, until it has waited so often.
-func newNight(t *testing.T, c *clienttest.Cluster, dir string, hours int) *night {
-	n := &night{clock: time.Now()}
+// newTestScheduler returns a scheduler that backs up into dir every hour and stops after the given
+// number of waits.
+func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waits int) *testScheduler {
+	n := &testScheduler{clock: time.Now()}
 	cmd := &cobra.Command{}
 	cmd.SetOut(&n.out)
-	cmd.SetErr(&n.said)
+	cmd.SetErr(&n.stderr)
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd.SetContext(ctx)
 	o := &cli.Options{Addrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, Output: "text"}
-	n.keeper = keeper{backupOptions: &backupOptions{Options: o, every: "1h", config: backup.Options{Keep: 4}}, cmd: cmd, every: time.Hour, where: dir, place: backup.Folder(dir),
+	n.scheduler = scheduler{backupOptions: &backupOptions{Options: o, every: "1h", config: backup.Options{Keep: 4}}, cmd: cmd, every: time.Hour, location: dir, place: backup.Folder(dir),
 		now: func() time.Time { return n.clock },
 		wait: func(_ context.Context, until time.Time) {
-			if len(n.waits) == hours {
+			if len(n.waits) == waits {
 				cancel()
 				return
 			}
@@ -81,57 +82,57 @@ func newNight(t *testing.T, c *clienttest.Cluster, dir string, hours int) *night
 	return n
 }
 
-func TestABackupIsMadeEachHourAndTheLastFewAreKept(t *testing.T) {
+func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
 	c.CreateTopic("a", 1)
 	appendRecords(t, c, "a", 10)
-	n := newNight(t, c, dir, 6)
-	if err := n.keeper.run(n.cmd.Context()); err != nil {
+	n := newTestScheduler(t, c, dir, 6)
+	if err := n.scheduler.run(n.cmd.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if fmt.Sprint(n.waits) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
-		t.Errorf("waits: %v\n%s%s", n.waits, n.out.String(), n.said.String())
+		t.Errorf("waits: %v\n%s%s", n.waits, n.out.String(), n.stderr.String())
 	}
 	m, err := backup.Load(dir)
 	if err != nil || len(m.Points) != 4 {
 		t.Errorf("%+v, %v", m, err)
 	}
-	// One that is started again goes on in time, and makes none before.
-	n = newNight(t, c, dir, 1)
-	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.said.String(), "the next backup is due at") {
-		t.Errorf("%v, waits: %v\n%s", err, n.waits, n.said.String())
+	// A restarted scheduler keeps the schedule instead of making a backup immediately.
+	n = newTestScheduler(t, c, dir, 1)
+	if err := n.scheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
+		t.Errorf("%v, waits: %v\n%s", err, n.waits, n.stderr.String())
 	}
 }
 
-func TestABackupThatFailsIsTriedAgainUnlessItIsTheFirst(t *testing.T) {
+func TestSchedulerRetriesExceptFirstBackup(t *testing.T) {
 	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
 	c.CreateTopic("a", 1)
-	away := true
+	leaderless := true
 	c.SetFault(func(clienttest.Call) clienttest.Fault {
-		if away {
+		if leaderless {
 			return clienttest.NoLeader
 		}
 		return clienttest.None
 	})
-	n := newNight(t, c, dir, 5)
+	n := newTestScheduler(t, c, dir, 5)
 	n.Timeout = 50 * time.Millisecond
-	if err := n.keeper.run(n.cmd.Context()); err == nil || len(n.waits) != 1 {
+	if err := n.scheduler.run(n.cmd.Context()); err == nil || len(n.waits) != 1 {
 		t.Fatalf("the first: %v, waits: %v", err, n.waits)
 	}
-	away = false
-	n = newNight(t, c, dir, 5)
+	leaderless = false
+	n = newTestScheduler(t, c, dir, 5)
 	wait := n.wait
 	n.wait = func(ctx context.Context, until time.Time) {
 		wait(ctx, until)
-		away = len(n.waits) == 2 || len(n.waits) == 3
-		if n.Timeout = 10 * time.Second; away {
+		leaderless = len(n.waits) == 2 || len(n.waits) == 3
+		if n.Timeout = 10 * time.Second; leaderless {
 			n.Timeout = 50 * time.Millisecond
 		}
 	}
-	if err := n.keeper.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
-		t.Errorf("%v, waits: %v\n%s%s", err, n.waits, n.out.String(), n.said.String())
+	if err := n.scheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+		t.Errorf("%v, waits: %v\n%s%s", err, n.waits, n.out.String(), n.stderr.String())
 	}
-	if said := n.said.String(); strings.Count(said, "backup failed: ") != 2 || !strings.Contains(said, "retrying at") {
-		t.Error(said)
+	if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
+		t.Error(stderr)
 	}
 }

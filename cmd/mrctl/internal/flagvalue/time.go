@@ -9,20 +9,21 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// momentForms are ways to write a time, with a zone and without.
+// The time layouts that ParseTime accepts, with and without a time zone.
 var (
-	momentsWithZone = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 MST", "2006-01-02T15:04 MST"}
-	momentsWithout  = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"}
+	layoutsWithZone    = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 MST", "2006-01-02T15:04 MST"}
+	layoutsWithoutZone = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"}
 )
 
-// ParseMoment reads a time as people write it. Without a zone it is that of this machine.
-func ParseMoment(s string, here *time.Location) (time.Time, error) {
+// ParseTime parses a date or time in RFC 3339 or a similar format, with an optional leading "@". A
+// value without a time zone is interpreted in loc.
+func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	text := strings.ToUpper(strings.TrimPrefix(strings.TrimSpace(s), "@"))
 	if len(text) > 10 && text[10] == ' ' {
 		text = text[:10] + "T" + text[11:]
 	}
-	for _, form := range momentsWithZone {
-		t, err := time.Parse(form, text)
+	for _, layout := range layoutsWithZone {
+		t, err := time.Parse(layout, text)
 		if err != nil {
 			continue
 		}
@@ -31,15 +32,15 @@ func ParseMoment(s string, here *time.Location) (time.Time, error) {
 		}
 		return t, nil
 	}
-	for _, form := range momentsWithout {
-		if t, err := time.ParseInLocation(form, text, here); err == nil {
+	for _, layout := range layoutsWithoutZone {
+		if t, err := time.ParseInLocation(layout, text, loc); err == nil {
 			return t, nil
 		}
 	}
 	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, 2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
 }
 
-// ParseInterval reads how often something is to be done.
+// ParseInterval parses a duration of at least one second, such as the value of --every.
 func ParseInterval(s string) (time.Duration, error) {
 	d, err := cliutil.Duration(s)
 	if err != nil || d < time.Second {

@@ -1,7 +1,8 @@
 package main
 
-// otherWords are what commands are called elsewhere, in Kafka, rpk, NATS, etcd and shells. Who types one is told ours.
-var otherWords = map[string][]string{
+// commandSynonyms lists the names that Kafka, rpk, NATS, etcd and shells use for each command. If a
+// user types one of them, mrctl suggests its own command.
+var commandSynonyms = map[string][]string{
 	"mrctl append":                    {"publish", "pub", "put", "send", "write"},
 	"mrctl read":                      {"subscribe", "sub", "get", "tail", "cat", "fetch"},
 	"mrctl topic":                     {"stream", "streams"},

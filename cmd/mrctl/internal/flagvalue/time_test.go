@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-func TestTimesAreReadAsPeopleWriteThem(t *testing.T) {
-	here := time.FixedZone("here", 3600)
+func TestParseTimeFormats(t *testing.T) {
+	loc := time.FixedZone("here", 3600)
 	for typed, want := range map[string]string{
 		"2026-12-24T10:00:00Z":      "2026-12-24T10:00:00Z",
 		"@2026-12-24T10:00:00Z":     "2026-12-24T10:00:00Z", // as in mrctl read --from
@@ -20,12 +20,12 @@ func TestTimesAreReadAsPeopleWriteThem(t *testing.T) {
 		"2026-12-24 10:00:30":       "2026-12-24T09:00:30Z",
 		" 2026-12-24 ":              "2026-12-23T23:00:00Z",
 	} {
-		if got, err := ParseMoment(typed, here); err != nil || got.UTC().Format(time.RFC3339) != want {
+		if got, err := ParseTime(typed, loc); err != nil || got.UTC().Format(time.RFC3339) != want {
 			t.Errorf("%q is %v, %v; want %s", typed, got, err, want)
 		}
 	}
 	for _, typed := range []string{"", "yesterday", "10:00", "24.12.2026", "2026-13-01", "2026-12-24 10:00 CET"} {
-		if got, err := ParseMoment(typed, here); err == nil || !strings.Contains(err.Error(), "Z") {
+		if got, err := ParseTime(typed, loc); err == nil || !strings.Contains(err.Error(), "Z") {
 			t.Errorf("%q is %v, %v", typed, got, err)
 		}
 	}
@@ -35,17 +35,17 @@ func FuzzMoment(f *testing.F) {
 	f.Add("2026-12-24 10:00")
 	f.Add("2026-12-24T10:00:00.5+02:00")
 	f.Fuzz(func(t *testing.T, s string) {
-		at, err := ParseMoment(s, time.UTC)
+		at, err := ParseTime(s, time.UTC)
 		if err != nil {
 			return
 		}
-		if again, err := ParseMoment(at.Format(time.RFC3339Nano), time.UTC); at.Year() > 0 && (err != nil || !again.Equal(at)) {
+		if again, err := ParseTime(at.Format(time.RFC3339Nano), time.UTC); at.Year() > 0 && (err != nil || !again.Equal(at)) {
 			t.Errorf("%q is %v, and that is %v, %v", s, at, again, err)
 		}
 	})
 }
 
-func TestIntervalsAreReadAsPeopleWriteThem(t *testing.T) {
+func TestParseIntervalFormats(t *testing.T) {
 	for typed, want := range map[string]time.Duration{"1h": time.Hour, "1H": time.Hour, "90 m": 90 * time.Minute, "1d": 24 * time.Hour, "1h30m": 90 * time.Minute, "10s": 10 * time.Second} {
 		if got, err := ParseInterval(typed); err != nil || got != want {
 			t.Errorf("%q is %v, %v", typed, got, err)

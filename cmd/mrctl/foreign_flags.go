@@ -8,8 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignFlags are what the tools of Kafka and Redpanda call what is here another flag, or an argument.
-var foreignFlags = map[string]struct{ flag, say string }{
+// foreignFlags maps flags of the Kafka and Redpanda tools to a hint about the mrctl equivalent. If
+// flag is set, the hint applies only to commands that have that mrctl flag.
+var foreignFlags = map[string]struct{ flag, hint string }{
 	"bootstrap-server":   {"addr", "use --addr"},
 	"broker-list":        {"addr", "use --addr"},
 	"brokers":            {"addr", "use --addr"},
@@ -23,20 +24,21 @@ var foreignFlags = map[string]struct{ flag, say string }{
 	"topic-config":       {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
 }
 
-// foreign adds to the complaint about an unknown flag what it is called here, if it is one of another system's.
-func foreign(cmd *cobra.Command, err error) error {
+// addForeignFlagHint adds a hint to an unknown-flag error if the flag is in foreignFlags.
+func addForeignFlagHint(cmd *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
 		return err
 	}
-	here, known := foreignFlags[unknown.GetSpecifiedName()]
-	if !known || here.flag != "" && cmd.Flags().Lookup(here.flag) == nil {
+	equivalent, known := foreignFlags[unknown.GetSpecifiedName()]
+	if !known || equivalent.flag != "" && cmd.Flags().Lookup(equivalent.flag) == nil {
 		return err
 	}
-	return told{fmt.Errorf("%w; %s", err, here.say)}
+	return hintedError{fmt.Errorf("%w; %s", err, equivalent.hint)}
 }
 
-// told is an error that needs no more words. It hides what it wraps from those who would add some.
-type told struct{ said error }
+// hintedError is an error that already includes a hint. It has no Unwrap method, so that
+// cliutil.Flag does not add a second hint.
+type hintedError struct{ err error }
 
-func (t told) Error() string { return t.said.Error() }
+func (t hintedError) Error() string { return t.err.Error() }

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestThePageOnMrctlHasEachCommandAndNoOther(t *testing.T) {
+func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 	page, err := os.ReadFile("../../docs/mrctl.md")
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func TestThePageOnMrctlHasEachCommandAndNoOther(t *testing.T) {
 		var words []string
 		for w := range strings.FieldsSeq(row[1]) {
 			if strings.ToLower(w) != w || strings.HasPrefix(w, "-") {
-				break // its arguments
+				break // the remaining words are arguments
 			}
 			words = append(words, w)
 		}
@@ -41,7 +41,7 @@ func TestThePageOnMrctlHasEachCommandAndNoOther(t *testing.T) {
 		}
 	}
 	walk(newRoot(cli.NewOptions(version, io.Discard, io.Discard)))
-	for name := range rows { // each is a finding: the order does not matter
-		t.Errorf("docs/mrctl.md has a row for %s, which is no command", name)
+	for name := range rows { // the order does not matter: every leftover row is an error
+		t.Errorf("docs/mrctl.md has a row for %s, which is not a command", name)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func newTopicDelete(o *cli.Options) *cobra.Command {
+func newDeleteCommand(o *cli.Options) *cobra.Command {
 	var now bool
 	var id uint64
 	cmd := &cobra.Command{
@@ -43,9 +43,9 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 1) == (id != 0):
-				return cli.Usage(errors.New("topic delete needs either a topic name or --id; use --id with --now to purge an already deleted topic"))
+				return cli.UsageError(errors.New("topic delete needs either a topic name or --id; use --id with --now to purge an already deleted topic"))
 			case id != 0 && !now:
-				return cli.Usage(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
+				return cli.UsageError(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
 			}
 			return deleteTopic(o, cmd, strings.Join(args, ""), id, now)
 		},
@@ -55,13 +55,14 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 	return cmd
 }
 
-type topicDeleted struct {
-	Name   string `json:"name,omitempty"`
-	ID     uint64 `json:"id"`
-	KeptMs int64  `json:"kept_ms,omitempty"` // for how long it can be taken back; absent = not at all
+type deleteResult struct {
+	Name string `json:"name,omitempty"`
+	ID   uint64 `json:"id"`
+	// KeptMs is how long the topic can be undeleted. It is omitted if the deletion is permanent.
+	KeptMs int64 `json:"kept_ms,omitempty"`
 }
 
-func (t *topicDeleted) text(w io.Writer) {
+func (t *deleteResult) writeText(w io.Writer) {
 	name := t.Name
 	if name == "" {
 		name = fmt.Sprint(t.ID)
@@ -70,8 +71,8 @@ func (t *topicDeleted) text(w io.Writer) {
 }
 
 func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, now bool) error {
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) (err error) {
-		v := &topicDeleted{Name: name, ID: id}
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
+		v := &deleteResult{Name: name, ID: id}
 		var kept time.Duration
 		switch {
 		case id != 0:
@@ -85,13 +86,13 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, now
 			return err
 		}
 		if v.KeptMs = kept.Milliseconds(); kept > 0 {
-			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", flagvalue.AgeText(v.KeptMs), name)
+			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", flagvalue.FormatAge(v.KeptMs), name)
 		}
-		return o.Print(cmd.OutOrStdout(), v, v.text)
+		return o.Print(cmd.OutOrStdout(), v, v.writeText)
 	})
 }
 
-func newTopicUndelete(o *cli.Options) *cobra.Command {
+func newUndeleteCommand(o *cli.Options) *cobra.Command {
 	var u client.Undelete
 	cmd := &cobra.Command{
 		Use:   "undelete NAME [--as NEW]",
@@ -113,7 +114,7 @@ provided that you have permission to create ACLs.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 1) == (u.ID != 0) {
-				return cli.Usage(errors.New("topic undelete needs either the name of the deleted topic or its --id"))
+				return cli.UsageError(errors.New("topic undelete needs either the name of the deleted topic or its --id"))
 			}
 			u.Name = strings.Join(args, "")
 			return undelete(o, cmd, u)
@@ -125,7 +126,7 @@ provided that you have permission to create ACLs.`,
 }
 
 func undelete(o *cli.Options, cmd *cobra.Command, u client.Undelete) error {
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		t, err := c.UndeleteTopic(ctx, u)
 		if err != nil {
 			return err
@@ -154,30 +155,32 @@ func undelete(o *cli.Options, cmd *cobra.Command, u client.Undelete) error {
 
 // DeletedSummary is one topic in the output of "mrctl topic list --deleted".
 type DeletedSummary struct {
-	Name        string `json:"name"`
-	ID          uint64 `json:"id"`
-	Partitions  uint32 `json:"partitions"`
-	Replicas    uint32 `json:"replicas"`
-	Deleted     string `json:"deleted,omitempty"` // absent: the clocks of the nodes have not agreed since
-	Ends        string `json:"ends,omitempty"`    // likewise
-	RecordBytes uint64 `json:"record_bytes"`      // 0 = not known
+	Name       string `json:"name"`
+	ID         uint64 `json:"id"`
+	Partitions uint32 `json:"partitions"`
+	Replicas   uint32 `json:"replicas"`
+	// Deleted is the deletion time. It is omitted until the nodes' clocks have agreed on a time.
+	Deleted string `json:"deleted,omitempty"`
+	// End of the undelete period; omitted if Deleted is.
+	Ends        string `json:"ends,omitempty"`
+	RecordBytes uint64 `json:"record_bytes"` // 0 if unknown
 }
 
 func listDeleted(o *cli.Options, cmd *cobra.Command) error {
-	return o.Call(cmd, func(ctx context.Context, c *client.Client) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		list, err := c.ListDeletedTopics(ctx)
 		if err != nil {
 			return err
 		}
 		lines := make([]DeletedSummary, 0, len(list.GetTopics()))
 		for _, t := range list.GetTopics() {
-			lines = append(lines, DeletedSummary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), dateText(t.GetDeletedMs()), dateText(t.GetEndsMs()), t.GetRecordBytes()})
+			lines = append(lines, DeletedSummary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), formatDate(t.GetDeletedMs()), formatDate(t.GetEndsMs()), t.GetRecordBytes()})
 		}
-		return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) { listDeletedText(w, lines, list) })
+		return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) { writeDeletedTable(w, lines, list) })
 	})
 }
 
-func listDeletedText(w io.Writer, lines []DeletedSummary, list *multiraftv1.ListDeletedTopicsResponse) {
+func writeDeletedTable(w io.Writer, lines []DeletedSummary, list *multiraftv1.ListDeletedTopicsResponse) {
 	fmt.Fprintln(w, "NAME\tID\tPARTITIONS\tREPLICAS\tDELETED\tENDS\tBYTES")
 	for _, l := range lines {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.Replicas, output.OrDash(l.Deleted), output.OrDash(l.Ends), l.RecordBytes)
@@ -187,7 +190,7 @@ func listDeletedText(w io.Writer, lines []DeletedSummary, list *multiraftv1.List
 	}
 }
 
-func dateText(millis int64) string {
+func formatDate(millis int64) string {
 	if millis == 0 {
 		return ""
 	}

@@ -1,0 +1,153 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client/backup"
+)
+
+// retryBackoffMin is the delay before a failed backup is retried. The delay doubles with each
+// failure, up to the --every interval.
+const retryBackoffMin = time.Minute
+
+// scheduler runs a backup at the interval given with --every.
+type scheduler struct {
+	*backupOptions
+	cmd      *cobra.Command
+	every    time.Duration
+	location string
+	place    backup.Place
+	now      func() time.Time
+	wait     func(ctx context.Context, until time.Time) // returns early if ctx ends
+}
+
+// run makes backups until ctx ends. It retries a failed backup unless the destination has no backup
+// yet: a failure of the very first backup usually means a wrong command line or setup.
+func (k *scheduler) run(ctx context.Context) error {
+	last, err := k.lastBackupTime(ctx)
+	if err != nil {
+		return err
+	}
+	next, backoff := last.Add(k.every), min(retryBackoffMin, k.every)
+	if now := k.now(); next.After(now) {
+		k.logf("the latest backup started at %s; the next backup is due at %s", formatUTC(last), formatUTC(next))
+	}
+	for {
+		if k.wait(ctx, next); ctx.Err() != nil {
+			k.logf("stopped running scheduled backups; the completed backups remain in %s", k.location)
+			return nil
+		}
+		began := k.now()
+		err := k.runOnce(ctx)
+		switch {
+		case ctx.Err() != nil:
+			continue
+		case err != nil && last.IsZero():
+			return err
+		case err != nil:
+			next = k.now().Add(backoff)
+			backoff = min(2*backoff, k.every)
+			k.logf("backup failed: %v; the latest successful backup started at %s; retrying at %s", err, formatUTC(last), formatUTC(next))
+			continue
+		}
+		last, backoff = began, min(retryBackoffMin, k.every)
+		// If the next backup is already overdue, restart the schedule from the start of this one.
+		if next = next.Add(k.every); !next.After(k.now()) {
+			next = began.Add(k.every)
+		}
+	}
+}
+
+// lastBackupTime returns when the latest backup at the destination started, or the zero time if
+// there is none.
+func (k *scheduler) lastBackupTime(ctx context.Context) (time.Time, error) {
+	loadCtx, cancel := context.WithTimeout(ctx, k.Timeout)
+	defer cancel()
+	m, err := backup.LoadFrom(loadCtx, k.place)
+	if backup.IsNone(err) {
+		return time.Time{}, nil
+	}
+	if err != nil {
+		return time.Time{}, err
+	}
+	return m.Latest().Began, nil
+}
+
+func (k *scheduler) runOnce(ctx context.Context) error {
+	began := k.now()
+	res, err := k.backUp(ctx, k.cmd, k.place)
+	if err != nil {
+		return err
+	}
+	for _, n := range res.Notes {
+		k.logf("%s", n)
+	}
+	v := newBackupRunView(k.location, res)
+	v.Seconds = k.now().Sub(began).Seconds()
+	if k.Output == "json" {
+		return k.Print(k.cmd.OutOrStdout(), v, nil)
+	}
+	var records, bytes int64
+	for _, t := range v.Topics {
+		records, bytes = records+t.NewRecords, bytes+t.NewBytes
+	}
+	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n", formatUTC(v.Ended), records, float64(bytes)/1e6,
+		v.Seconds, v.Points, formatUTC(res.Manifest.Points[0].Ended))
+	return err
+}
+
+func (k *scheduler) logf(format string, args ...any) {
+	fmt.Fprintf(k.cmd.ErrOrStderr(), "mrctl: "+format+"\n", args...)
+}
+
+func formatUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// waitUntil blocks until the wall clock reaches t or ctx ends. It checks the wall clock every
+// minute, so that an overdue backup starts soon after the machine resumes from sleep.
+func waitUntil(ctx context.Context, t time.Time) {
+	const recheckInterval = time.Minute
+	for {
+		left := time.Until(t.Round(0))
+		if left <= 0 {
+			return
+		}
+		timer := time.NewTimer(min(left, recheckInterval))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			return
+		}
+	}
+}
+
+// backUp makes one backup. It opens a new client each time, because the cluster's addresses may
+// change between scheduled backups.
+func (b *backupOptions) backUp(ctx context.Context, cmd *cobra.Command, place backup.Place) (*backup.Result, error) {
+	c, err := b.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var progress backup.Progress
+	began := time.Now()
+	shown := io.Discard
+	if b.every == "" {
+		shown = cmd.ErrOrStderr()
+	}
+	done := showProgress(shown, &progress)
+	o := b.config
+	o.Place, o.Timeout, o.Progress = place, b.Timeout, &progress
+	res, err := backup.Backup(ctx, c, o)
+	done()
+	if err = errors.Join(err, c.Close()); err != nil {
+		return nil, err
+	}
+	printThroughput(shown, "backed up", progress.State(), began)
+	return res, nil
+}

@@ -1,0 +1,44 @@
+package records
+
+import (
+	"context"
+	"time"
+)
+
+// burstWindow is how far ahead of schedule a rateLimiter lets records pass, so that it sleeps once
+// per burst and not once per record.
+const burstWindow = 2 * time.Millisecond
+
+// rateLimiter limits the number of records per second. After a stall of more than a second, such as
+// a leader election, it restarts its schedule instead of catching up.
+type rateLimiter struct {
+	interval time.Duration // time between two records; 0 means no limit
+	next     time.Time     // when the next record is due
+}
+
+func newRateLimiter(perSecond float64) *rateLimiter {
+	if perSecond <= 0 {
+		return &rateLimiter{}
+	}
+	return &rateLimiter{interval: time.Duration(float64(time.Second) / perSecond), next: time.Now()}
+}
+
+func (p *rateLimiter) wait(ctx context.Context) error {
+	if p.interval == 0 {
+		return nil
+	}
+	now := time.Now()
+	if ahead := p.next.Sub(now); ahead > burstWindow {
+		t := time.NewTimer(ahead)
+		defer t.Stop()
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	} else if -ahead > time.Second {
+		p.next = now
+	}
+	p.next = p.next.Add(p.interval)
+	return nil
+}
