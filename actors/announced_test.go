@@ -7,32 +7,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// announced remembers the snapshots that a replica gave to its node's sender.
-type announced []*SnapshotSource
+// snapshotRecorder is a SnapshotSender that only records the snapshots.
+type snapshotRecorder []*SnapshotSource
 
-func (a *announced) SendSnapshot(_ raftcore.NodeID, s *SnapshotSource) { *a = append(*a, s) }
+func (a *snapshotRecorder) SendSnapshot(_ raftcore.NodeID, s *SnapshotSource) { *a = append(*a, s) }
 
-// TestASnapshotThatIsAnnouncedWithTheElectionGoesOn: seed 8001558 of the simulator. A voter that is told, late, of the
-// candidate's earlier reign acknowledges nothing in the term that it has just voted in, and etcd/raft takes that for a
-// log to be filled from its beginning.
-func TestASnapshotThatIsAnnouncedWithTheElectionGoesOn(t *testing.T) {
-	var sent announced
-	r := newRigWith(t, nil, func(c *ReplicaConfig) { c.Snapshots = &sent })
-	ask := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
-	term := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
-		inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term})) // in one turn
+// A snapshot requested in the same Ready as the election must not be canceled (simulator seed
+// 8001558). A voter responds to a late message of the candidate's earlier term with an empty
+// acknowledgment in the new term, which etcd/raft takes for an empty log.
+func TestSnapshotAnnouncedAtElectionSurvives(t *testing.T) {
+	var sent snapshotRecorder
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Snapshots = &sent })
+	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
+	term := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
+		// Both responses arrive in one iteration.
+		inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
 	r.run()
 	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {
 		t.Fatalf("%d snapshots announced; %+v", len(sent), st)
 	}
-	if sent[0].cancelled.Load() || len(r.self.snapshotsOut.sending) != 1 {
+	if sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 1 {
 		t.Error("it was cancelled by the election that it came with")
 	}
-	r.tell(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
 	r.run()
-	if !sent[0].cancelled.Load() || len(r.self.snapshotsOut.sending) != 0 {
+	if !sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 0 {
 		t.Error("it goes on though its term is over")
 	}
 }

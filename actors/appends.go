@@ -8,37 +8,38 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// appends are the proposals of this turn, and those who wait for what is in the log.
-type appends struct {
-	*member
-	disk     *disk
-	handover *handover
-	timings  *timings
-	traces   *traces
+// proposer batches proposals into Raft entries, and replies to each when its entry is applied.
+type proposer struct {
+	*sharedState
+	disk           *diskTracker
+	leaderTransfer *leaderTransfer
+	metrics        *replicaMetrics
+	traces         *traces
 
-	proposals []*Propose // this turn's
+	proposals []*Propose // queued and not yet proposed to Raft
 	waiters   waiterQueue
 	nextSeq   uint64
-	// timeless: they wait for the clocks of more voters, and have done so for timelessTicks in this term.
-	timeless      bool
-	timelessTicks int
+	// awaitingTime is set while proposals wait for more voters to report their clocks.
+	// awaitingTimeTicks is how long they have waited in this term.
+	awaitingTime      bool
+	awaitingTimeTicks int
 }
 
-// propose merges what is waiting into as few entries as EntryBytesMax allows and proposes them at once. Until
-// they have an end or a waiter they stay in proposals: a panic on the way loses none.
-func (a *appends) propose() {
-	if len(a.proposals) == 0 || a.handover.underWay() { // they wait for the one who leads then
+// propose merges the queued proposals into as few entries as EntryBytesMax allows and proposes them
+// together. Each stays queued until it is rejected or has a waiter, so a panic loses none.
+func (a *proposer) propose() {
+	if len(a.proposals) == 0 || a.leaderTransfer.busy() { // hold them until the transfer ends
 		return
 	}
-	if a.leading == 0 {
-		a.refuseAll(a.notLeader())
+	if a.leaderTerm == 0 {
+		a.rejectAll(a.notLeaderError())
 		return
 	}
 	if a.disk.stalled() {
-		a.refuseAll(ErrDiskStalled)
+		a.rejectAll(ErrDiskStalled)
 		return
 	}
-	if a.dropUnfit(); len(a.proposals) == 0 {
+	if a.rejectInvalid(); len(a.proposals) == 0 {
 		return
 	}
 	now, ok := a.entryTime()
@@ -52,83 +53,86 @@ func (a *appends) propose() {
 		mergeBuffers.Put(buf)
 	}
 	if err != nil {
-		a.refuseAll(a.proposeError(err))
+		a.rejectAll(a.proposeError(err))
 		return
 	}
 	proposed := a.cfg.Counters.now()
 	for _, p := range a.proposals {
-		if p.proposing != nil {
-			a.traces.proposed(a.nextSeq, p.proposing)
+		if p.proposeSpan != nil {
+			a.traces.addPending(a.nextSeq, p.proposeSpan)
 		}
 		a.waiters.push(a.nextSeq, waiter{p.Reply, proposed})
 		a.nextSeq++
 	}
-	a.timings.noteProposed(a.proposals, proposed)
+	a.metrics.recordProposed(a.proposals, proposed)
 	a.cfg.Counters.Proposals.Add(uint64(len(a.proposals)))
 	a.cfg.Counters.Entries.Add(uint64(len(entries)))
 	clear(a.proposals)
 	a.proposals = a.proposals[:0]
 }
 
-// entryTime returns the time for the entries of this turn. While too few clocks are known, or those that are leave it open
-// which of them is right, proposals wait for more, an election timeout in each term at most. Then those are refused for
-// which there is no time at all; others get what is best known.
-func (a *appends) entryTime() (millis int64, ok bool) {
-	t := a.time()
-	if a.timeless = !t.Agreed && !t.Final; !a.timeless {
-		a.timelessTicks = 0
+// entryTime returns the timestamp for this iteration's entries. While too few voters have reported
+// their clocks, or the clocks disagree, proposals wait for more reports, for at most one election
+// timeout per term. After that it returns the best estimate, or rejects the proposals if there is
+// none.
+func (a *proposer) entryTime() (millis int64, ok bool) {
+	t := a.voterTime()
+	if a.awaitingTime = !t.Agreed && !t.Final; !a.awaitingTime {
+		a.awaitingTimeTicks = 0
 		return t.Millis, true
 	}
-	if a.timelessTicks < a.cfg.ElectionTicks {
+	if a.awaitingTimeTicks < a.cfg.ElectionTicks {
 		return 0, false
 	}
 	if !t.Known {
-		a.refuseAll(ErrNoTime)
+		a.rejectAll(ErrNoTime)
 	}
 	return t.Millis, t.Known
 }
 
-// age counts how long proposals have waited for the time.
-func (a *appends) age(ticks int) {
-	if a.timeless {
-		a.timelessTicks += ticks
+// advance counts how long proposals have waited for the voters' clocks.
+func (a *proposer) advance(ticks int) {
+	if a.awaitingTime {
+		a.awaitingTimeTicks += ticks
 	}
 }
 
-func (a *appends) underWay() bool { return len(a.proposals) > 0 || a.waiters.len() > 0 }
+func (a *proposer) busy() bool { return len(a.proposals) > 0 || a.waiters.len() > 0 }
 
-// end answers everybody: what has not entered the log was not stored; what has is unknown.
-func (a *appends) end() {
-	a.refuseAll(ErrStopped)
-	a.waiters.endAll(ErrOutcomeUnknown)
+// shutdown fails all proposals. Queued ones were not stored, and the outcome of those in the log is
+// unknown.
+func (a *proposer) shutdown() {
+	a.rejectAll(ErrStopped)
+	a.waiters.failAll(ErrOutcomeUnknown)
 }
 
-// settle answers those who wait for an entry of a batch that was committed when began says.
-func (a *appends) settle(e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, began int64) {
-	// A replica that has lost leadership in the turn that committed the entry knows no more than that a
-	// majority has it.
+// completeProposals replies to the proposals in an applied entry. began is the time, by
+// Counters.Nanos, at which the entry's batch was found committed.
+func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, began int64) {
+	// If the replica lost leadership in the iteration that committed the entry, it only knows that
+	// a majority has the entry.
 	fsynced := max(a.core.FsyncedReplicas(at.Index), len(a.state.ConfState.GetVoters())/2+1)
 	now, settled, proposed := a.cfg.Counters.now(), 0, int64(0)
 	for i := range outcomes {
 		if w, ok := a.waiters.take(e.FirstSeq + uint64(i)); ok {
 			w.Proposed(ProposeResult{Outcome: outcomes[i], At: at, Fsynced: fsynced, Settled: now})
-			settled, proposed = settled+1, w.proposed
+			settled, proposed = settled+1, w.proposedAt
 		}
 	}
-	if a.cfg.Counters.Nanos != nil && settled > 0 { // all of an entry were proposed at once
+	if a.cfg.Counters.Nanos != nil && settled > 0 { // an entry's proposals share one start time
 		a.cfg.Counters.StageCommit.ObserveN(began-proposed, settled)
 		a.cfg.Counters.StageApply.ObserveN(now-began, settled)
 	}
 }
 
-// dropUnfit refuses what does not fit into an entry, or belongs to a term that is over.
-func (a *appends) dropUnfit() {
+// rejectInvalid rejects proposals that are too large for an entry or are tied to an earlier term.
+func (a *proposer) rejectInvalid() {
 	a.proposals = slices.DeleteFunc(a.proposals, func(p *Propose) bool {
 		switch {
 		case len(p.Payload) > a.cfg.EntryBytesMax:
-			p.refuse(ErrTooLarge)
-		case p.Term != 0 && p.Term != a.leading:
-			p.refuse(a.notLeader())
+			p.reject(ErrTooLarge)
+		case p.Term != 0 && p.Term != a.leaderTerm:
+			p.reject(a.notLeaderError())
 		default:
 			return false
 		}
@@ -136,40 +140,42 @@ func (a *appends) dropUnfit() {
 	})
 }
 
-func (a *appends) refuseAll(err error) {
+func (a *proposer) rejectAll(err error) {
 	for i, p := range a.proposals {
 		a.proposals[i] = nil
-		p.refuse(err)
+		p.reject(err)
 	}
 	a.proposals = a.proposals[:0]
 }
 
-// refuse ends a proposal that has not entered the log.
-func (m *Propose) refuse(err error) {
-	if m.proposing != nil {
-		m.proposing.Fail(err)
-		m.proposing.End()
+// reject fails a proposal that has not entered the log.
+func (m *Propose) reject(err error) {
+	if m.proposeSpan != nil {
+		m.proposeSpan.Fail(err)
+		m.proposeSpan.End()
 	}
 	m.Reply.Proposed(ProposeResult{Err: err})
 }
 
-func (a *appends) proposeError(err error) error {
+func (a *proposer) proposeError(err error) error {
 	if errors.Is(err, raftcore.ErrNotLeader) {
-		return a.notLeader()
+		return a.notLeaderError()
 	}
 	return ErrOverloaded
 }
 
-// mergeBuffers are what entries are encoded in: etcd/raft copies what it is given to propose.
+// mergeBuffers pools the buffers in which entries are encoded. Reuse is safe because etcd/raft
+// copies proposed data.
 var mergeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// mergeRetainedBytes bounds a buffer that is kept.
+// mergeRetainedBytes is the capacity of the largest buffer that is returned to mergeBuffers.
 const mergeRetainedBytes = 4 << 20
 
-// merge encodes the waiting payloads into entries of at most EntryBytesMax each, in buf, and at most TurnMessagesMax of
-// them: more can have waited for a transfer, or for the time, and their overhead is bounded by that. Sequences follow on
-// from nextSeq, which moves only when the proposal has been taken.
-func (a *appends) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
+// merge encodes the payloads into entries, using buf. An entry holds at most EntryBytesMax bytes
+// and TurnMessagesMax payloads. The second limit bounds the entry's overhead when many proposals
+// have piled up during a leadership transfer or a wait for clocks. Sequence numbers start at
+// nextSeq, which the caller advances once Raft accepts the entries.
+func (a *proposer) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
 	var entries [][]byte
 	total := 0
 	for _, p := range waiting {
@@ -197,34 +203,34 @@ func (a *appends) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]by
 	return entries
 }
 
-// waiterQueue holds the replies of proposals that are in the log and not yet applied, in the order of their
-// sequences, which are contiguous: one leader proposes them one after the other in one term.
+// waiterQueue holds the replies of proposals that are in the log but not yet applied, ordered by
+// sequence number. The numbers are contiguous, because one leader assigns them within one term.
 type waiterQueue struct {
-	first   uint64 // sequence of replies[head]
-	replies []waiter
-	head    int
+	firstSeq uint64 // sequence number of replies[head]
+	replies  []waiter
+	head     int
 }
 
-// waiter is a reply and when its proposal was made.
+// waiter is a pending reply and the time of its proposal, by Counters.Nanos.
 type waiter struct {
 	ProposeReply
-	proposed int64
+	proposedAt int64
 }
 
 func (q *waiterQueue) push(seq uint64, r waiter) {
 	if q.head == len(q.replies) {
-		q.replies, q.head, q.first = q.replies[:0], 0, seq
+		q.replies, q.head, q.firstSeq = q.replies[:0], 0, seq
 	}
 	q.replies = append(q.replies, r)
 }
 
-// take returns the reply that waits for seq, if there is one. Replies before it were passed over by the log: their
-// proposals can no longer be told from lost ones, and they end.
+// take removes and returns the waiter for seq, if there is one. Earlier waiters fail with
+// ErrOutcomeUnknown, because the log skipped their proposals and they may have been lost.
 func (q *waiterQueue) take(seq uint64) (w waiter, ok bool) {
-	if seq < q.first {
+	if seq < q.firstSeq {
 		return w, false
 	}
-	for q.head < len(q.replies) && q.first < seq {
+	for q.head < len(q.replies) && q.firstSeq < seq {
 		q.pop().Proposed(ProposeResult{Err: ErrOutcomeUnknown})
 	}
 	if q.head == len(q.replies) {
@@ -237,7 +243,7 @@ func (q *waiterQueue) pop() waiter {
 	r := q.replies[q.head]
 	q.replies[q.head] = waiter{}
 	q.head++
-	q.first++
+	q.firstSeq++
 	if q.head == len(q.replies) {
 		q.replies, q.head = q.replies[:0], 0
 	} else if q.head > 1024 && q.head*2 > len(q.replies) {
@@ -248,7 +254,7 @@ func (q *waiterQueue) pop() waiter {
 	return r
 }
 
-func (q *waiterQueue) endAll(err error) {
+func (q *waiterQueue) failAll(err error) {
 	for q.head < len(q.replies) {
 		q.pop().Proposed(ProposeResult{Err: err})
 	}

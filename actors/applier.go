@@ -11,23 +11,24 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// appliedOps is how many keys an entry of one producer sets: its row, the session, the partition's bounds, and the applied state.
-const appliedOps = 4
+// opsPerEntry is the number of keys that an entry from one producer sets: its index row, the
+// producer session, the partition bounds and the applied state.
+const opsPerEntry = 4
 
-// applier gives committed entries to the state machine, and lets go of the log that is not needed any more.
+// applier applies committed entries to the state machine and truncates the Raft log.
 type applier struct {
-	*member
-	appends      *appends
-	disk         *disk
-	readers      *readers
-	reads        *reads
+	*sharedState
+	proposer     *proposer
+	disk         *diskTracker
+	readWaiters  *readWaiters
+	reads        *readIndexQueue
 	snapshotsOut *snapshotsOut
 	traces       *traces
 
-	tail tail
+	tail appliedTail
 }
 
-// openMachine opens the state machine as the log's state has it.
+// openMachine loads the applied state from the log and opens the state machine.
 func (a *applier) openMachine() error {
 	a.state = a.log.State().Clone()
 	v, err := a.cfg.Log.View()
@@ -44,25 +45,26 @@ func (a *applier) openMachine() error {
 	return errors.Join(err, v.Close())
 }
 
-// apply gives committed entries to the machine, answers their requests, and sends what the machine stored
-// to the LogWriter as one unsynced batch: the Raft log replays it after a crash. MsgStorageApplyResp is
-// stepped when that batch is visible, so that raft's bound on unapplied bytes bounds what waits there.
+// apply applies committed entries, replies to their proposals, and sends the state machine's
+// changes to the LogWriter as one batch. The batch needs no fsync, because the Raft log replays it
+// after a crash. MsgStorageApplyResp is stepped only when the batch is visible, so Raft's limit on
+// unapplied bytes also bounds the LogWriter's queue.
 func (a *applier) apply(m *raftpb.Message) {
 	w := a.newWrite()
-	w.Batch.Grow(appliedOps)
+	w.Batch.Grow(opsPerEntry)
 	began := a.cfg.Counters.now()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
 	}
-	a.cfg.Counters.since(&a.cfg.Counters.Apply, began)
-	a.tail.note(a.cfg.Keep, m.GetEntries())
-	a.discard()
+	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
+	a.tail.add(a.cfg.Keep, m.GetEntries())
+	a.truncateLog()
 	a.log.PutState(w.Batch, a.state)
 	_, high := a.machine.Bounds()
 	w.Done = &Persisted{Incarnation: a.cfg.Incarnation, Responses: m.GetResponses(), Applied: true, Readable: high}
-	a.disk.unwritten++
-	a.store(w)
-	a.reads.answer()
+	a.disk.pendingWrites++
+	a.submitWrite(w)
+	a.reads.respondApplied()
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.machine)
 	}
@@ -77,33 +79,33 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 	a.state.Applied, a.state.AppliedTerm = at.Index, at.Term
 	a.cfg.Counters.Applied.Add(1)
 	if a.traces.entries != nil {
-		defer endAll(a.traces.apply(at))
+		defer endSpans(a.traces.apply(at))
 	}
 	if e.GetType() != raftpb.EntryNormal {
 		a.applyConfChange(e)
 		return
 	}
-	if len(e.GetData()) == 0 { // a leader opens its term with it
+	if len(e.GetData()) == 0 { // the no-op entry that starts a leader's term
 		return
 	}
 	entry, err := raftcore.DecodeEntry(e.GetData())
 	var newer *raftcore.NewerError
-	if errors.As(err, &newer) { // others apply it: this replica must not go on without
+	if errors.As(err, &newer) { // newer builds apply this entry, so skipping it would diverge
 		panic(err)
 	}
-	if err != nil { // every replica refuses it alike: the content is in the log and can't be wished away
+	if err != nil { // the entry is committed, and every replica skips it identically
 		a.cfg.Counters.Undecodable.Add(1)
 		return
 	}
-	outcomes := a.applyAs(&entry, at, b)
-	if entry.Origin == a.origin && a.appends.waiters.len() > 0 {
-		a.appends.settle(&entry, at, outcomes, began)
+	outcomes := a.applyVersioned(&entry, at, b)
+	if entry.Origin == a.origin && a.proposer.waiters.len() > 0 {
+		a.proposer.completeProposals(&entry, at, outcomes, began)
 	}
 }
 
-// applyAs gives an entry to the machine by the rules of the latest version that the group has seen, and takes note of what
-// the machine stores for it.
-func (a *applier) applyAs(e *raftcore.Entry, at raftcore.Position, b *store.Batch) []raftcore.Outcome {
+// applyVersioned applies an entry with the semantics of the highest cluster version that the group
+// has seen, and adds the resulting writes to the state machine's hash.
+func (a *applier) applyVersioned(e *raftcore.Entry, at raftcore.Position, b *store.Batch) []raftcore.Outcome {
 	if e.Version > a.state.Version {
 		a.state.Version, a.state.MachineHash = e.Version, 0
 	}
@@ -123,13 +125,13 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 		return
 	}
 	a.state.ConfState, a.state.Members, a.membersChanged = cs, members, true
-	a.traces.changed(cs)
+	a.traces.endConfChange(cs)
 	a.state.FollowedTarget = a.core.FollowedTarget()
-	clear(a.speakers)
+	clear(a.nonMemberPeers)
 }
 
-// reload opens the machine anew, from the snapshot that has become durable, before Raft hears of it: from then on
-// it hands out the entries that follow.
+// reload reopens the state machine from a snapshot that has become durable. It must run before Raft
+// learns that the snapshot is stored, because Raft then delivers the entries that follow.
 func (a *applier) reload() {
 	if err := a.openMachine(); err != nil {
 		panic(fmt.Errorf("cannot load the installed snapshot of Raft group %d: %w", a.cfg.Group, err))
@@ -138,9 +140,9 @@ func (a *applier) reload() {
 	a.core.SetMembers(a.state.Members)
 	a.core.SetFollowedTarget(a.state.FollowedTarget)
 	a.membersChanged = true
-	clear(a.speakers)
+	clear(a.nonMemberPeers)
 	_, high := a.machine.Bounds()
-	a.readers.serve(high)
+	a.readWaiters.setReadable(high)
 	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
 	a.traces.install.End()
 	a.traces.install = nil

@@ -2,35 +2,38 @@ package actors
 
 import "sync/atomic"
 
-// Backlog tells how a node's log gets on. It counts the ticks of the node's clock as they come: replicas can't, since the busier
-// one is, the later it takes its own. A nil Backlog knows of no delay.
+// Backlog measures how far a node's log writes lag. It counts the node's ticks itself, because a
+// busy replica processes its ticks late. A nil Backlog reports no delay.
 type Backlog struct {
-	// Clock measures how fast the log is; nil = that is not known.
+	// Clock is used to measure write throughput. If it is nil, throughput is unknown.
 	Clock SteadyClock
-	// Progress changes while the disk gets on with what commits may have to wait for; nil = they wait for nothing.
+	// Progress returns a counter that changes while the disk advances background work that commits
+	// may wait for. It is nil if there is no such work.
 	Progress func() uint64
 
-	now     atomic.Int64 // ticks
-	pending atomic.Int64 // writes given and not finished; while there are none, the two below say nothing
-	// oldest is when the oldest write was given that the log has not got to or is committing, moved when the disk last finished
-	// something, or the log began to have something to write.
-	oldest, moved atomic.Int64
-	pace          atomic.Int64 // bytes a second
+	now     atomic.Int64 // current time, in ticks
+	pending atomic.Int64 // unfinished writes; if 0, oldestAt and progressAt are meaningless
+	// oldestAt is the tick at which the oldest write was queued that the LogWriter has not reached
+	// or is committing. progressAt is the tick at which the disk last made progress, or the queue
+	// stopped being empty.
+	oldestAt, progressAt atomic.Int64
+	bytesPerSecond       atomic.Int64
 
-	progress uint64 // at the latest tick
+	lastProgress uint64 // value of Progress at the latest tick
 
-	// The LogWriter's alone: what it wrote since pace was last told, and for how long.
+	// bytes and millis accumulate the next throughput measurement. Only the LogWriter uses them.
 	bytes, millis int64
 }
 
 const (
-	// A smaller commit takes as long as an fsync does, and says nothing of how many bytes the disk can take.
-	paceBytesMin = 256 << 10
-	// paceMillisMin is how long must have been written for a new pace.
-	paceMillisMin = 100
+	// throughputSampleBytesMin is the smallest commit that is measured. A smaller one takes as long
+	// as an fsync, whatever the disk's throughput.
+	throughputSampleBytesMin = 256 << 10
+	// throughputWindowMillisMin is the write time needed for a new throughput measurement.
+	throughputWindowMillisMin = 100
 )
 
-// Tick lets one tick of the node's clock pass. Calls must not overlap.
+// Tick advances the Backlog by one tick of the node's clock. Calls must not overlap.
 func (b *Backlog) Tick() {
 	if b == nil {
 		return
@@ -39,84 +42,87 @@ func (b *Backlog) Tick() {
 	if b.Progress == nil {
 		return
 	}
-	if p := b.Progress(); p != b.progress {
-		b.progress = p
-		b.moved.Store(now)
+	if p := b.Progress(); p != b.lastProgress {
+		b.lastProgress = p
+		b.progressAt.Store(now)
 	}
 }
 
-// Log returns for how many ticks the oldest write has waited that the log has not got to, or is committing. That is how long
-// a vote has to wait: what did not fit into an earlier commit stands behind it, and does not count.
+// Log returns the age, in ticks, of the oldest write that the LogWriter has not reached or is
+// committing. That is how long a vote must wait. Writes left over from an earlier commit do not
+// count, because votes go ahead of them.
 func (b *Backlog) Log() int {
 	if b == nil || b.pending.Load() == 0 {
 		return 0
 	}
-	return int(b.now.Load() - b.oldest.Load())
+	return int(b.now.Load() - b.oldestAt.Load())
 }
 
-// Stalled returns for how many ticks the log has had something to write, and the disk has finished nothing.
+// Stalled returns the number of ticks for which writes have been pending without disk progress.
 func (b *Backlog) Stalled() int {
 	if b == nil || b.pending.Load() == 0 {
 		return 0
 	}
-	return int(b.now.Load() - b.moved.Load())
+	return int(b.now.Load() - b.progressAt.Load())
 }
 
-// Pace returns how many bytes a second the log has lately written while it was at it; 0 = not known.
+// Pace returns the recent log throughput in bytes per second of write time, or 0 if unknown.
 func (b *Backlog) Pace() int64 {
 	if b == nil {
 		return 0
 	}
-	return b.pace.Load()
+	return b.bytesPerSecond.Load()
 }
 
-// given takes note of a write for the LogWriter, and returns the time in ticks.
-func (b *Backlog) given() int64 {
+// recordQueued counts a write that was sent to the LogWriter, and returns the current tick.
+func (b *Backlog) recordQueued() int64 {
 	if b == nil {
 		return 0
 	}
 	now := b.now.Load()
 	if b.pending.Add(1) == 1 {
-		b.oldest.Store(now)
-		b.moved.Store(now)
+		b.oldestAt.Store(now)
+		b.progressAt.Store(now)
 	}
 	return now
 }
 
-// begun takes note that the log has got to what was given since a time.
-func (b *Backlog) begun(since int64) {
+// recordStarted records that the LogWriter has reached a write that was queued at tick since.
+func (b *Backlog) recordStarted(since int64) {
 	if b != nil {
-		b.oldest.Store(since)
+		b.oldestAt.Store(since)
 	}
 }
 
-// finished takes note of the end of a commit of some writes. The writes that were given meanwhile are begun next.
-func (b *Backlog) finished(writes int) {
+// recordFinished records a completed commit of the given number of writes. The writes that were
+// queued meanwhile start next.
+func (b *Backlog) recordFinished(writes int) {
 	if b == nil {
 		return
 	}
 	now := b.now.Load()
-	b.oldest.Store(now)
-	b.moved.Store(now)
-	b.pending.Add(-int64(writes)) // last: what is given to an idle log from now on has a time of its own
+	b.oldestAt.Store(now)
+	b.progressAt.Store(now)
+	// Must come last: a write queued to an idle log sets its own timestamps.
+	b.pending.Add(-int64(writes))
 }
 
-// clock returns the time for wrote, in milliseconds.
-func (b *Backlog) clock() int64 {
+// nowMillis returns the monotonic time to pass to recordThroughput.
+func (b *Backlog) nowMillis() int64 {
 	if b == nil || b.Clock == nil {
 		return 0
 	}
 	return b.Clock.SteadyMillis()
 }
 
-// wrote takes note of a commit that began at a time by clock.
-func (b *Backlog) wrote(bytes int, began int64) {
-	if b == nil || b.Clock == nil || bytes < paceBytesMin {
+// recordThroughput measures a commit of the given size. began is its start time, from nowMillis.
+func (b *Backlog) recordThroughput(bytes int, began int64) {
+	if b == nil || b.Clock == nil || bytes < throughputSampleBytesMin {
 		return
 	}
 	b.bytes += int64(bytes)
-	if b.millis += b.clock() - began; b.millis >= paceMillisMin {
-		b.pace.Store(b.bytes * 1000 / b.millis)
+	if b.millis += b.nowMillis() - began; b.millis >= throughputWindowMillisMin {
+		b.bytesPerSecond.Store(b.bytes * 1000 / b.millis)
 		b.bytes, b.millis = 0, 0
 	}
 }

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// BenchmarkAppend is what an append costs the leader's replica and LogWriter, over a log in memory, with two followers
-// that acknowledge at once; untimed is without the clock of durations.
+// BenchmarkAppend measures the cost of an append in the leader's Replica and LogWriter, with an
+// in-memory log and two followers that acknowledge immediately. The untimed variant disables
+// duration metrics.
 func BenchmarkAppend(b *testing.B) {
 	epoch := time.Now()
 	for name, clock := range map[string]func() int64{"untimed": nil, "timed": func() int64 { return int64(time.Since(epoch)) }} {
 		for _, batch := range []int{1, 100} {
 			b.Run(fmt.Sprintf("%s/%d-per-turn", name, batch), func(b *testing.B) {
-				r := newRig(b, nil)
+				r := newFixture(b, nil)
 				r.counters.Nanos = clock
 				r.elect()
 				ms := make([]any, batch)
@@ -21,9 +22,9 @@ func BenchmarkAppend(b *testing.B) {
 				for i := 0; b.Loop(); i++ {
 					since := r.counters.now()
 					for j := range ms {
-						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: ignored{}, Since: since}
+						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: discardReply{}, Since: since}
 					}
-					r.passAll(0, ms...)
+					r.tickAndAckAll(0, ms...)
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*batch), "ns/append")
 			})
@@ -31,6 +32,6 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-type ignored struct{}
+type discardReply struct{}
 
-func (ignored) Proposed(ProposeResult) {}
+func (discardReply) Proposed(ProposeResult) {}

@@ -7,34 +7,38 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// TickCount counts the ticks that a replica has not taken yet. The Clock adds, the replica takes.
+// TickCount counts the ticks that a replica has not processed yet. The clock actor adds ticks and
+// the replica takes them.
 type TickCount struct {
-	n      atomic.Int32
-	napFor atomic.Int32 // 0 = the replica is told of each tick
+	n           atomic.Int32
+	notifyAfter atomic.Int32 // ticks to accumulate before notifying; 0 notifies on the first
 }
 
-// add counts one tick and reports whether the replica must be told: it knows of none yet, or has napped for as long
-// as it wanted.
-func (t *TickCount) add() bool { return t.n.Add(1) == max(1, t.napFor.Load()) }
+// add counts one tick and reports whether the replica must be notified, which is when the count
+// reaches notifyAfter.
+func (t *TickCount) add() bool { return t.n.Add(1) == max(1, t.notifyAfter.Load()) }
 
 func (t *TickCount) take() int { return int(t.n.Swap(0)) }
 
-// nap lets so many ticks pass before the replica is told of them again; 0 = it is told of each. It takes those that have passed.
-func (t *TickCount) nap(ticks int32) (passed int) {
-	t.napFor.Store(ticks)
-	return t.take() // after: a tick that was counted in between has told nobody, and would be the last to be noticed
+// setNotifyAfter delays the next notification until the given number of ticks has accumulated, or
+// restores immediate notification if it is 0. It takes and returns the pending ticks.
+func (t *TickCount) setNotifyAfter(ticks int32) (passed int) {
+	t.notifyAfter.Store(ticks)
+	// Take after storing. A tick counted in between sent no notification, and would suppress later
+	// ones if it stayed in the count.
+	return t.take()
 }
 
-// clockActor passes the node's ticks on to its replicas. Ticks are a count, not a message each: a busy
-// replica finds at most one message and takes the count in its turn.
+// clockActor forwards the node's ticks to its replicas. Ticks are counted instead of sent one by
+// one, so a busy replica has at most one tick message in its mailbox.
 type clockActor struct{ tracked []*Track }
 
-// ClockProps returns the Props with which the Clock is spawned. Something outside sends it ClockTick.
+// ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick.
 func ClockProps(opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor { return &clockActor{} }, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (c *clockActor) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *ClockTick:
@@ -50,23 +54,24 @@ func (c *clockActor) Receive(ctx actor.Context) {
 	}
 }
 
-// Time is how late it is by the clocks of a group's voters. The zero value says that nobody knows.
+// Time is the wall-clock time according to a group's voters. The zero value means unknown.
 type Time struct {
-	Millis int64 // since 1970
-	Known  bool  // a majority of the voters have told what theirs show
-	Agreed bool  // and a majority are close together
-	Final  bool  // all have told: waiting for more does not help
+	Millis int64 // Unix time in milliseconds
+	Known  bool  // a majority of the voters have reported their clocks
+	Agreed bool  // the clocks of a majority are close together
+	Final  bool  // all voters have reported, so waiting longer does not help
 }
 
-// time asks the voters' clocks; where nobody tells them, this node's own counts.
-func (m *member) time() Time {
+// voterTime returns the time according to the group's voters, or this node's time if
+// ReplicaConfig.Time is nil.
+func (m *sharedState) voterTime() Time {
 	if m.cfg.Time == nil {
 		return Time{Millis: m.cfg.Clock.NowMillis(), Known: true, Agreed: true, Final: true}
 	}
 	return m.cfg.Time(m.cfg.Board.Load().Voters)
 }
 
-// ticksOf is never less than it should be: there are none between two ticks.
-func (m *member) ticksOf(millis int64) int64 {
+// millisToTicks converts milliseconds to ticks, rounding up.
+func (m *sharedState) millisToTicks(millis int64) int64 {
 	return (millis*int64(m.cfg.MinuteTicks) + 59_999) / 60_000
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Log is the disk as the actors see it.
+// Log is the node's key-value store, which holds the Raft logs and state machines.
 type Log = store.KV
 
-// Sender takes messages for other nodes. It promises nothing: it may drop, and never blocks.
+// Sender sends messages to other nodes. It may drop messages, and never blocks.
 type Sender interface {
 	Send(to raftcore.NodeID, env *raftv1.Envelope)
 	SendControl(to raftcore.NodeID, c *raftv1.Control)
 }
 
-// Machine is a group's state machine. Apply judges every payload of a committed entry, moves the state in
-// memory at once, adds what must be stored to b, and returns one outcome per payload. Bounds are the log
-// start and the high watermark; 0, 0 where there are no records.
+// Machine is a group's state machine. Apply validates each payload of a committed entry, updates
+// the in-memory state, adds the writes to b, and returns one outcome per payload. Bounds returns
+// the log start offset and the high watermark, or 0, 0 if the machine has no records.
 type Machine interface {
 	Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome
 	Bounds() (logStart, highWatermark raftcore.Offset)
@@ -39,89 +39,104 @@ const (
 // Default limits of a replica.
 const (
 	entryBytesMaxDefault = 8 << 20
-	cacheBytesDefault    = 16 << 20 // per group, as much as one commit; what a follower needs beyond it comes from the store
+	// Per group, and equal to the size of one commit. Followers that need older entries are served
+	// from the store.
+	cacheBytesDefault = 16 << 20
 )
 
-// ReplicaConfig says what a Replica is and what it works with.
+// ReplicaConfig holds the identity, dependencies and limits of a Replica.
 type ReplicaConfig struct {
 	Group raftcore.GroupID
 	Node  raftcore.NodeID
-	Start uint64 // the node's start number: with the replica id the origin of its proposals
-	// FirstProposal is the number of the replica's first proposal. Within a start of its node none comes twice, so one that is started again
-	// there begins above all that it has made.
+	Start uint64 // the node's start number; with the replica ID, it identifies proposals
+	// FirstProposal is the sequence number of the replica's first proposal. Numbers must be unique
+	// within one start of the node, so a respawned replica must begin above all earlier ones.
 	FirstProposal uint64
-	Incarnation   uint64 // distinct for every spawn in a process: late storage responses are told by it
+	Incarnation   uint64 // unique per spawn in a process; identifies stale storage responses
 
 	Log         Log
 	OpenMachine func(v store.View, prefix []byte) (Machine, error)
 	Writer      *actor.PID
 	Sender      Sender
-	// Snapshots takes snapshots for other nodes; nil = none can be sent.
+	// Snapshots sends snapshots to other nodes. If it is nil, none can be sent.
 	Snapshots SnapshotSender
 	Clock     Clock
-	// Time tells a leader how late it is by the clocks of these nodes, which are the voters of its group. nil = the node's
-	// own clock counts, as it does where the machine makes nothing of an entry's time.
+	// Time returns the wall-clock time according to the given nodes, which are the group's voters.
+	// If it is nil, the node's own clock is used, which suits state machines that ignore
+	// timestamps.
 	Time func(voters []raftcore.NodeID) Time
-	// Tracing observes; its zero value does not.
+	// Tracing records spans. The zero value disables tracing.
 	Tracing Tracing
-	// Vouch says whether a replica of this group may speak for that node though the group's own membership
-	// does not tell (rule 16). nil = the membership alone.
+	// Vouch reports whether the cluster metadata places the replica on the node. It admits messages
+	// from replicas that are not in the locally known membership. If it is nil, only members are
+	// admitted.
 	Vouch func(raftcore.ReplicaID, raftcore.NodeID) bool
-	// Gone says that nothing was heard of a node for an election timeout; a NodeBack follows when something is. nil =
-	// nobody knows: a leader waits for every member before it goes quiet.
+	// Gone reports whether a node has been silent for an election timeout. A NodeBack message must
+	// follow when the node returns. If Gone is nil, a leader waits for all members before it
+	// quiesces.
 	Gone func(raftcore.NodeID) bool
-	// Leaving says that a node is about to stop: leadership is better handed to another one. nil = none is.
+	// Leaving reports whether a node is about to stop and should not get leadership. It may be nil.
 	Leaving func(raftcore.NodeID) bool
-	// Silent says that nothing has come from a node lately, or that its port refuses: no leadership is handed to it, since the
-	// partition would stand still until that has taken too long. nil = none is.
+	// Silent reports whether a node has sent nothing recently or refuses connections. Leadership is
+	// never transferred to such a node, because the partition would be unavailable until the
+	// transfer timed out. It may be nil.
 	Silent func(raftcore.NodeID) bool
-	// Returned says that a node has only just come back: leadership is better handed to another one. nil = none has.
+	// Returned reports whether a node has only just come back, which makes it the last choice for
+	// leadership. It may be nil.
 	Returned func(raftcore.NodeID) bool
-	// OnApplied runs in the replica's turn after entries were applied, and once at the start. nil = nothing.
+	// OnApplied, if set, runs on the replica's goroutine at startup and after entries are applied.
 	OnApplied func(Machine)
-	// Campaign makes the replica campaign at once instead of waiting for an election timeout; set on the
-	// preferred leader of a new group.
+	// Campaign makes the replica campaign immediately instead of after an election timeout. It is
+	// set on the preferred leader of a new group.
 	Campaign bool
-	// Retention of a partition's records, until a Retain says otherwise.
+	// Retention is the partition's retention policy, until a Retain message replaces it.
 	Retention partition.Retention
-	// AskSettings asks whether Retention is the latest. Settings with the same number answers it, after the Retain that it
-	// may take. nil = it always is.
+	// AskSettings requests confirmation that Retention is current. The response is a Settings
+	// message with the same number, preceded by a Retain if the policy has changed. If AskSettings
+	// is nil, Retention is always considered current.
 	AskSettings func(question uint64)
-	// Coordinator bounds what a coordinator of consumer groups keeps. TopicDeleted says that there was a topic of that id: what
-	// groups have committed for it goes. nil = nothing expires. TopicMissedTo says until when nobody could read a topic, since it was
-	// deleted and had not been taken back: for that time no group is blamed.
+	// Coordinator limits the state of a consumer group coordinator.
+	//
+	// TopicDeleted reports whether a topic was deleted, so that its committed offsets can be
+	// dropped. If it is nil, nothing expires.
+	//
+	// TopicMissedTo returns the time until which a topic was unreadable because it was deleted and
+	// not yet undeleted. That period does not count toward the expiry of a group's offsets.
 	Coordinator   coordinator.Limits
 	TopicDeleted  func(topic uint64) bool
 	TopicMissedTo func(topic uint64) int64
-	// Topics tells a coordinator what members of consumer groups may read; nil = nothing.
+	// Topics returns the topics that consumer group members may read. If it is nil, there are none.
 	Topics func() coordinator.Topics
-	// Space of the disk; nil = always enough.
+	// Space reports the free disk space. If it is nil, there is always enough.
 	Space *Space
-	// Backlog tells how far the node is behind; nil = it never is.
+	// Backlog reports how far the node's log writes lag. If it is nil, they never do.
 	Backlog *Backlog
-	// Gate says which version the replica may propose; nil = Version2.
+	// Gate holds the cluster version that the replica may propose. If it is nil, that is Version2.
 	Gate *Gate
 
-	ElectionTicks int // 0 = 10
-	EntryBytesMax int // most bytes of payloads merged into one entry; 0 = 8 MiB
-	CacheBytes    int // of recent entries kept in memory; 0 = 16 MiB
-	// Recent bounds what the replicas of a node keep of them together; nil = nothing does.
+	ElectionTicks int // election timeout; default 10
+	EntryBytesMax int // maximum payload bytes merged into one entry; default 8 MiB
+	CacheBytes    int // size of the cache of recent entries; default 16 MiB
+	// Recent limits the combined size of the entry caches on the node. If it is nil, there is no
+	// limit.
 	Recent     *store.Recent
-	ChunkBytes int // of a snapshot that is sent; 0 = 256 KiB
-	// GoesQuiet lets the group take no ticks while nothing is under way in it.
+	ChunkBytes int // size of outgoing snapshot chunks; default 256 KiB
+	// GoesQuiet enables quiescence: an idle group stops ticking.
 	GoesQuiet bool
-	// TurnMessagesMax bounds how many messages are handled before a flush, and payloads in one entry; 0 = 1024. All
-	// replicas of a group need the same: it is part of how large an entry may be.
+	// TurnMessagesMax limits the messages handled per loop iteration and the payloads per entry.
+	// The default is 1024. All replicas of a group need the same value, because it affects the
+	// maximum entry size.
 	TurnMessagesMax int
-	// ShortEntriesBytesMax bounds the entries of one append that is taken while the disk is nearly full; 0 = 4 KiB.
+	// ShortEntriesBytesMax is the size of the largest append that a follower accepts while its disk
+	// is nearly full. The default is 4 KiB.
 	ShortEntriesBytesMax int
-	// Raft bounds what is under way between the members.
+	// Raft limits the data in flight between members.
 	Raft raftcore.Limits
-	// Keep makes the replica truncate its log by itself, as far as what is applied is more than this. Zero: only
-	// the machine truncates it.
+	// Keep makes the replica truncate applied entries beyond these limits. If it is zero, only the
+	// state machine triggers truncation.
 	Keep           Keep
-	RetentionTicks int // between two looks at what a leader's records are kept for; 0 = 100
-	MinuteTicks    int // 0 = 600
+	RetentionTicks int // interval between retention checks; default 100
+	MinuteTicks    int // ticks per minute; default 600
 
 	Board    *Board
 	Ticks    *TickCount
@@ -146,8 +161,8 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	if c.RetentionTicks == 0 {
 		c.RetentionTicks = retentionTicksDefault
 	}
-	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, turnMessagesMax)
-	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, shortEntriesBytesMax)
+	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, iterationMessagesMax)
+	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, nearlyFullAppendBytesMax)
 	c.MinuteTicks = cmp.Or(c.MinuteTicks, MinuteTicksDefault)
 	return c
 }

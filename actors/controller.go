@@ -11,34 +11,38 @@ import (
 // This file holds the configuration and the findings of the Controller, which internal/controller
 // implements. They are defined here because the public APIs of node and router expose them.
 
-// PlanLimits bound what a Controller does at once. The next plan takes up what one leaves over. Zero = the default.
+// PlanLimits limits the work in one Controller plan. The rest is left to later plans. A zero field
+// selects the default.
 type PlanLimits struct {
-	TargetsOpen   int // that it opens itself; each fills replicas by a snapshot; 0 = 8
-	Commands      int // 0 = 32
-	Confirmations int // of deleted replicas, on top; 0 = 256
-	Transfers     int // 0 = 32
-	Balance       int // leaders moved for balance alone; 0 = 4
+	TargetsOpen   int // concurrent replica moves, each of which sends a snapshot; default 8
+	Commands      int // metadata commands; default 32
+	Confirmations int // additional commands that confirm deleted replicas; default 256
+	Transfers     int // leadership transfers; default 32
+	Balance       int // leadership transfers that only balance leaders; default 4
 }
 
-// ControllerConfig says how a cluster is kept.
+// ControllerConfig configures the cluster controller.
 type ControllerConfig struct {
-	// ReplaceAfterTicks is how long a node must be silent, or a replica failed, before its replicas are placed
-	// elsewhere. Shorter restores the number of replicas sooner, and copies data for nodes that would have
-	// come back. 0 = never.
+	// ReplaceAfterTicks is how long a node must be unreachable, or a replica failed, before its
+	// replicas are moved to other nodes. A shorter time restores the replication factor sooner, but
+	// copies data for nodes that would have returned. 0 disables replacement.
 	ReplaceAfterTicks int
-	// RaiseAfter is for how long all nodes must have been running builds that know a version before the cluster may use it
-	// without being asked to; until then an upgrade can be taken back. 0 = for ever.
+	// RaiseAfter is how long all nodes must have run builds that support a cluster version before
+	// the upgrade is finalized automatically. Until then it can be rolled back. 0 disables
+	// automatic finalization.
 	RaiseAfter time.Duration
-	// Cluster is the cluster's id.
+	// Cluster is the cluster ID.
 	Cluster string
-	// MinuteTicks is the least time between two moves of one group's leadership for balance. 0 = 600.
+	// MinuteTicks is the number of ticks per minute, which is also the minimum time between two
+	// balancing transfers of one group. The default is 600.
 	MinuteTicks int
-	// Coordinators is how many groups coordinate the consumer groups of a cluster, from when they are made on. 0 = 16, negative = none
-	// are made.
+	// Coordinators is the number of coordinator groups to create for consumer groups. It has no
+	// effect once they exist. The default is 16, and a negative value creates none.
 	Coordinators int
 	Plan         PlanLimits
 
-	// LedPerReportMax is how many groups are in one report: who leads more tells of them in turn. 0 = 1000.
+	// LedPerReportMax is the maximum number of groups in a node report. A node that leads more
+	// rotates through them. The default is 1000.
 	LedPerReportMax int
 
 	Node          raftcore.NodeID
@@ -48,17 +52,17 @@ type ControllerConfig struct {
 	Logger        *slog.Logger
 }
 
-// Finding is something that the Controller wants done and cannot do. Node is whose replicas it is about, if it is
-// about a node.
+// Finding is a problem that the Controller cannot fix. Node is the node whose replicas are
+// affected, or 0.
 type Finding struct {
 	Node           raftcore.NodeID
 	What, Why, Try string
 }
 
-// FindingBoard is where the Controller publishes its findings.
+// FindingBoard holds the findings that the Controller has published.
 type FindingBoard struct{ p atomic.Pointer[[]Finding] }
 
-// Load returns the latest findings; none on a node that does not lead the metadata group.
+// Load returns the latest findings. There are none unless this node leads the metadata group.
 func (b *FindingBoard) Load() []Finding {
 	if f := b.p.Load(); f != nil {
 		return *f

@@ -5,105 +5,111 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// Coordinate brings a client's question about a consumer group to the leader of its coordinator. Its Reply runs in the replica's turn,
-// or, if it reaches no replica, elsewhere.
+// Coordinate carries a client's consumer group request to the leader of its coordinator group. The
+// request's Reply runs on the replica's goroutine, or on another one if no replica receives it.
 type Coordinate struct{ Request coordinator.Request }
 
-// looks says that the request comes by itself, time and again, and must not keep the group awake.
-func (c *Coordinate) looks() bool {
+// isStatusPoll reports whether the request is a periodic internal poll, which must not wake a
+// quiesced group.
+func (c *Coordinate) isStatusPoll() bool {
 	_, ok := c.Request.(*coordinator.Survey)
 	return ok
 }
 
-// coordination speaks for consumer groups, where the group's machine is that of a coordinator: as leader, as soon as all is applied
-// that was committed before its term.
-type coordination struct {
-	*member
-	appends *appends
-	reads   *reads
+// groupCoordinator serves consumer groups if the replica's state machine is a coordinator. It is
+// active on the leader, once all entries of earlier terms are applied.
+type groupCoordinator struct {
+	*sharedState
+	proposer *proposer
+	reads    *readIndexQueue
 
-	lead     *coordinator.Coordinator // nil = it does not speak yet, or any more
-	waiting  []*Coordinate            // until it does
-	ends     []commandEnd             // of what it has proposed; heard in the turn, when no other part is at work
-	expireIn int                      // ticks until the next look at what is too old
-	counted  int                      // rebalances of lead's that have been
+	active            *coordinator.Coordinator // nil unless this replica is serving as leader
+	waiting           []*Coordinate            // requests held until active is set
+	results           []commandResult          // command results waiting for deliverResults
+	ticksToExpiry     int                      // until the next check for expired state
+	rebalancesCounted int                      // rebalances of active that were added to Counters
 
-	clock     SteadyClock
-	presentAt int64 // when it last was at work
-	absentTo  int64 // the end of an absence since which no majority has said that this replica leads; 0 = there was none
+	clock            SteadyClock
+	lastActiveMillis int64 // when the coordinator last ran
+	pauseEndMillis   int64 // end of a process pause after which leadership is unconfirmed, or 0
 }
 
-// coordinatorKeep bounds the log of a coordinator, which no command truncates.
+// coordinatorKeep bounds a coordinator's Raft log, which no command truncates.
 var coordinatorKeep = Keep{Entries: 4096, Bytes: 8 << 20}
 
-const expireMinutes = 10
+const expiryIntervalMinutes = 10
 
-// commandEnd is the end of a command, and who wants to hear it.
-type commandEnd struct {
-	then func(error)
-	err  error
+// commandResult is the result of a proposed command and the callback that receives it.
+type commandResult struct {
+	callback func(error)
+	err      error
 }
 
-// serve takes a request as it comes: a heartbeat that waited in the mailbox must count before the time that has passed.
-func (c *coordination) serve(m *Coordinate) {
+// serve handles a request on arrival, without waiting for the loop iteration. A consumer's
+// heartbeat that waited in the mailbox must count before the ticks that would expire its session.
+func (c *groupCoordinator) serve(m *Coordinate) {
 	r := m.Request
-	if _, ok := c.machine.(*coordinator.Machine); !ok || c.leading == 0 || c.failure != nil {
-		r.Refuse(c.notLeader())
+	if _, ok := c.machine.(*coordinator.Machine); !ok || c.leaderTerm == 0 || c.failure != nil {
+		r.Refuse(c.notLeaderError())
 		return
 	}
-	if c.lead == nil {
+	if c.active == nil {
 		c.waiting = append(c.waiting, m)
 		return
 	}
-	c.present()
-	_, fetches := r.(*coordinator.Fetch) // who begins where a commit from before another leader's says would read twice
-	if fetches || c.absentTo != 0 && !m.looks() {
-		c.reads.ends = append(c.reads.ends, confirmed{c, r, c.absentTo})
+	c.detectPause()
+	// An offset fetch confirms leadership first, because a stale offset would make the consumer
+	// read records twice.
+	_, fetches := r.(*coordinator.Fetch)
+	if fetches || c.pauseEndMillis != 0 && !m.isStatusPoll() {
+		c.reads.pending = append(c.reads.pending, leaderCheckedRequest{c, r, c.pauseEndMillis})
 		return
 	}
-	c.lead.Serve(r)
+	c.active.Serve(r)
 }
 
-// present notes that the replica is at work. If its process stood still for an election timeout another one may lead, and no tick or
-// message has told yet: then a majority has to confirm that this one does, before it tells a member that all is well.
-func (c *coordination) present() {
+// detectPause records that the coordinator is running. If the process was paused for an election
+// timeout, another replica may be leader although no tick or message has revealed it yet. A
+// majority must then confirm this leader before it responds to group members.
+func (c *groupCoordinator) detectPause() {
 	now := c.clock.SteadyMillis()
-	if now-c.presentAt > int64(c.cfg.ElectionTicks)*60_000/int64(c.cfg.MinuteTicks) {
-		c.absentTo = now
+	if now-c.lastActiveMillis > int64(c.cfg.ElectionTicks)*60_000/int64(c.cfg.MinuteTicks) {
+		c.pauseEndMillis = now
 	}
-	c.presentAt = now
+	c.lastActiveMillis = now
 }
 
-// confirmed is a request that waits among the reads, until a majority has said that this replica leads.
-type confirmed struct {
-	c        *coordination
-	r        coordinator.Request
-	absentTo int64 // when it came
+// leaderCheckedRequest is a request that waits for a ReadIndex round to confirm leadership.
+type leaderCheckedRequest struct {
+	c              *groupCoordinator
+	r              coordinator.Request
+	pauseEndMillis int64 // the coordinator's value when the request arrived
 }
 
-// ReadEnd is part of ReadEndReply.
-func (w confirmed) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
-	if err == nil && w.c.lead == nil {
-		err = w.c.notLeader()
+// ReadEnd implements ReadEndReply.
+func (w leaderCheckedRequest) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+	if err == nil && w.c.active == nil {
+		err = w.c.notLeaderError()
 	}
 	if err != nil {
 		w.r.Refuse(err)
 		return
 	}
-	if w.c.absentTo == w.absentTo {
-		w.c.absentTo = 0
+	if w.c.pauseEndMillis == w.pauseEndMillis {
+		w.c.pauseEndMillis = 0
 	}
-	w.c.lead.Serve(w.r)
+	w.c.active.Serve(w.r)
 }
 
-// begin speaks from now on, if it may.
-func (c *coordination) begin() {
+// activate starts serving consumer groups if this replica is leader and has applied an entry of its
+// term.
+func (c *groupCoordinator) activate() {
 	machine, ok := c.machine.(*coordinator.Machine)
-	if !ok || c.lead != nil || c.leading == 0 || c.state.AppliedTerm != c.leading {
+	if !ok || c.active != nil || c.leaderTerm == 0 || c.state.AppliedTerm != c.leaderTerm {
 		return
 	}
-	c.counted, c.presentAt, c.absentTo = 0, c.clock.SteadyMillis(), 0
-	c.lead = coordinator.Lead(machine, c.leading, c.cfg.Coordinator, c.cfg.Topics, c.propose)
+	c.rebalancesCounted, c.lastActiveMillis, c.pauseEndMillis = 0, c.clock.SteadyMillis(), 0
+	c.active = coordinator.Lead(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.propose)
 	waiting := c.waiting
 	c.waiting = nil
 	for _, m := range waiting {
@@ -111,52 +117,54 @@ func (c *coordination) begin() {
 	}
 }
 
-// holds refuses a transfer that is only to even out leaders, while members of a group are being agreed on: the next leader would not know
-// them, and their programs are told of an error. The Controller asks again.
-func (c *coordination) holds(m *Transfer) bool {
-	return m.Term != 0 && m.Replica != 0 && c.lead != nil && c.lead.Agreeing()
+// blocksTransfer reports whether m only balances leaders and must be rejected because a consumer
+// group is rebalancing. The next leader would not know the joining members, and their applications
+// would see an error. The Controller retries later.
+func (c *groupCoordinator) blocksTransfer(m *Transfer) bool {
+	return m.Term != 0 && m.Replica != 0 && c.active != nil && c.active.Agreeing()
 }
 
-func (c *coordination) propose(command []byte, then func(error)) {
-	c.appends.proposals = append(c.appends.proposals, &Propose{Payload: command, Term: c.leading, Reply: commandReply{c, then}})
+func (c *groupCoordinator) propose(command []byte, callback func(error)) {
+	c.proposer.proposals = append(c.proposer.proposals, &Propose{Payload: command, Term: c.leaderTerm, Reply: commandReply{c, callback}})
 }
 
-// commandReply hears the end of a command.
+// commandReply queues the result of a command for deliverResults.
 type commandReply struct {
-	c    *coordination
-	then func(error)
+	c        *groupCoordinator
+	callback func(error)
 }
 
-// Proposed is part of ProposeReply.
+// Proposed implements ProposeReply.
 func (r commandReply) Proposed(res ProposeResult) {
 	err := res.Err
 	if err == nil && res.Outcome.Verdict != raftcore.Accepted {
 		err = coordinator.ErrNotStored
 	}
-	r.c.ends = append(r.c.ends, commandEnd{r.then, err})
+	r.c.results = append(r.c.results, commandResult{r.callback, err})
 }
 
-// hear passes on how commands have ended. What follows from that is proposed in the next turn.
-func (c *coordination) hear() {
-	before := len(c.appends.proposals)
-	for len(c.ends) > 0 {
-		ends := c.ends
-		c.ends = nil
+// deliverResults runs the callbacks of finished commands, at a point where no other component is
+// running. Commands that they propose go out in the next iteration.
+func (c *groupCoordinator) deliverResults() {
+	before := len(c.proposer.proposals)
+	for len(c.results) > 0 {
+		ends := c.results
+		c.results = nil
 		for _, e := range ends {
-			e.then(e.err)
+			e.callback(e.err)
 		}
 	}
-	if len(c.appends.proposals) > before {
-		c.turnAgain()
+	if len(c.proposer.proposals) > before {
+		c.scheduleIteration()
 	}
 }
 
-// forget ends what belonged to a term that is over.
-func (c *coordination) forget(err error) {
-	c.hear()
-	if c.lead != nil {
-		c.lead.End(err)
-		c.lead = nil
+// deactivate stops serving at the end of a term, and fails waiting requests with err.
+func (c *groupCoordinator) deactivate(err error) {
+	c.deliverResults()
+	if c.active != nil {
+		c.active.End(err)
+		c.active = nil
 	}
 	for _, m := range c.waiting {
 		m.Request.Refuse(err)
@@ -164,35 +172,35 @@ func (c *coordination) forget(err error) {
 	c.waiting = nil
 }
 
-func (c *coordination) age(ticks int) {
-	if c.lead == nil {
+func (c *groupCoordinator) advance(ticks int) {
+	if c.active == nil {
 		return
 	}
-	c.present()
-	c.lead.Pass(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
-	if c.expireIn -= ticks; c.expireIn > 0 {
+	c.detectPause()
+	c.active.Pass(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
+	if c.ticksToExpiry -= ticks; c.ticksToExpiry > 0 {
 		return
 	}
-	c.expireIn = expireMinutes * c.cfg.MinuteTicks
-	if t := c.time(); t.Agreed && c.cfg.TopicDeleted != nil {
-		c.lead.Expire(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
+	c.ticksToExpiry = expiryIntervalMinutes * c.cfg.MinuteTicks
+	if t := c.voterTime(); t.Agreed && c.cfg.TopicDeleted != nil {
+		c.active.Expire(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
 	}
 }
 
-// show puts on the board for whom it speaks, and counts the rebalances since it last did.
-func (c *coordination) show(s *Status) {
-	if c.lead == nil {
+// fillStatus adds the group and member counts to s, and counts the rebalances since the last call.
+func (c *groupCoordinator) fillStatus(s *Status) {
+	if c.active == nil {
 		return
 	}
-	groups, members, rebalances := c.lead.Counts()
+	groups, members, rebalances := c.active.Counts()
 	s.ConsumerGroups, s.Consumers = groups, members
-	c.cfg.Counters.Rebalances.Add(uint64(rebalances - c.counted))
-	c.counted = rebalances
+	c.cfg.Counters.Rebalances.Add(uint64(rebalances - c.rebalancesCounted))
+	c.rebalancesCounted = rebalances
 }
 
-// underWay: a coordinator of groups with members is never quiet, since they must be heard of.
-func (c *coordination) underWay() bool {
-	return c.lead != nil && c.lead.Busy() || len(c.waiting) > 0 || len(c.ends) > 0
+// busy keeps a coordinator with group members from quiescing, because their sessions need ticks.
+func (c *groupCoordinator) busy() bool {
+	return c.active != nil && c.active.Busy() || len(c.waiting) > 0 || len(c.results) > 0
 }
 
-func (c *coordination) end() { c.forget(ErrStopped) }
+func (c *groupCoordinator) shutdown() { c.deactivate(ErrStopped) }

@@ -11,41 +11,41 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func coordinatorRig(t *testing.T) *rig {
+func newCoordinatorFixture(t *testing.T) *fixture {
 	t.Helper()
-	return newRigWith(t, nil, func(c *ReplicaConfig) {
+	return newFixtureWith(t, nil, func(c *ReplicaConfig) {
 		c.OpenMachine = func(v store.View, prefix []byte) (Machine, error) { return coordinator.Open(v, prefix) }
 	})
 }
 
-// answers collects what requests were told.
-type answered struct{ errs []error }
+// replyRecorder records the results of coordinator requests.
+type replyRecorder struct{ errs []error }
 
-func (a *answered) reply(err error) { a.errs = append(a.errs, err) }
+func (a *replyRecorder) reply(err error) { a.errs = append(a.errs, err) }
 
-func (a *answered) commit() *Coordinate {
+func (a *replyRecorder) commit() *Coordinate {
 	return &Coordinate{Request: &coordinator.Commit{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}}, Reply: a.reply}}
 }
 
-func TestACommitIsAnsweredWhenAMajorityHasIt(t *testing.T) {
-	r, got := coordinatorRig(t), &answered{}
+func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.elect()
-	r.tell(got.commit())
+	r.post(got.commit())
 	out := r.run()
 	if len(got.errs) > 0 {
 		t.Fatalf("answered %v before anybody else has it", got.errs)
 	}
-	r.tell(ack(only(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(ack(onlyMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	if len(got.errs) != 1 || got.errs[0] != nil {
 		t.Errorf("got %v", got.errs)
 	}
 }
 
-func TestWhoAsksACoordinatorThatIsBeingElectedIsAnsweredByTheLeader(t *testing.T) {
-	r, got := coordinatorRig(t), &answered{}
+func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.disp.run()
-	r.tell(got.commit())
+	r.post(got.commit())
 	r.run()
 	var not *NotLeaderError
 	if len(got.errs) != 1 || !errors.As(got.errs[0], &not) {
@@ -53,11 +53,11 @@ func TestWhoAsksACoordinatorThatIsBeingElectedIsAnsweredByTheLeader(t *testing.T
 	}
 }
 
-func TestWhatACoordinatorHasDecidedBelongsToItsTerm(t *testing.T) {
-	r := coordinatorRig(t)
+func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
+	r := newCoordinatorFixture(t)
 	r.elect()
-	res := &result{t: t}
-	r.tell(&Propose{Payload: []byte("decided earlier"), Term: r.status().Term - 1, Reply: res})
+	res := &proposalResult{t: t}
+	r.post(&Propose{Payload: []byte("decided earlier"), Term: r.status().Term - 1, Reply: res})
 	r.run()
 	var not *NotLeaderError
 	if !errors.As(res.Err, &not) {
@@ -69,57 +69,57 @@ func TestWhatACoordinatorHasDecidedBelongsToItsTerm(t *testing.T) {
 	}
 }
 
-func TestEverybodyWhoWaitsForACoordinatorHearsThatItLeadsNoMore(t *testing.T) {
-	r, got := coordinatorRig(t), &answered{}
+func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.elect()
 	join := &coordinator.Join{Group: "h", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}
-	r.tell(got.commit(), &Coordinate{Request: join})
+	r.post(got.commit(), &Coordinate{Request: join})
 	r.run()
-	r.tell(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.run()
 	if len(got.errs) != 2 || !errors.Is(got.errs[0], ErrOutcomeUnknown) || got.errs[1] == nil {
 		t.Errorf("got %v", got.errs)
 	}
 }
 
-func TestACoordinatorWhoseProcessStoodStillAsksWhetherItStillLeads(t *testing.T) {
-	r, got := coordinatorRig(t), &answered{}
+func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.elect()
 	beat := &Coordinate{Request: &coordinator.Heartbeat{Group: "g", Member: "a", Reply: got.reply}}
 	r.now += 1000
-	r.tell(beat)
+	r.post(beat)
 	if r.run(); len(got.errs) != 1 {
 		t.Fatalf("a leader that is there has answered %v", got.errs)
 	}
 	r.now += 5000
 	r.ticks.add()
-	r.tell(tick{}) // it may come before the request does
+	r.post(tick{}) // a tick that precedes the request must not hide the pause
 	r.run()
 	surveyed := false
-	r.tell(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
+	r.post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
 	if r.run(); !surveyed {
 		t.Error("who looks time and again has it ask, and so wakes a quiet group")
 	}
-	r.tell(beat)
-	ask := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	r.post(beat)
+	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
 		t.Fatalf("nobody has confirmed that it leads, and it answers %v", got.errs)
 	}
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
 	if r.run(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
 		t.Fatalf("got %v", got.errs)
 	}
-	r.tell(beat)
+	r.post(beat)
 	if r.run(); len(got.errs) != 3 {
 		t.Errorf("it asks once more: %v", got.errs)
 	}
 }
 
-func TestACoordinatorIsNotHandedOverForBalanceWhileMembersAreAgreedOn(t *testing.T) {
-	r, got := coordinatorRig(t), &answered{}
+func TestCoordinatorRebalanceBlocksBalancing(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.elect()
-	r.tell(&Coordinate{Request: &coordinator.Join{Group: "g", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+	r.post(&Coordinate{Request: &coordinator.Join{Group: "g", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}})
 	r.run()
 	balance, stop := r.transfer(Transfer{Replica: 2, Term: r.status().Term}), r.transfer(Transfer{To: 2})

@@ -6,11 +6,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/measure"
 )
 
-// Counters count what the actors of one node did, and how long it took. They are telemetry: nothing decides by
-// them.
+// Counters holds the metrics of a node's actors. They never affect behavior.
 type Counters struct {
-	// Nanos is a clock that never goes back, for durations; nil = none are measured. Nothing else may read it: what
-	// an actor does depends on its messages alone.
+	// Nanos is a monotonic clock for measuring durations. If it is nil, none are measured. It must
+	// not be used for anything else, because an actor's behavior may depend only on its messages.
 	Nanos func() int64
 
 	Proposals           atomic.Uint64
@@ -52,21 +51,21 @@ type Counters struct {
 
 	Elections, TermChanges atomic.Uint64
 
-	// Stages of the appends proposed here, one observation per append.
+	// Latency of the appends proposed on this node, by stage, with one observation per append.
 	StageQueue, StageFsync, StageCommit, StageApply measure.Durations
 
-	EntryAppends measure.Counts    // merged into one entry
-	Replication  measure.Durations // from sending entries to a member until it has them
-	LogWrite     measure.Durations // from handing over an append until it is durable
-	Apply        measure.Durations // of one batch of committed entries
-	Leaderless   measure.Durations // how long a replica knew no leader
-	Snapshot     measure.Durations // from announcing a snapshot until it is installed
+	EntryAppends measure.Counts    // appends merged into each entry
+	Replication  measure.Durations // from sending entries to a follower until it acknowledges
+	LogWrite     measure.Durations // from queuing a log write until it is durable
+	Apply        measure.Durations // time to apply one batch of committed entries
+	Leaderless   measure.Durations // periods in which a replica knew no leader
+	Snapshot     measure.Durations // from starting a snapshot transfer until it is installed
 
-	Sync        measure.Durations // one commit with an fsync
-	SyncEntries measure.Counts    // Raft entries that share it
+	Sync        measure.Durations // time of one commit with an fsync
+	SyncEntries measure.Counts    // Raft entries per fsync
 	CommitBytes measure.Bytes
 
-	// QueueWrites and QueueBytes are what the LogWriter has been given and not finished.
+	// QueueWrites and QueueBytes measure the LogWriter's unfinished writes.
 	QueueWrites, QueueBytes atomic.Int64
 }
 
@@ -78,15 +77,15 @@ func (c *Counters) now() int64 {
 	return c.Nanos()
 }
 
-// since records how long something took that began at a time by now.
-func (c *Counters) since(d *measure.Durations, began int64) {
+// observeSince records the time elapsed since began, which is a result of now.
+func (c *Counters) observeSince(d *measure.Durations, began int64) {
 	if c.Nanos != nil {
 		d.Observe(c.Nanos() - began)
 	}
 }
 
-// queued counts a write that the LogWriter was given (1) or has finished (-1).
-func (c *Counters) queued(w *Write, n int64) {
+// addQueued updates the queue gauges when a write is queued (n = 1) or finished (n = -1).
+func (c *Counters) addQueued(w *Write, n int64) {
 	c.QueueWrites.Add(n)
 	c.QueueBytes.Add(n * int64(w.Batch.Bytes()))
 }

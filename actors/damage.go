@@ -14,51 +14,55 @@ import (
 
 // A replica with corrupt data keeps running for as long as it can. It has not forgotten its term,
 // its vote or the extent of its log, so it is still a valid voter, and each corrupt value reads as
-// an error. It never retires itself: it cannot know whether its peers are intact.
+// an error. It never retires itself, because it cannot know whether its peers are intact.
 //
-//	a corrupt log entry   the Repairer fetches it from a peer (internal/repairer)
-//	any other corruption  the Controller replaces the replica when that is safe (internal/controller)
+//   - The Repairer fetches a corrupt log entry from a peer (internal/repairer).
+//   - For any other corruption, the Controller replaces the replica when that is safe
+//     (internal/controller).
 //
 // A replica that needs a corrupt value to continue panics with the *store.DamageError. The Router
-// starts it again after a repair, or marks it so that it never runs again.
+// restarts it after a repair, or marks it so that it never runs again.
 
-// Damaged tells a replica that a read of its data has found corruption.
+// Damaged notifies a replica that a read of its data has found corruption.
 type Damaged struct{ Err error }
 
-// noteDamage records corruption that only a replacement can remove, and ignores other errors. The
-// store reports corrupt entries to the Repairer by itself.
-func (m *member) noteDamage(err error) {
+// recordCorruption records corruption that only a replacement can remove, and ignores other errors.
+// The store reports corrupt entries to the Repairer directly.
+func (m *sharedState) recordCorruption(err error) {
 	damage := store.Damage(m.cfg.Group, err)
-	if damage == nil || m.unsound != nil {
+	if damage == nil || m.corruption != nil {
 		return
 	}
-	if damage.Group == 0 { // data that all groups share: the node stops
+	if damage.Group == 0 { // corruption in data that all groups share stops the node
 		panic(damage)
 	}
 	if _, repairable := damage.Entry(); repairable {
 		return
 	}
 	if generation, known := damage.Generation(); known && generation != m.log.Generation() {
-		return // in the data of a replaced replica, or of a snapshot that is not installed
+		return // the data belongs to a replaced replica or an uninstalled snapshot
 	}
 	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
-	m.unsound = damage
+	m.corruption = damage
 }
 
-// ownRepair returns the state of the repair of this replica's log. The Repairer keeps reporting the
-// entries of a replaced replica until it next reads them, and those must not get this one replaced too.
-func (m *member) ownRepair() RepairStatus {
+// repairStatus returns the state of the repair of this replica's log. It ignores reports about
+// another generation: the Repairer keeps reporting a replaced replica's entries until it next reads
+// them, and those must not get this replica replaced too.
+func (m *sharedState) repairStatus() RepairStatus {
 	if m.repair.State == NoRepair || m.repair.Generation != m.log.Generation() {
 		return RepairStatus{}
 	}
 	return m.repair
 }
 
-// endRolledBack retires a replica whose disk went back in time. It has lost what it acknowledged,
-// and after a restart it could vote before its leader notices. A replica of the metadata group only
-// stops, since a mark there ends the node. So does one of two voters: the other has everything that
-// was committed, and could never replace it alone.
-func (r *Replica) endRolledBack() {
+// stopAfterRollback retires a replica whose disk was rolled back to an earlier state. It has lost
+// entries that it acknowledged, and after a restart it could vote before its leader notices.
+//
+// Two kinds of replica stop without being marked corrupt. Marking a metadata replica would stop the
+// node. In a group of two voters, the other has every committed entry but could never replace this
+// one alone.
+func (r *Replica) stopAfterRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.state.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
 		return
@@ -66,35 +70,35 @@ func (r *Replica) endRolledBack() {
 	panic(&store.DamageError{Group: r.cfg.Group, File: "log", Err: ErrQuarantined})
 }
 
-// soundLog is the raft.Storage of a replica. etcd/raft panics on every storage error but
+// raftStorage is a replica's raft.Storage. etcd/raft panics on every storage error except
 // ErrCompacted. It reads applied entries only to send them to followers, so a corrupt one is
 // reported as compacted, and the snapshot that would follow is withheld. The follower then waits
 // for the repair while the group continues.
-type soundLog struct {
+type raftStorage struct {
 	*store.Log
-	member *member
-	disk   *disk
+	member *sharedState
+	disk   *diskTracker
 
 	readFailed bool // the latest read hit a corrupt entry
 }
 
 // translate returns the error for etcd/raft after a read of entry i has failed.
-func (l *soundLog) translate(i uint64, err error) error {
+func (l *raftStorage) translate(i uint64, err error) error {
 	damage := store.Damage(l.member.cfg.Group, err)
-	// A vote may report a commit whose entry is still on its way to the disk.
-	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.underWay() {
+	// A vote can report a commit index whose entry is still being written to disk.
+	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.busy() {
 		return err
 	}
 	if l.member.core == nil || raftcore.Index(i) > l.member.core.Status().Applied {
 		panic(damage)
 	}
-	l.member.noteDamage(damage)
+	l.member.recordCorruption(damage)
 	l.readFailed = true
 	return raft.ErrCompacted
 }
 
-// Entries is part of raft.Storage. It returns the entries before a corrupt one, if there are any.
-func (l *soundLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+// Entries implements raft.Storage. It returns the entries before a corrupt one, if there are any.
+func (l *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	entries, err := l.Log.Entries(lo, hi, maxSize)
 	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrNoEntry) {
 		return entries, nil
@@ -102,8 +106,8 @@ func (l *soundLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return nil, l.translate(lo+uint64(len(entries)), err)
 }
 
-// Term is part of raft.Storage.
-func (l *soundLog) Term(i uint64) (uint64, error) {
+// Term implements raft.Storage.
+func (l *raftStorage) Term(i uint64) (uint64, error) {
 	term, err := l.Log.Term(i)
 	if err != nil {
 		return 0, l.translate(i, err)
@@ -111,28 +115,29 @@ func (l *soundLog) Term(i uint64) (uint64, error) {
 	return term, nil
 }
 
-// Snapshot is part of raft.Storage. A snapshot contains the whole log, so it would fail at a corrupt entry.
-func (l *soundLog) Snapshot() (*raftpb.Snapshot, error) {
-	if l.readFailed || l.member.ownRepair().State != NoRepair {
+// Snapshot implements raft.Storage. It is unavailable while an entry is corrupt, because a snapshot
+// contains the whole log and would fail at that entry.
+func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
+	if l.readFailed || l.member.repairStatus().State != NoRepair {
 		l.readFailed = false
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return l.Log.Snapshot()
 }
 
-// Mark publishes that the replica never runs again.
+// Mark publishes that the replica is corrupt and will never run again.
 func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is corrupt: %s", m.File, m.Reason))
 	s := *b.p.Load()
 	s.Damage = m.File
-	b.show(&s)
+	b.publish(&s)
 }
 
-// ShowRepair publishes the repair of a replica that has failed and is waiting for it.
+// ShowRepair publishes the repair state of a failed replica that is waiting for the repair.
 func (b *Board) ShowRepair(r RepairStatus) {
 	s := *b.p.Load()
 	s.Damage, s.Repair = r.File, r.State
-	b.show(&s)
+	b.publish(&s)
 }
 
 // Retired reports whether the replica is marked as corrupt and never runs again.
@@ -143,9 +148,10 @@ type RepairState uint8
 
 // The states of a repair.
 const (
-	NoRepair      RepairState = iota // no entry is known to be corrupt
-	Repairing                        // entries are being fetched from peers
-	RepairStalled                    // no peer has them: the Controller may replace the replica
+	NoRepair  RepairState = iota // no entry is known to be corrupt
+	Repairing                    // entries are being fetched from peers
+	// No peer has the entries, so the Controller may replace the replica.
+	RepairStalled
 )
 
 // RepairStatus is the Repairer's report on one group. The Router passes it on to the replica.

@@ -9,29 +9,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Keep is how much of what is applied stays in a log that its replica truncates by itself, for followers that are
-// behind: more of either makes snapshots rarer, and holds more space. Set both.
+// Keep limits the applied entries that a replica retains for lagging followers when it truncates
+// its own log. Higher limits make snapshots rarer and use more space. Set both fields.
 type Keep struct {
 	Entries int
 	Bytes   int
 }
 
-// tail holds the sizes of the newest applied entries. Those from before the replica started, or from a snapshot,
-// are older than all of it, and only counted.
-type tail struct {
-	last  raftcore.Index
-	sizes []int // of the entries up to last
-	bytes int
-	full  bool // something was forgotten: what is older than the rest is too much
+// appliedTail tracks the sizes of the newest applied entries. Entries from before the replica
+// started, or from a snapshot, precede the tail and are limited by count only.
+type appliedTail struct {
+	last    raftcore.Index
+	sizes   []int // sizes of consecutive entries, ending at last
+	bytes   int
+	trimmed bool // the tail exceeded Keep, so all entries before it can be truncated
 }
 
-// note adds applied entries, and forgets the oldest as soon as the rest exceeds keep by a quarter.
-func (t *tail) note(keep Keep, applied []*raftpb.Entry) {
+// add appends applied entries. When the tail exceeds keep by a quarter, it is trimmed back to keep.
+func (t *appliedTail) add(keep Keep, applied []*raftpb.Entry) {
 	if keep.Entries == 0 || len(applied) == 0 {
 		return
 	}
 	if raftcore.Index(applied[0].GetIndex()) != t.last+1 {
-		*t = tail{}
+		*t = appliedTail{}
 	}
 	for _, e := range applied {
 		t.sizes = append(t.sizes, len(e.GetData()))
@@ -45,15 +45,16 @@ func (t *tail) note(keep Keep, applied []*raftpb.Entry) {
 	for ; len(t.sizes)-n > keep.Entries || t.bytes > keep.Bytes; n++ {
 		t.bytes -= t.sizes[n]
 	}
-	t.sizes, t.full = t.sizes[n:], true
+	t.sizes, t.trimmed = t.sizes[n:], true
 }
 
-// spare returns the last entry that exceeds keep, in a log that was truncated to old.
-func (t *tail) spare(keep Keep, old raftcore.Index) raftcore.Index {
+// truncatableIndex returns the last index that keep allows to be truncated, or 0 if there is none.
+// old is the current truncation index.
+func (t *appliedTail) truncatableIndex(keep Keep, old raftcore.Index) raftcore.Index {
 	switch {
 	case keep.Entries == 0:
 		return 0
-	case t.full:
+	case t.trimmed:
 		return t.last - raftcore.Index(len(t.sizes))
 	case t.last > old+raftcore.Index(keep.Entries+keep.Entries/4):
 		return t.last - raftcore.Index(keep.Entries)
@@ -62,20 +63,21 @@ func (t *tail) spare(keep Keep, old raftcore.Index) raftcore.Index {
 	}
 }
 
-// discard moves the start of the Raft log to where it may be, and says whether it has moved. The entries go
-// with the batch that stores the state. They stay as long as
+// truncateLog advances the start of the Raft log as far as is safe, and reports whether it moved.
+// The entries are deleted by the batch that stores the state. An entry is retained if any of these
+// is true:
 //
-//   - a record is in them, or in one before them, and, of a log that its replica truncates by itself, as long as
-//     there are no more than it keeps;
-//   - Raft does not know that they are applied: it scans what follows its own applied index before it campaigns,
-//     and panics when that is gone;
-//   - a snapshot under way ends before them: who has received it goes on from there. On a disk that is nearly full
-//     they go all the same, and another snapshot has to follow.
-func (a *applier) discard() bool {
+//   - It or an earlier entry holds a live record or, in a log that the replica truncates itself, it
+//     is within Keep.
+//   - Raft does not yet know that it is applied. Raft scans the entries after its applied index
+//     before it campaigns, and panics if they are missing.
+//   - It follows a snapshot in flight, whose receiver will need it next. On a nearly full disk it
+//     is deleted anyway, and the receiver needs another snapshot.
+func (a *applier) truncateLog() bool {
 	if a.reloading {
 		return false
 	}
-	to := a.tail.spare(a.cfg.Keep, a.state.Truncated.Index)
+	to := a.tail.truncatableIndex(a.cfg.Keep, a.state.Truncated.Index)
 	if records, ok := a.machine.(Records); ok {
 		to = max(to, records.Discarded())
 	}
@@ -83,15 +85,15 @@ func (a *applier) discard() bool {
 		return false
 	}
 	to = min(to, a.core.Status().Applied)
-	if floor, busy := a.snapshotsOut.floor(); busy && a.cfg.Space.Level() != SpaceShort {
+	if floor, busy := a.snapshotsOut.truncationLimit(); busy && a.cfg.Space.Level() != SpaceShort {
 		to = min(to, floor)
 	}
 	if to <= a.state.Truncated.Index {
 		return false
 	}
 	term, err := a.truncatedTerm(to)
-	if err != nil { // else the store has failed or is closed, which ends the node
-		a.noteDamage(err)
+	if err != nil { // either corruption, or a failed or closed store, which stops the node
+		a.recordCorruption(err)
 		return false
 	}
 	a.cfg.Logger.Debug("discarding applied Raft log entries", "group", a.cfg.Group, "from", a.state.Truncated.Index+1, "to", to)
@@ -101,25 +103,26 @@ func (a *applier) discard() bool {
 	return true
 }
 
-// truncatedTerm returns the term to record for the last discarded entry. If that entry is corrupt,
-// the peers have discarded it too and cannot repair it, so the next entry's term stands in. That is
+// truncatedTerm returns the term to record for the last truncated entry. If that entry is corrupt,
+// the peers have truncated it too and cannot repair it, so the next entry's term is used. That is
 // safe: an entry at index i with that term came from the leader that wrote entry i+1, and is
 // therefore ours. If the term is too high, no follower matches it, and a snapshot is sent.
 func (a *applier) truncatedTerm(i raftcore.Index) (uint64, error) {
 	term, err := a.log.Term(uint64(i))
 	if errors.Is(err, store.ErrDamaged) && i < a.state.Applied {
-		a.noteDamage(err)
+		a.recordCorruption(err)
 		return a.log.Term(uint64(i) + 1)
 	}
 	return term, err
 }
 
-// discardLate discards what could not go when its truncation was applied.
-func (a *applier) discardLate() {
-	if a.failure != nil || !a.discard() {
+// truncateDeferred truncates entries that still had to be retained when their truncation was
+// applied.
+func (a *applier) truncateDeferred() {
+	if a.failure != nil || !a.truncateLog() {
 		return
 	}
 	w := a.newWrite()
 	a.log.PutState(w.Batch, a.state)
-	a.store(w)
+	a.submitWrite(w)
 }

@@ -9,53 +9,57 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// disk is what was given to the LogWriter and has not ended, and what to do when it doesn't.
-type disk struct {
-	*member
-	calls       *calls
-	handover    *handover
-	snapshotsIn *snapshotsIn
-	timings     *timings
-	traces      *traces
+// diskTracker submits a replica's writes to the LogWriter, tracks them until they complete, and
+// reacts to a stalled disk.
+type diskTracker struct {
+	*sharedState
+	rpcs           *rpcQueue
+	leaderTransfer *leaderTransfer
+	snapshotsIn    *snapshotsIn
+	metrics        *replicaMetrics
+	traces         *traces
 
-	// unwritten counts the writes whose end the LogWriter has not reported, standstill the ticks since the log has finished one of
-	// any replica, while there are such. leaveAt is how long that may get before leadership is handed over.
-	unwritten, standstill, leaveAt int
-	answers                        answers
-	out                            outlet
-	acknowledged                   raftcore.Position // last of all to a leader: the index, and that leader's term
+	// pendingWrites counts the writes whose completion the LogWriter has not reported. While there
+	// are any, stallTicks counts the ticks since a write of any replica completed. Leadership is
+	// transferred when stallTicks reaches transferAtTicks.
+	pendingWrites, stallTicks, transferAtTicks int
+	barrier                                    syncBarrier
+	sender                                     heldSender
+	// Index and leader term of the latest acknowledgment.
+	lastAck raftcore.Position
 }
 
-// write hands one append to the LogWriter with everything that its durability releases. It reports whether
-// u's answer is among that.
-func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
+// write submits one Raft append to the LogWriter, with the responses to send once it is durable. It
+// reports whether those include the response to u.
+func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	m := eff.Append
 	w := d.newWrite()
 	w.Sync = eff.Sync
-	w.vote = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
+	w.hardStateOnly = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
-	if d.leading == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) { // clients read from the leader
+	// Clients read from the leader, so a follower's entries are rarely read.
+	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) {
 		w.Batch.MarkCold()
 	}
 	done := &Persisted{Incarnation: d.cfg.Incarnation, Activated: m.GetSnapshot() != nil}
-	w.entries, done.handed = len(m.GetEntries()), d.cfg.Counters.now()
+	w.entries, done.submittedAt = len(m.GetEntries()), d.cfg.Counters.now()
 	if d.traces.entries != nil || d.traces.arrived != nil || d.traces.election != nil {
-		w.traced = d.traces.write(m)
+		w.traced = d.traces.startWriteSpans(m)
 	}
 	if done.Activated {
-		d.snapshotsIn.activated(m)
+		d.snapshotsIn.onActivated(m)
 	}
 	for _, resp := range m.GetResponses() {
 		switch {
 		case raftcore.ReplicaID(resp.GetTo()) == d.log.Replica():
 			done.Responses = append(done.Responses, resp)
-		case u.matches(resp):
-			w.unary = append(w.unary, withheld{u.Reply, d.calls.answerTo(u, resp)})
+		case u.isAnsweredBy(resp):
+			w.heldAnswers = append(w.heldAnswers, heldAnswer{u.Reply, d.rpcs.buildAnswer(u, resp)})
 			u, answered = nil, true
-		case d.repeats(m, resp):
+		case d.isRedundantAck(m, resp):
 		default:
 			if node := d.nodeOf(raftcore.ReplicaID(resp.GetTo())); node != 0 {
-				w.Remote = append(w.Remote, Outbound{Node: node, Env: raftcore.ToEnvelope(d.cfg.Group, resp), beside: d.traces.asked(resp)})
+				w.Remote = append(w.Remote, Outbound{Node: node, Env: raftcore.ToEnvelope(d.cfg.Group, resp), traceContexts: d.traces.startVoteSpan(resp)})
 			} else {
 				d.cfg.Counters.UnknownMember.Add(1)
 			}
@@ -63,89 +67,93 @@ func (d *disk) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	}
 	if len(done.Responses) > 0 {
 		w.Done = done
-		d.unwritten++
-		done.appends, d.timings.proposed = d.timings.proposed, 0
+		d.pendingWrites++
+		done.appends, d.metrics.unwrittenAppends = d.metrics.unwrittenAppends, 0
 	}
-	d.handOver(w, done)
+	d.submit(w, done)
 	return answered
 }
 
-// repeats says that resp answers news of a commit with what the leader was told before, and notes what it is told otherwise. Such
-// answers would be a quarter of the messages for an entry. If the earlier one was lost, the leader asks again after its next heartbeat,
-// and is answered: its commit is no news then.
-func (d *disk) repeats(write, resp *raftpb.Message) bool {
+// isRedundantAck records an acknowledgment, and reports whether it responds to a commit index
+// update by repeating the previous one. Such duplicates would be a quarter of all messages per
+// entry. If the previous one was lost, the leader resends after its next heartbeat and gets a
+// response, because the commit index is then unchanged.
+func (d *diskTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 	if resp.GetType() != raftpb.MsgAppResp || resp.GetReject() {
 		return false
 	}
-	before := d.acknowledged
-	d.acknowledged = raftcore.Position{Index: raftcore.Index(resp.GetIndex()), Term: resp.GetTerm()}
-	return d.acknowledged == before && write.GetCommit() != 0 // a write has a hard state when that has changed
+	before := d.lastAck
+	d.lastAck = raftcore.Position{Index: raftcore.Index(resp.GetIndex()), Term: resp.GetTerm()}
+	// A write has a hard state only if it changed.
+	return d.lastAck == before && write.GetCommit() != 0
 }
 
-// handOver gives a write to the LogWriter, unless there is nothing to store.
-func (d *disk) handOver(w *Write, done *Persisted) {
+// submit sends a write to the LogWriter. A write with nothing to store bypasses it.
+func (d *diskTracker) submit(w *Write, done *Persisted) {
 	if w.Sync {
-		d.answers.precede(w)
+		d.barrier.register(w)
 	} else if len(w.Batch.Ops()) == 0 {
-		done.unstored = true
-		d.answer(w)
+		done.nothingStored = true
+		d.releaseAfterSync(w)
 		return
 	}
-	d.store(w)
+	d.submitWrite(w)
 }
 
-// age comes before Raft's ticks: one of them lets it forget who was heard of lately.
-func (d *disk) age(ticks int) {
-	if d.unwritten > 0 {
-		d.watch(ticks)
-		d.leave()
-	}
-}
-
-func (d *disk) underWay() bool { return d.unwritten > 0 }
-
-func (d *disk) end() {}
-
-// watch lets time pass for a write that has not ended. It counts only while the log finishes nothing: where others' writes
-// keep the disk busy, one that waits for its turn is no reason to lead no more, and whoever took over would have to write all of
-// it again.
-func (d *disk) watch(ticks int) {
-	before := d.standstill
-	if d.standstill += ticks; d.cfg.Backlog != nil {
-		d.standstill = min(d.standstill, d.cfg.Backlog.Stalled())
-	}
-	if d.standstill < before {
-		d.leaveAt = d.cfg.ElectionTicks
+// advance must run before Raft's ticks, which can reset the record of recently active followers.
+func (d *diskTracker) advance(ticks int) {
+	if d.pendingWrites > 0 {
+		d.updateStallTicks(ticks)
+		d.transferIfStalled()
 	}
 }
 
-// stalled says that there is a pending write, and that the disk has finished nothing for an election timeout. Applied entries
-// count like appended ones: until they are stored, Raft counts them as uncommitted, and a leader may have no room for another
-// append.
-func (d *disk) stalled() bool { return d.standstill >= d.cfg.ElectionTicks }
+func (d *diskTracker) busy() bool { return d.pendingWrites > 0 }
 
-// leave hands leadership over when the disk has finished nothing for an election timeout, and again after
-// each further one. It helps where a follower has stored all that this replica has sent; for others the silence
-// of a leader without heartbeats has to do.
-func (d *disk) leave() {
-	if d.leading == 0 || d.standstill < d.leaveAt || d.handover.underWay() {
+func (d *diskTracker) shutdown() {}
+
+// updateStallTicks counts the ticks that a pending write has waited, but only while the disk
+// completes nothing at all. Queuing behind other groups' writes is no reason to give up leadership,
+// and the next leader would have to write everything again.
+func (d *diskTracker) updateStallTicks(ticks int) {
+	before := d.stallTicks
+	if d.stallTicks += ticks; d.cfg.Backlog != nil {
+		d.stallTicks = min(d.stallTicks, d.cfg.Backlog.Stalled())
+	}
+	if d.stallTicks < before {
+		d.transferAtTicks = d.cfg.ElectionTicks
+	}
+}
+
+// stalled reports whether a write is pending and the disk has completed nothing for an election
+// timeout. Writes of applied state count too: until they are stored, Raft counts their entries as
+// uncommitted, which can block further appends.
+func (d *diskTracker) stalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
+
+// transferIfStalled transfers leadership after each election timeout without disk progress. The
+// transfer succeeds only if a follower has stored everything that this replica sent. Otherwise the
+// followers elect a new leader, because a stalled leader sends no heartbeats.
+func (d *diskTracker) transferIfStalled() {
+	if d.leaderTerm == 0 || d.stallTicks < d.transferAtTicks || d.leaderTransfer.busy() {
 		return
 	}
-	to := d.handover.successor(nil)
-	if to == 0 { // nobody was heard of lately: the next tick tries again
+	to := d.leaderTransfer.successor(nil)
+	if to == 0 { // no eligible follower; retry on the next tick
 		return
 	}
-	d.leaveAt = d.standstill + d.cfg.ElectionTicks
+	d.transferAtTicks = d.stallTicks + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
-	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.standstill, "to", d.state.Members[to])
-	d.handover.begin(&Transfer{Replica: to})
-	d.handover.transfer.left = 0 // what is in the log waits for this disk: not worth waiting for
-	d.handover.pursue()
+	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.state.Members[to])
+	d.leaderTransfer.begin(&Transfer{Replica: to})
+	// Skip waiting for pending appends, which need this disk.
+	d.leaderTransfer.transfer.ticksLeft = 0
+	d.leaderTransfer.drive()
 }
 
-// shortFor says whether a message brings more than a nearly full disk should take. Its sender probes from
-// then on, one append per heartbeat, and goes on when there is room: nothing is lost but time.
-func (d *disk) shortFor(m *raftpb.Message) bool {
+// lacksSpaceFor reports whether m is an append that is too large for a nearly full disk. Dropping
+// it loses no data: the leader probes with one append per heartbeat, and resumes when there is
+// space.
+func (d *diskTracker) lacksSpaceFor(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgApp || d.cfg.Space.Level() != SpaceShort {
 		return false
 	}
@@ -156,46 +164,49 @@ func (d *disk) shortFor(m *raftpb.Message) bool {
 	return bytes > d.cfg.ShortEntriesBytesMax
 }
 
-// answers are what a replica says that has nothing to store: answers to pre-votes, refusals, and what it has acknowledged
-// before. They promise what earlier writes of this replica hold, and wait for those alone. In the LogWriter's queue they
-// would wait for all other groups as well; with thousands of elections at once that is longer than anybody waits for them.
+// syncBarrier holds back responses that need no write of their own, such as pre-vote responses,
+// rejections and repeated acknowledgments. They depend only on this replica's earlier writes, so
+// they wait only for those. In the LogWriter's queue they would also wait for all other groups,
+// which with thousands of concurrent elections takes longer than a candidate waits.
 //
-// etcd/raft wants the responses of a MsgStorageAppend delivered when it and all before it are processed. Before it are the
-// synced writes, which are counted here. One that is not synced holds a commit index, which may be lost, or a term that the
-// next append with responses syncs (raftcore's mustSync).
-type answers struct {
-	mu             sync.Mutex
-	given, durable uint64 // synced writes of this replica
-	waiting        []*Write
+// etcd/raft requires the responses of a MsgStorageAppend to be delivered after it and all earlier
+// ones are processed. Only synced writes need to be counted. An unsynced write holds a commit
+// index, which may be lost, or a term that the next append with responses syncs (raftcore's
+// mustSync).
+type syncBarrier struct {
+	mu                 sync.Mutex
+	submitted, durable uint64 // counts of this replica's synced writes
+	waiting            []*Write
 }
 
-// follow keeps w until all synced writes before it are durable. It returns false if they are.
-func (a *answers) follow(w *Write) bool {
+// hold queues w until all earlier synced writes are durable. It returns false if they already are.
+func (a *syncBarrier) hold(w *Write) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.durable == a.given {
+	if a.durable == a.submitted {
 		return false
 	}
-	w.number = a.given
+	w.barrierSeq = a.submitted
 	a.waiting = append(a.waiting, w)
 	return true
 }
 
-// precede makes w one that what follows waits for.
-func (a *answers) precede(w *Write) {
+// register numbers the synced write w, so that later responses wait for it.
+func (a *syncBarrier) register(w *Write) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.given++
-	w.answers, w.number = a, a.given
+	a.submitted++
+	w.barrier, w.barrierSeq = a, a.submitted
 }
 
-// next returns what has waited for w and for nothing later, one after the other, and then nil. Whoever releases an answer
-// does so before it asks for the next: until none is left, what follows queues behind them.
-func (a *answers) next(w *Write) *Write {
+// next returns the next held write that the durable write w releases, or nil if there is none. The
+// caller must send each one before it calls next again. New responses keep queuing until next
+// returns nil, which preserves their order.
+func (a *syncBarrier) next(w *Write) *Write {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.waiting) == 0 || a.waiting[0].number > w.number {
-		a.durable = w.number
+	if len(a.waiting) == 0 || a.waiting[0].barrierSeq > w.barrierSeq {
+		a.durable = w.barrierSeq
 		return nil
 	}
 	first := a.waiting[0]
@@ -204,35 +215,36 @@ func (a *answers) next(w *Write) *Write {
 	return first
 }
 
-// answer releases w, which has nothing to store, as soon as what this replica stored before is durable.
-func (d *disk) answer(w *Write) {
+// releaseAfterSync sends the responses of w, which has nothing to store, as soon as this replica's
+// earlier writes are durable.
+func (d *diskTracker) releaseAfterSync(w *Write) {
 	if w.traced != nil {
-		w.traced.spans = nil // there is no write, and no fsync that it could link to
+		w.traced.spans = nil // there is no write or fsync to trace
 	}
-	if !d.answers.follow(w) {
-		d.out.release(d.root, w)
+	if !d.barrier.hold(w) {
+		d.sender.release(d.root, w)
 	}
 }
 
-// outlet is the way of what was withheld until something was durable.
-type outlet struct {
+// heldSender sends the responses that were held back until their write was fsynced.
+type heldSender struct {
 	sender   Sender
 	tracing  Tracing
 	counters *Counters
 }
 
-// release sends what has waited for w.
-func (o *outlet) release(ctx actor.SenderContext, w *Write) {
+// release sends the responses and the completion message of w.
+func (o *heldSender) release(ctx actor.SenderContext, w *Write) {
 	for _, out := range w.Remote {
 		if w.traced != nil {
-			if beside := append(out.beside, o.tracing.answers(w.traced, out.Env)...); beside != nil {
-				o.tracing.Carrier.Carry(out.Node, out.Env, beside)
+			if contexts := append(out.traceContexts, o.tracing.startResponseSpans(w.traced, out.Env)...); contexts != nil {
+				o.tracing.Carrier.Carry(out.Node, out.Env, contexts)
 				continue
 			}
 		}
 		o.sender.Send(out.Node, out.Env)
 	}
-	for _, u := range w.unary {
+	for _, u := range w.heldAnswers {
 		u.reply.Answered(u.answer)
 	}
 	if w.Done != nil {

@@ -9,22 +9,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Raft counts as uncommitted what is applied and not stored yet. A leader whose disk stalls then, with all that was appended
-// synced, may have no room for another append, whose fsync would be missed: found by the simulator, seed 6000000081.
-func TestADiskThatTakesNothingOfWhatWasAppliedHasStalled(t *testing.T) {
-	r := newRig(t, nil)
+// A pending write of applied state counts as a stall. Raft counts such entries as uncommitted, so
+// the leader may accept no further append whose fsync would reveal the stall (simulator seed
+// 6000000081).
+func TestDiskStallCountsApplyWrites(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	r.holdApplies = true
 	ms, ends := proposals(t, "a")
-	r.tell(ms...)
-	r.tell(ack(only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(ms...)
+	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	if ends[0].Err != nil || r.status().Stalled {
 		t.Fatalf("the append ends with %v; %+v", ends[0].Err, r.status())
 	}
 	for range ElectionTicksDefault {
 		r.ticks.add()
-		r.tell(tick{})
+		r.post(tick{})
 		r.run()
 	}
 	if !r.status().Stalled {
@@ -32,25 +33,25 @@ func TestADiskThatTakesNothingOfWhatWasAppliedHasStalled(t *testing.T) {
 	}
 }
 
-func TestADiskThatWritesForOthersHasNotStalledHoweverLongAWriteWaits(t *testing.T) {
+func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	log := new(Backlog)
-	r := newRigWith(t, nil, func(cfg *ReplicaConfig) { cfg.Backlog = log })
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Backlog = log })
 	r.elect()
-	r.stalled = true // for this replica: its writes go nowhere
+	r.stalled = true // only this replica's writes are held
 	ms, _ := proposals(t, "a")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
-	log.given()
+	log.recordQueued()
 	beats := func(ticks int, others bool) (n int) {
 		for range ticks {
 			if log.Tick(); others {
-				log.finished(0)
+				log.recordFinished(0)
 			}
-			n += count(r.live(1), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT)
+			n += countOfType(r.tickAndCollect(1), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT)
 		}
 		return n
 	}
-	const both = 2 * 5 * ElectionTicksDefault // followers
+	const both = 2 * 5 * ElectionTicksDefault // heartbeats to both followers
 	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
 		t.Fatalf("%d heartbeats in %d ticks, %d handovers, stalled: %v", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
@@ -65,8 +66,8 @@ func TestADiskThatWritesForOthersHasNotStalledHoweverLongAWriteWaits(t *testing.
 	}
 }
 
-func TestAFollowerAnswersNewsOfACommitOnlyIfItsLeaderMayNeedThat(t *testing.T) {
-	r := recordsRig(t, func(*ReplicaConfig) {})
+func TestFollowerSkipsRedundantCommitAck(t *testing.T) {
+	r := newPartitionFixture(t, func(*ReplicaConfig) {})
 	r.disp.run()
 	entries := []*raftv1.LogEntry{{Term: 5, Index: 2}, {Term: 5, Index: 3}}
 	for _, step := range []struct {
@@ -80,21 +81,21 @@ func TestAFollowerAnswersNewsOfACommitOnlyIfItsLeaderMayNeedThat(t *testing.T) {
 		{"the leader of another term has news", &raftv1.Envelope{Term: 6, Index: 3, LogTerm: 5, Commit: 3}, 1},
 	} {
 		step.sent.Type = raftv1.MessageType_MESSAGE_TYPE_APPEND
-		r.tell(inbound(2, step.sent))
+		r.post(inbound(2, step.sent))
 		if out := r.run(); len(out) != step.answers {
 			t.Errorf("%s: answered %v", step.what, out)
 		}
 	}
 }
 
-// coldKV notes, of values that end with a text, whether they were cold.
-type coldKV struct {
+// coldRecordingKV records the cold flag of each value that ends with text.
+type coldRecordingKV struct {
 	store.KV
 	text string
 	cold []bool
 }
 
-func (k *coldKV) Commit(b *store.Batch, sync bool) error {
+func (k *coldRecordingKV) Commit(b *store.Batch, sync bool) error {
 	for _, op := range b.Ops() {
 		if bytes.HasSuffix(op.Value, []byte(k.text)) {
 			k.cold = append(k.cold, op.Cold)
@@ -103,25 +104,27 @@ func (k *coldKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-func TestOnlyAFollowersEntriesAreColdAndOnlyFromVersion7On(t *testing.T) {
+func TestColdEntriesNeedFollowerAndVersion7(t *testing.T) {
 	const payload = "payload"
-	follow := func(r *rig) { r.tell(fromLeader(birth, &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}})) }
-	lead := func(r *rig) {
+	follow := func(r *fixture) {
+		r.post(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}}))
+	}
+	lead := func(r *fixture) {
 		r.elect()
 		ms, _ := proposals(t, payload)
-		r.tell(ms...)
+		r.post(ms...)
 	}
 	for name, c := range map[string]struct {
 		version raftcore.Version
-		append  func(*rig)
+		append  func(*fixture)
 		cold    bool
 	}{
 		"a follower":         {raftcore.Version7, follow, true},
 		"a leader":           {raftcore.Version7, lead, false},
 		"before the version": {raftcore.Version6, follow, false},
 	} {
-		kv, gate := &coldKV{text: payload}, NewGate(c.version, nil)
-		r := newRigWith(t, func(mem store.KV) store.KV { kv.KV = mem; return kv }, func(cfg *ReplicaConfig) { cfg.Gate = gate })
+		kv, gate := &coldRecordingKV{text: payload}, NewGate(c.version, nil)
+		r := newFixtureWith(t, func(mem store.KV) store.KV { kv.KV = mem; return kv }, func(cfg *ReplicaConfig) { cfg.Gate = gate })
 		c.append(r)
 		r.run()
 		if len(kv.cold) != 1 || kv.cold[0] != c.cold || gate.Version() != c.version {

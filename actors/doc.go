@@ -1,70 +1,86 @@
-// Package actors holds the actors of a node: Replica (one per group), LogWriter (one per disk) and
-// Clock. The Controller is in internal/controller, and the Repairer in internal/repairer.
+// Package actors implements the actors that run a node's Raft groups: Replica (one per group),
+// LogWriter (one per disk) and the clock actor. The Controller is in internal/controller, and the
+// Repairer in internal/repairer.
 //
-// A Replica owns one raftcore.Core and is its loop: the mailbox is the select. Messages are stepped as they
-// come; when the mailbox has drained, one turn flushes what they asked for:
+// A Replica owns one raftcore.Core and is its event loop. It steps Raft messages as they arrive and
+// queues proposals and reads. When its mailbox is empty, it runs one loop iteration (loop.go),
+// which flushes all of that work as a batch:
 //
-//	            +-------------------------- mailbox --------------------------+
-//	Propose     |  Inbound, Unary   ReadEnd   Persisted   tick   drained      |
-//	   |        +-------------------------------------------------------------+
-//	   v                 | step at once, in order              | turn
-//	wait for the turn    v                                     v
-//	                  Core.Step            ticks, one merged proposal, one ReadIndex, then Effects:
-//	                                         append    -> LogWriter -> answers to peers, Persisted to self
-//	                                         messages  -> Sender (at once: replication overlaps the fsync)
-//	                                         apply     -> machine, replies now -> LogWriter, unsynced
+//	Inbound, Persisted  -> Core.Step, in arrival order
+//	Propose, ReadEnd    -> queued until the iteration
+//	mailboxDrained      -> ticks, one merged proposal, one ReadIndex, then Effects:
+//	    append    -> LogWriter -> after the fsync: responses to peers, Persisted to self
+//	    messages  -> Sender, immediately, so that replication overlaps the fsync
+//	    apply     -> state machine, replies to clients -> LogWriter, without fsync
 //
-// # A replica of parts
+// # Components of a replica
 //
-// A replica does more for its group than one type can hold in a reader's head. So each concern is a part, a plain type in a
-// file of its own, and all of them share the member: the group's log, its state machine, and who leads.
+// Each concern of a replica is a plain type in its own file. They all embed sharedState, which
+// holds the group's log, state machine and leadership.
 //
-//	appends        proposals, and who waits for their commit          reads         the end of the log, by ReadIndex
-//	applier        committed entries go to the state machine          readers       wait for the next record
-//	disk           what the LogWriter has and has not ended           candidacy     when to stand for election
-//	handover       leadership goes to another replica                 steering      the group goes to the members it should have
-//	snapshotsOut   to members that are behind                         snapshotsIn   from the leader
-//	retention      old records go                                     settings      which the topic has now
-//	producers      those who have long been silent are forgotten      calls         the canonical RPCs of the Raft paper
-//	coordination   of consumer groups, by the leader of a coordinator
+//	proposer           batches proposals and completes them on commit
+//	applier            applies committed entries and truncates the Raft log
+//	readIndexQueue     serves linearizable reads with ReadIndex
+//	readWaiters        holds long polls that wait for the next record
+//	diskTracker        submits writes to the LogWriter and detects disk stalls
+//	campaigner         starts elections before the election timeout
+//	leaderTransfer     transfers leadership to another replica
+//	reconfigurer       changes the membership toward the target in the metadata
+//	snapshotsOut       sends snapshots to lagging followers
+//	snapshotsIn        receives a snapshot from the leader
+//	retentionEnforcer  proposes the deletion of old records
+//	settingsCheck      confirms that the topic's retention settings are current
+//	producerExpiry     proposes the expiry of idle producers' state
+//	rpcQueue           queues the unary RPCs of the Raft paper
+//	groupCoordinator   serves consumer groups, on the leader of a coordinator group
 //
-// Whatever can be under way belongs to a part, and each part answers three questions (replica.go): time has passed; is something of
-// yours under way; end, and answer everybody who waits. So nothing can be forgotten when a replica stops, or when its group
-// goes quiet, which quiescence decides: a quiet group takes no ticks. Parts are no actors: a replica has one mailbox and one turn,
-// and what happens in it happens at once. Where a part needs another, newReplica says so.
+// All work in progress belongs to a type that implements the component interface (replica.go). No
+// request can therefore be overlooked when a replica stops, or when an idle group is quiesced and
+// stops ticking (quiescence.go). Components are not actors: they share the replica's mailbox and
+// run synchronously. newReplica wires up their dependencies.
 //
-// traces and timings observe, and nothing decides by them.
+// The traces and replicaMetrics types only observe, and never affect behavior.
 //
-// # What a leader has to know before it drops records
+// # Retention safety
 //
-// How late it is: ReplicaConfig.Time tells it by the clocks of the group's voters, and appends wait for it too, since the
-// log's clock never goes back. And the topic's settings: it asks for them, in each term, before the first truncation that
-// drops records. Somebody who alters them does not wait until the leaders' nodes have heard of it, only until all leaders have
-// been told to ask again: that is as safe, and goes on while one of them lags behind.
+// A leader needs two things before it deletes records. The first is the time, which
+// ReplicaConfig.Time derives from the clocks of the group's voters. Appends wait for it too,
+// because log timestamps never go back. The second is the topic's current settings, which the
+// leader requests in each term before the first truncation that deletes records. A request that
+// alters a topic waits only until every leader has been instructed to request them again, and not
+// until their nodes have applied the change. That is equally safe, and completes even if a node
+// lags.
 //
-// The metadata group goes by its node's own clock. Its machine makes nothing of the time, and its first entries are what
-// nodes find each other by.
+// The metadata group uses its node's own clock. Its state machine ignores timestamps, and nodes
+// need its first entries to find each other.
 //
-// # The disk
+// # Disk writes
 //
-// The disk is a peer (etcd/raft's AsyncStorageWrites): acknowledgements and votes wait in the responses of
-// an append until the LogWriter has synced it. A reply travels with its request and is released by whoever
-// makes it true. Every request ends. Answers with nothing to store wait only for what their own replica has stored before
-// (disk.go).
+// The disk is treated as a peer (etcd/raft's AsyncStorageWrites). Acknowledgments and votes travel
+// with their write, and the LogWriter sends them after the fsync. In general, a request carries its
+// reply, the code that fulfills the request sends the reply, and every request gets a result. A
+// response that needs no write waits only for its own replica's earlier writes (disk.go).
 //
 // # Overload
 //
-// A node can have more to do than it gets done: thousands of elections at once, on processors that others use too. Late work
-// then must not make more of it, or it would never catch up. So a replica does not stand for election while the log is more
-// than an election timeout behind, what has nothing to store does not queue for it, and it takes all that waits in one commit,
-// votes first (disk.go, backlog.go, logwriter.go). Votes are never too old to be taken: a candidate on a busy node waits
-// for longer than its timeout, since its clock runs with its turns, and if all that is late were dropped, no election would
-// ever end.
+// A node can fall behind, for example with thousands of concurrent elections on shared CPUs. Late
+// work must not create more work, or the node would never catch up. Therefore (disk.go, backlog.go,
+// logwriter.go):
 //
-// The package does not open files or sockets, knows no gRPC and no transport, starts no goroutine and reads
-// no clock: the Log, the Sender, the Clock and the actor system's dispatcher are given to it. The same
-// messages in the same order give the same effects.
+//   - A replica does not campaign while log writes lag by more than an election timeout.
+//   - Responses that need no write bypass the LogWriter's queue.
+//   - The LogWriter commits all queued writes in one batch, votes first.
 //
-// A panic in a replica means a broken invariant: the router's supervisor stops that replica for good and
-// the other groups go on. A failed LogWriter is the end of the process.
+// Votes are never dropped for being late. A candidate on a busy node waits longer than its timeout,
+// because its ticks only advance with its loop iterations. If late votes were dropped, no election
+// would ever finish.
+//
+// # Determinism and failures
+//
+// The package opens no files or sockets, does not import gRPC or the transport, starts no goroutine
+// and reads no clock. The Log, Sender, Clock and dispatcher are injected, so the same messages in
+// the same order produce the same effects.
+//
+// A panic in a replica means that an invariant is broken. The router's supervisor stops that
+// replica without restarting it, and other groups continue. A LogWriter failure ends the process.
 package actors

@@ -6,29 +6,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Gate holds the version that this node's store has been raised to, and so the latest one that anything here may use: what
-// its replicas propose goes by it.
+// Gate holds the cluster version of this node's store. It is the highest version that the node may
+// use, including in proposals.
 //
-// The LogWriter raises it, before it stores the first thing that an earlier build could not read. That can be a decision of
-// this node's own, or an entry or snapshot of a leader whose node has heard of the new version sooner.
+// The LogWriter raises it before it stores the first data that an older build could not read. The
+// trigger is either this node's own decision, or an entry or snapshot from a leader whose node
+// learned of the new version first. When a batch requires a higher version:
 //
-//	a batch requires a version --> Close: earlier builds can't open the store, nor reach this node
-//	                           --> the batch is committed, with the store's format --> Version
+//  1. Close locks older builds out of the store and stops them from connecting to this node.
+//  2. The batch is committed together with the store's new format.
+//  3. Version starts to return the new version.
 type Gate struct {
-	// Close keeps builds that do not know a version out, durably; nil = there are none. After an error nothing is stored.
+	// Close durably locks out builds that do not support the version. It may be nil. If it fails,
+	// nothing is stored.
 	Close func(raftcore.Version) error
 
 	version atomic.Uint32
 }
 
-// NewGate returns the gate of a store that has a version.
+// NewGate returns a Gate for a store at version v, with closeTo as its Close function.
 func NewGate(v raftcore.Version, closeTo func(raftcore.Version) error) *Gate {
 	g := &Gate{Close: closeTo}
 	g.version.Store(uint32(v))
 	return g
 }
 
-// Version returns the latest version that may be used. Without a gate that is Version2.
+// Version returns the highest version that may be used. For a nil Gate that is Version2.
 func (g *Gate) Version() raftcore.Version {
 	if g == nil {
 		return raftcore.Version2
@@ -36,15 +39,16 @@ func (g *Gate) Version() raftcore.Version {
 	return max(raftcore.Version2, raftcore.Version(g.version.Load()))
 }
 
-// closeTo is called by the LogWriter before it commits what requires v, and opened when that is durable.
-func (g *Gate) closeTo(v raftcore.Version) error {
+// blockOlderBuilds is called by the LogWriter before it commits a batch that requires v. setVersion
+// follows when the batch is durable.
+func (g *Gate) blockOlderBuilds(v raftcore.Version) error {
 	if g == nil || g.Close == nil {
 		return nil
 	}
 	return g.Close(v)
 }
 
-func (g *Gate) opened(v raftcore.Version) {
+func (g *Gate) setVersion(v raftcore.Version) {
 	if g != nil {
 		g.version.Store(uint32(v))
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// storedMachine keeps payloads in the store and counts them in memory: what it says after a snapshot it can only
-// have from there. It panics when an entry does not follow what it holds.
+// storedMachine persists its payloads and reloads them on open, so its content after a snapshot
+// must have come from the store. It panics if an entry is applied twice.
 type storedMachine struct {
 	prefix   []byte
 	payloads []string
@@ -51,30 +51,31 @@ func (m *storedMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 	return 0, raftcore.Offset(len(m.payloads))
 }
 
-// group is a whole group, replica i on node i, and everything between its replicas. Nothing happens but in run.
-type group struct {
-	t      *testing.T
-	disp   *queueDispatcher
-	system *actor.ActorSystem
-	nodes  map[raftcore.NodeID]*rigMember
-	cut    map[raftcore.NodeID]bool // sends and receives nothing
-	mute   map[raftcore.NodeID]bool // is told no controls
-	gone   map[raftcore.NodeID]bool // as the others' Routers know
-	late   map[raftcore.NodeID]bool // hears of commits when the test says so
-	news   []func()                 // what they have not heard
-	sent   int                      // messages and controls
-	quiet  bool                     // it goes quiet
-	carry  []*carried
-	panics []any
-	keep   Keep
-	// spoil changes a request on its way, when it is not nil.
-	spoil func(*carried, *raftv1.InstallSnapshotRequest)
-	// staged runs when a chunk is on its way to the disk, when it is not nil.
-	staged func()
+// testGroup is a whole Raft group with a fake network. Replica i is on node i. Actors run only
+// during run.
+type testGroup struct {
+	t              *testing.T
+	disp           *queueDispatcher
+	system         *actor.ActorSystem
+	nodes          map[raftcore.NodeID]*testNode
+	isolated       map[raftcore.NodeID]bool // nodes that send and receive nothing
+	dropControls   map[raftcore.NodeID]bool // nodes that receive no control messages
+	gone           map[raftcore.NodeID]bool // nodes that ReplicaConfig.Gone reports as down
+	delayCommits   map[raftcore.NodeID]bool // nodes whose commit index updates are held back
+	delayedCommits []func()                 // each delivers one held update
+	sent           int                      // count of Raft and control messages
+	quiesces       bool                     // quiescence is enabled
+	snapshots      []*snapshotStream
+	panics         []any
+	keep           Keep
+	// tamper, if set, modifies each snapshot request in transit.
+	tamper func(*snapshotStream, *raftv1.InstallSnapshotRequest)
+	// onChunkStaged, if set, runs after the receiver has queued a chunk for the disk.
+	onChunkStaged func()
 }
 
-type rigMember struct {
-	g        *group
+type testNode struct {
+	g        *testGroup
 	id       raftcore.NodeID
 	kv       *store.MemKV
 	writer   *actor.PID
@@ -89,25 +90,25 @@ type rigMember struct {
 
 const groupVoters = 3
 
-// newGroup starts voters 1, 2 and 3, and elects 1.
-func newGroup(t *testing.T, keep Keep) *group {
+// newGroup starts voters 1, 2 and 3, and elects node 1.
+func newGroup(t *testing.T, keep Keep) *testGroup {
 	t.Helper()
-	return newQuietGroup(t, keep, false)
+	return newGroupWithQuiescence(t, keep, false)
 }
 
-// newQuietGroup is newGroup that may go quiet.
-func newQuietGroup(t *testing.T, keep Keep, quiet bool) *group {
+// newGroupWithQuiescence is like newGroup, with quiescence enabled if quiet is set.
+func newGroupWithQuiescence(t *testing.T, keep Keep, quiet bool) *testGroup {
 	t.Helper()
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
-	g := &group{t: t, disp: &queueDispatcher{}, nodes: map[raftcore.NodeID]*rigMember{}, cut: map[raftcore.NodeID]bool{}, mute: map[raftcore.NodeID]bool{}, gone: map[raftcore.NodeID]bool{}, late: map[raftcore.NodeID]bool{}, keep: keep, quiet: quiet}
+	g := &testGroup{t: t, disp: &queueDispatcher{}, nodes: map[raftcore.NodeID]*testNode{}, isolated: map[raftcore.NodeID]bool{}, dropControls: map[raftcore.NodeID]bool{}, gone: map[raftcore.NodeID]bool{}, delayCommits: map[raftcore.NodeID]bool{}, keep: keep, quiesces: quiet}
 	g.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	for id := raftcore.NodeID(1); id <= groupVoters; id++ {
 		b := new(store.Batch)
-		store.PutBirth(b, store.Birth{Group: rigGroup, Replica: raftcore.ReplicaID(id), Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+		store.PutBirth(b, store.Birth{Group: testGroupID, Replica: raftcore.ReplicaID(id), Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 		g.add(id, b)
 	}
 	g.run()
-	g.until("node 1 leads", func() bool { return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1 })
+	g.tickUntil("node 1 leads", func() bool { return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1 })
 	t.Cleanup(func() {
 		for _, p := range g.panics {
 			t.Errorf("panic: %v", p)
@@ -116,10 +117,10 @@ func newQuietGroup(t *testing.T, keep Keep, quiet bool) *group {
 	return g
 }
 
-// add gives a node a store with these records, and starts its replica.
-func (g *group) add(id raftcore.NodeID, b *store.Batch) *rigMember {
+// add creates a node whose store contains b, and starts its replica.
+func (g *testGroup) add(id raftcore.NodeID, b *store.Batch) *testNode {
 	g.t.Helper()
-	m := &rigMember{g: g, id: id, kv: store.NewMem()}
+	m := &testNode{g: g, id: id, kv: store.NewMem()}
 	if err := m.kv.Commit(b, true); err != nil {
 		g.t.Fatal(err)
 	}
@@ -128,7 +129,7 @@ func (g *group) add(id raftcore.NodeID, b *store.Batch) *rigMember {
 	return m
 }
 
-func (m *rigMember) start() {
+func (m *testNode) start() {
 	m.starts++
 	m.board, m.ticks = &Board{}, &TickCount{}
 	opts := []actor.PropsOption{actor.WithDispatcher(m.g.disp), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { m.g.panics = append(m.g.panics, reason) }))}
@@ -136,7 +137,7 @@ func (m *rigMember) start() {
 		Log: m.kv, Sender: m, OnFailure: func(err error) { m.g.t.Error(err) }, Counters: &m.counters,
 	}, opts...))
 	m.replica = m.g.system.Root.Spawn(ReplicaProps(ReplicaConfig{
-		Group: rigGroup, Node: m.id, Start: m.starts, Incarnation: m.starts, Log: m.kv, Writer: m.writer, Sender: m, Snapshots: m, Clock: m,
+		Group: testGroupID, Node: m.id, Start: m.starts, Incarnation: m.starts, Log: m.kv, Writer: m.writer, Sender: m, Snapshots: m, Clock: m,
 		OpenMachine: func(v store.View, prefix []byte) (Machine, error) {
 			opened, err := openStoredMachine(v, prefix)
 			m.machine = opened.(*storedMachine)
@@ -144,13 +145,13 @@ func (m *rigMember) start() {
 		},
 		Gone:     func(n raftcore.NodeID) bool { return m.g.gone[n] },
 		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
-		Campaign: m.id == 1 && m.starts == 1, Keep: m.g.keep, CacheBytes: 1, GoesQuiet: m.g.quiet,
+		Campaign: m.id == 1 && m.starts == 1, Keep: m.g.keep, CacheBytes: 1, GoesQuiet: m.g.quiesces,
 		Board: m.board, Ticks: m.ticks, Counters: &m.counters, Core: &m.core, Logger: slog.New(slog.DiscardHandler),
 	}, opts...))
 }
 
-// crash loses what was not synced and starts again.
-func (m *rigMember) crash() {
+// crash discards the node's unsynced writes and restarts its replica.
+func (m *testNode) crash() {
 	m.g.t.Helper()
 	m.g.system.Root.Stop(m.replica)
 	m.g.run()
@@ -159,42 +160,42 @@ func (m *rigMember) crash() {
 	m.g.run()
 }
 
-func (m *rigMember) Send(to raftcore.NodeID, env *raftv1.Envelope) {
+func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	m.g.sent++
-	if target := m.g.nodes[to]; target != nil && !m.g.cut[m.id] && !m.g.cut[to] {
+	if target := m.g.nodes[to]; target != nil && !m.g.isolated[m.id] && !m.g.isolated[to] {
 		env = proto.Clone(env).(*raftv1.Envelope)
-		if m.g.late[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
-			m.g.news = append(m.g.news, func() { target.tell(&Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
+		if m.g.delayCommits[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
+			m.g.delayedCommits = append(m.g.delayedCommits, func() { target.post(&Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
 			return
 		}
 		m.g.system.Root.Send(target.replica, &Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}})
 	}
 }
 
-func (m *rigMember) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	m.g.sent++
-	if target := m.g.nodes[to]; target == nil || m.g.cut[m.id] || m.g.cut[to] || m.g.mute[to] {
+	if target := m.g.nodes[to]; target == nil || m.g.isolated[m.id] || m.g.isolated[to] || m.g.dropControls[to] {
 		return
 	}
-	switch c.GetKind() { // as the Router does
+	switch c.GetKind() { // translate controls as the Router does
 	case raftv1.Control_KIND_QUIESCE:
-		m.g.nodes[to].tell(&Quiesce{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+		m.g.nodes[to].post(&Quiesce{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_WAKE:
-		m.g.nodes[to].tell(&Wake{})
+		m.g.nodes[to].post(&Wake{})
 	}
 }
 
-func (m *rigMember) SteadyMillis() int64 { return 0 }
-func (m *rigMember) NowMillis() int64    { return 1_700_000_000_000 }
+func (m *testNode) SteadyMillis() int64 { return 0 }
+func (m *testNode) NowMillis() int64    { return 1_700_000_000_000 }
 
-func (m *rigMember) status() *Status { return m.board.Load() }
+func (m *testNode) status() *Status { return m.board.Load() }
 
-func (m *rigMember) tell(msg any) { m.g.system.Root.Send(m.replica, msg) }
+func (m *testNode) post(msg any) { m.g.system.Root.Send(m.replica, msg) }
 
-func (g *group) run() { g.disp.run() }
+func (g *testGroup) run() { g.disp.run() }
 
-// tick lets time pass for all, n ticks.
-func (g *group) tick(n int) {
+// tick advances all nodes by n ticks.
+func (g *testGroup) tick(n int) {
 	for range n {
 		for _, id := range []raftcore.NodeID{1, 2, 3, 4} {
 			if m := g.nodes[id]; m != nil && m.ticks.add() {
@@ -205,8 +206,8 @@ func (g *group) tick(n int) {
 	}
 }
 
-// until lets time pass until it is so.
-func (g *group) until(what string, done func() bool) {
+// tickUntil ticks until done returns true, and fails the test after 1000 ticks.
+func (g *testGroup) tickUntil(what string, done func() bool) {
 	g.t.Helper()
 	for range 1000 {
 		if done() {
@@ -217,12 +218,12 @@ func (g *group) until(what string, done func() bool) {
 	g.t.Fatalf("it was never so that %s", what)
 }
 
-// propose commits payloads at node 1, which leads, one entry each.
-func (g *group) propose(payloads ...string) {
+// propose commits each payload in its own entry. Node 1 must be the leader.
+func (g *testGroup) propose(payloads ...string) {
 	g.t.Helper()
 	for _, p := range payloads {
-		res := &result{t: g.t}
-		g.nodes[1].tell(&Propose{Payload: []byte(p), Reply: res})
+		res := &proposalResult{t: g.t}
+		g.nodes[1].post(&Propose{Payload: []byte(p), Reply: res})
 		g.run()
 		if !res.ended || res.Err != nil {
 			g.t.Fatalf("proposal %s: %+v", p, res)
@@ -230,9 +231,9 @@ func (g *group) propose(payloads ...string) {
 	}
 }
 
-// carried is a snapshot that a node has given to its sender. The test says when chunks arrive.
-type carried struct {
-	g        *group
+// snapshotStream is an outgoing snapshot whose chunks the test delivers one by one.
+type snapshotStream struct {
+	g        *testGroup
 	from, to raftcore.NodeID
 	source   *SnapshotSource
 	open     *raftv1.InstallSnapshotRequest
@@ -242,26 +243,26 @@ type carried struct {
 	ended    bool
 }
 
-// SendSnapshot is part of SnapshotSender.
-func (m *rigMember) SendSnapshot(to raftcore.NodeID, s *SnapshotSource) {
-	m.g.carry = append(m.g.carry, &carried{g: m.g, from: m.id, to: to, source: s})
+// SendSnapshot implements SnapshotSender.
+func (m *testNode) SendSnapshot(to raftcore.NodeID, s *SnapshotSource) {
+	m.g.snapshots = append(m.g.snapshots, &snapshotStream{g: m.g, from: m.id, to: to, source: s})
 }
 
-// taken is the end of a chunk.
-type taken struct {
+// chunkResult records the response to a snapshot chunk.
+type chunkResult struct {
 	ended bool
 	UnaryAnswer
 }
 
-func (a *taken) Answered(u UnaryAnswer) {
+func (a *chunkResult) Answered(u UnaryAnswer) {
 	if a.ended {
 		panic("a chunk was answered twice")
 	}
 	a.ended, a.UnaryAnswer = true, u
 }
 
-// next sends the next chunk and returns its end.
-func (c *carried) next() UnaryAnswer {
+// next sends the next chunk and returns the response.
+func (c *snapshotStream) next() UnaryAnswer {
 	c.g.t.Helper()
 	if c.open == nil {
 		var err error
@@ -281,20 +282,20 @@ func (c *carried) next() UnaryAnswer {
 	return a
 }
 
-func (c *carried) send(offset uint64, data []byte, last bool) UnaryAnswer {
+func (c *snapshotStream) send(offset uint64, data []byte, last bool) UnaryAnswer {
 	c.g.t.Helper()
 	from := c.g.nodes[c.from]
 	req := proto.Clone(c.open).(*raftv1.InstallSnapshotRequest)
 	req.Header.FromNode, req.Header.StartNumber = uint64(c.from), from.starts
 	req.Offset, req.Data, req.Done, req.Checksum = offset, slices.Clone(data), last, SnapshotChecksum(data)
-	if c.g.spoil != nil {
-		c.g.spoil(c, req)
+	if c.g.tamper != nil {
+		c.g.tamper(c, req)
 	}
-	a := &taken{}
-	c.g.nodes[c.to].tell(&Unary{From: c.from, Snapshot: req, Reply: a})
-	if c.g.staged != nil {
-		c.g.disp.one()
-		c.g.staged()
+	a := &chunkResult{}
+	c.g.nodes[c.to].post(&Unary{From: c.from, Snapshot: req, Reply: a})
+	if c.g.onChunkStaged != nil {
+		c.g.disp.runOne()
+		c.g.onChunkStaged()
 	}
 	c.g.run()
 	if !a.ended {
@@ -303,8 +304,8 @@ func (c *carried) send(offset uint64, data []byte, last bool) UnaryAnswer {
 	return a.UnaryAnswer
 }
 
-// finish sends all that is left and ends it with the answer.
-func (c *carried) finish() *raftv1.InstallSnapshotResponse {
+// finish sends the remaining chunks and ends the transfer with the final response.
+func (c *snapshotStream) finish() *raftv1.InstallSnapshotResponse {
 	c.g.t.Helper()
 	for {
 		a := c.next()
@@ -315,20 +316,20 @@ func (c *carried) finish() *raftv1.InstallSnapshotResponse {
 	}
 }
 
-func (c *carried) end(a UnaryAnswer) {
+func (c *snapshotStream) end(a UnaryAnswer) {
 	c.source.Ended(a.Snapshot, a.Err)
 	c.ended = true
 	c.g.run()
 }
 
-// awaitSnapshot waits until a leader has announced one that has not ended, and returns it.
-func (g *group) awaitSnapshot() *carried {
+// awaitSnapshot ticks until a snapshot transfer is open, and returns it.
+func (g *testGroup) awaitSnapshot() *snapshotStream {
 	g.t.Helper()
-	var c *carried
-	g.until("a snapshot is announced", func() bool {
-		i := slices.IndexFunc(g.carry, func(c *carried) bool { return !c.ended })
+	var c *snapshotStream
+	g.tickUntil("a snapshot is announced", func() bool {
+		i := slices.IndexFunc(g.snapshots, func(c *snapshotStream) bool { return !c.ended })
 		if i >= 0 {
-			c = g.carry[i]
+			c = g.snapshots[i]
 		}
 		return i >= 0
 	})

@@ -6,34 +6,35 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// handover hands leadership to another replica, in good order.
-type handover struct {
-	*member
-	appends *appends
-	traces  *traces
+// leaderTransfer transfers leadership gracefully to another replica.
+type leaderTransfer struct {
+	*sharedState
+	proposer *proposer
+	traces   *traces
 
 	transfer
 }
 
-// transfer is leadership on its way to another replica:
+// transfer is the state of a leadership transfer, which has two phases:
 //
-//	begin         --> what is in the log is committed and answered --> TransferLeader --> another leads
-//	                  (half an election timeout at most)               (an election timeout at most)
+//  1. Wait up to half an election timeout for the proposals in the log to commit.
+//  2. Call TransferLeader, and wait up to an election timeout for the new leader.
 //
-// Proposals wait meanwhile: they go into this leader's log again if nobody takes over, or are refused with the
-// new leader's name. So that an orderly handover leaves no append with an unknown outcome.
+// New proposals are held meanwhile. They are proposed if the transfer fails, or rejected with a
+// hint to the new leader if it succeeds. A graceful transfer therefore leaves no append with an
+// unknown outcome.
 type transfer struct {
-	to      raftcore.ReplicaID // 0 = none is under way
-	term    uint64             // in which this replica leads
-	asked   bool               // TransferLeader was called
-	left    int                // ticks until this part of it has taken too long
-	replies []TransferReply
+	to        raftcore.ReplicaID // 0 if no transfer is in progress
+	term      uint64             // this leader's term
+	requested bool               // TransferLeader was called
+	ticksLeft int                // until the current phase times out
+	replies   []TransferReply
 }
 
-func (t *transfer) underWay() bool { return t.to != 0 }
+func (t *transfer) busy() bool { return t.to != 0 }
 
-func (h *handover) begin(m *Transfer) {
-	to, err := h.transferee(m)
+func (h *leaderTransfer) begin(m *Transfer) {
+	to, err := h.resolveTarget(m)
 	if err != nil {
 		End(m, err)
 		return
@@ -41,23 +42,23 @@ func (h *handover) begin(m *Transfer) {
 	if m.Reply != nil {
 		h.transfer.replies = append(h.transfer.replies, m.Reply)
 	}
-	if h.underWay() {
+	if h.busy() {
 		return
 	}
-	h.transfer.to, h.transfer.term, h.transfer.left = to, h.leading, h.cfg.ElectionTicks/2
+	h.transfer.to, h.transfer.term, h.transfer.ticksLeft = to, h.leaderTerm, h.cfg.ElectionTicks/2
 	h.cfg.Counters.Transfers.Add(1)
 	if h.cfg.Tracing.Tracer != nil {
-		h.traces.transferring(to)
+		h.traces.startTransfer(to)
 	}
 }
 
-// transferee checks what is asked for, and says whom it means.
-func (h *handover) transferee(m *Transfer) (raftcore.ReplicaID, error) {
+// resolveTarget validates a Transfer and returns the replica that should become leader.
+func (h *leaderTransfer) resolveTarget(m *Transfer) (raftcore.ReplicaID, error) {
 	if h.failure != nil {
 		return 0, ErrStopped
 	}
-	if h.leading == 0 || m.Term != 0 && m.Term != h.leading {
-		return 0, h.notLeader()
+	if h.leaderTerm == 0 || m.Term != 0 && m.Term != h.leaderTerm {
+		return 0, h.notLeaderError()
 	}
 	to := m.Replica
 	if to == 0 && m.To != 0 {
@@ -76,83 +77,86 @@ func (h *handover) transferee(m *Transfer) (raftcore.ReplicaID, error) {
 		return to, nil
 	case to == 0:
 		return 0, ErrNoSuccessor
-	case h.underWay():
+	case h.busy():
 		return 0, ErrTransferUnderWay
-	case !h.core.MayLead(to) || is(h.cfg.Silent, h.nodeOf(to)): // proposals would wait for nothing
+	// Do not hold proposals for a transfer that cannot succeed.
+	case !h.core.MayLead(to) || matchesNode(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoSuccessor
 	}
 	return to, nil
 }
 
-// successor returns the voter that leadership is best handed to, on none of the nodes avoid; 0 = there is none. One on a node
-// that has only just come back has other things to do, and is the last choice.
-func (h *handover) successor(avoid []raftcore.NodeID) raftcore.ReplicaID {
+// successor returns the best voter to transfer leadership to, excluding the nodes in avoid, or 0 if
+// there is none. A node that has only just come back is busy catching up, so it is the last choice.
+func (h *leaderTransfer) successor(avoid []raftcore.NodeID) raftcore.ReplicaID {
 	out := func(n raftcore.NodeID) bool {
-		return slices.Contains(avoid, n) || is(h.cfg.Leaving, n) || is(h.cfg.Silent, n)
+		return slices.Contains(avoid, n) || matchesNode(h.cfg.Leaving, n) || matchesNode(h.cfg.Silent, n)
 	}
-	if to := h.core.Successor(func(n raftcore.NodeID) bool { return out(n) || is(h.cfg.Returned, n) }); to != 0 {
+	if to := h.core.Successor(func(n raftcore.NodeID) bool { return out(n) || matchesNode(h.cfg.Returned, n) }); to != 0 {
 		return to
 	}
 	return h.core.Successor(out)
 }
 
-// is asks about a node, where somebody knows.
-func is(known func(raftcore.NodeID) bool, n raftcore.NodeID) bool { return known != nil && known(n) }
+// matchesNode reports whether the optional predicate is set and true for n.
+func matchesNode(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
+	return pred != nil && pred(n)
+}
 
-// age lets time pass for it.
-func (h *handover) age(ticks int) {
-	if h.underWay() {
-		h.transfer.left -= ticks
+func (h *leaderTransfer) advance(ticks int) {
+	if h.busy() {
+		h.transfer.ticksLeft -= ticks
 	}
 }
 
-func (h *handover) end() { h.finish(0, ErrStopped) }
+func (h *leaderTransfer) shutdown() { h.finish(0, ErrStopped) }
 
-// pursue takes the transfer further, or ends it.
-func (h *handover) pursue() {
+// drive moves the transfer to its next phase, or finishes it.
+func (h *leaderTransfer) drive() {
 	t := &h.transfer
-	if !t.underWay() {
+	if !t.busy() {
 		return
 	}
 	st := h.core.Status()
 	switch {
-	case st.Role == raftcore.Leader && st.Term == t.term && is(h.cfg.Silent, h.nodeOf(t.to)):
+	case st.Role == raftcore.Leader && st.Term == t.term && matchesNode(h.cfg.Silent, h.nodeOf(t.to)):
 		h.core.KeepLeadership()
 		h.finish(0, ErrNoSuccessor)
 		return
 	case st.Role == raftcore.Leader && st.Term == t.term:
-		if !t.asked && (h.appends.waiters.len() == 0 || t.left <= 0) {
+		if !t.requested && (h.proposer.waiters.len() == 0 || t.ticksLeft <= 0) {
 			if err := h.core.TransferLeader(t.to); err != nil {
 				h.finish(0, ErrNoSuccessor)
 				return
 			}
-			t.asked, t.left = true, h.cfg.ElectionTicks
+			t.requested, t.ticksLeft = true, h.cfg.ElectionTicks
 		}
 	case st.Leader == t.to:
 		h.finish(h.nodeOf(t.to), nil)
 		return
-	case st.Leader != 0 || !t.asked:
-		h.finish(0, h.notLeader())
+	case st.Leader != 0 || !t.requested:
+		h.finish(0, h.notLeaderError())
 		return
 	}
-	if t.asked && t.left <= 0 {
+	if t.requested && t.ticksLeft <= 0 {
 		h.finish(0, ErrTransferTimeout)
 	}
 }
 
-// hurry asks for another turn when the log has drained in this one.
-func (h *handover) hurry() {
-	if h.underWay() && !h.transfer.asked && h.appends.waiters.len() == 0 {
-		h.turnAgain()
+// scheduleIfDrained schedules another iteration if the last pending proposal completed in this one,
+// so that the transfer proceeds without waiting for a tick.
+func (h *leaderTransfer) scheduleIfDrained() {
+	if h.busy() && !h.transfer.requested && h.proposer.waiters.len() == 0 {
+		h.scheduleIteration()
 	}
 }
 
-// finish tells those who wait for it how it has ended.
-func (h *handover) finish(to raftcore.NodeID, err error) {
+// finish ends the transfer and reports its result to the requesters.
+func (h *leaderTransfer) finish(to raftcore.NodeID, err error) {
 	t := h.transfer
 	h.transfer = transfer{}
-	h.traces.transferred(err)
-	if t.underWay() && err != nil {
+	h.traces.endTransfer(err)
+	if t.busy() && err != nil {
 		h.cfg.Counters.TransfersLost.Add(1)
 	}
 	for _, reply := range t.replies {

@@ -13,94 +13,97 @@ import (
 const (
 	// commitBytesMax is a quarter of the store's 64 MiB memtable.
 	commitBytesMax = 16 << 20
-	// writesTakenMax is how many writes are looked at before a commit: all that wait, unless somebody adds to them faster
-	// than they are counted.
-	writesTakenMax = 1 << 18
+	// writesPerIterationMax limits the writes collected before a commit. It is reached only if
+	// writes arrive faster than the LogWriter can dequeue them.
+	writesPerIterationMax = 1 << 18
 )
 
-// LogWriterConfig says what a LogWriter works with.
+// LogWriterConfig holds the dependencies and limits of a LogWriter.
 type LogWriterConfig struct {
 	Log    Log
 	Sender Sender
-	// OnFailure is told, once, why the log cannot be written any more. The node must end: nothing is
-	// acknowledged from then on.
+	// OnFailure is called once if the log can no longer be written. The node must then stop,
+	// because no further write is acknowledged.
 	OnFailure func(error)
-	// CommitBytesMax bounds one commit, unless a single write is larger; 0 = 16 MiB. More shares an fsync among more
-	// writes, and takes a larger part of the store's memory at once.
+	// CommitBytesMax limits one commit, unless a single write is larger. The default is 16 MiB. A
+	// higher limit shares an fsync among more writes, but uses more of the store's memory.
 	CommitBytesMax int
-	// TurnMessagesMax bounds how many writes are taken before a commit; 0 = 262,144, which is all that wait.
+	// TurnMessagesMax limits the writes collected before a commit. The default is 262,144, which in
+	// practice means all queued writes.
 	TurnMessagesMax int
 	Counters        *Counters
-	// Backlog is told how long writes wait; nil = nobody asks.
+	// Backlog, if set, records how long writes wait.
 	Backlog *Backlog
-	// Tracing observes; its zero value does not.
+	// Tracing records spans. The zero value disables tracing.
 	Tracing Tracing
-	// Gate is raised with what is stored; nil = the store's version is nobody's business.
+	// Gate, if set, is raised when a batch requires a higher cluster version.
 	Gate *Gate
 }
 
-// LogWriter is the actor that owns the disk's write side. It puts all writes that wait, of all groups, into one batch,
-// commits it with one fsync when any of them needs it, and only then releases what waited for it: answers
-// to peers, then storage responses to the replicas. The next batch forms while the fsync runs.
+// LogWriter is the actor that writes to the disk, using group commit. It merges the queued writes
+// of all Raft groups into one batch, and commits it with one fsync if any of them needs that. Only
+// then does it send the responses to peers and the storage responses to replicas. The next batch
+// accumulates during the fsync.
 //
-// If they are too large for one batch, terms and votes go first: a second of records may wait, and nobody waits that long
-// for a vote.
+// If the writes do not fit into one batch, terms and votes go first. The queue can hold a second's
+// worth of records, and a candidate does not wait that long for a vote.
 //
-// Invariant: the writes of a group are committed in the order of arrival, which is Ready order.
-// Invariant: after the first failure nothing is committed or released; there is no second try, since a
-// failed fsync may have thrown away the pages that it was asked to keep.
+// Invariant: a group's writes are committed in arrival order, which is Ready order.
+//
+// Invariant: after the first failure, nothing is committed or acknowledged. There is no retry,
+// because a failed fsync may have discarded the dirty pages.
 type LogWriter struct {
-	cfg    LogWriterConfig
-	out    outlet
-	queue  []*Write
-	left   int // of queue, by the commit before
-	bytes  int // in queue
-	batch  store.Batch
-	failed bool
+	cfg         LogWriterConfig
+	sender      heldSender
+	queue       []*Write
+	carriedOver int // writes in queue that did not fit into the previous commit
+	bytes       int // total size of queue
+	batch       store.Batch
+	failed      bool
 }
 
-// LogWriterProps returns the Props with which a LogWriter is spawned.
+// LogWriterProps returns the Props for spawning a LogWriter.
 func LogWriterProps(cfg LogWriterConfig, opts ...actor.PropsOption) *actor.Props {
 	cfg.CommitBytesMax = cmp.Or(cfg.CommitBytesMax, commitBytesMax)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
-		b := newDrainMailbox(cmp.Or(cfg.TurnMessagesMax, writesTakenMax))
-		b.posted = func(m any) {
+		b := newDrainMailbox(cmp.Or(cfg.TurnMessagesMax, writesPerIterationMax))
+		b.onPost = func(m any) {
 			if w, ok := m.(*Write); ok {
-				cfg.Counters.queued(w, 1)
-				w.since = cfg.Backlog.given()
+				cfg.Counters.addQueued(w, 1)
+				w.queuedAt = cfg.Backlog.recordQueued()
 			}
 		}
 		return b
 	}))
-	out := outlet{cfg.Sender, cfg.Tracing, cfg.Counters}
-	return actor.PropsFromProducer(func() actor.Actor { return &LogWriter{cfg: cfg, out: out} }, opts...)
+	out := heldSender{cfg.Sender, cfg.Tracing, cfg.Counters}
+	return actor.PropsFromProducer(func() actor.Actor { return &LogWriter{cfg: cfg, sender: out} }, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (l *LogWriter) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *Write:
-		if len(l.queue) == l.left {
-			l.cfg.Backlog.begun(m.since)
+		if len(l.queue) == l.carriedOver {
+			l.cfg.Backlog.recordStarted(m.queuedAt)
 		}
 		l.queue = append(l.queue, m)
 		l.bytes += m.Batch.Bytes()
-	case drained:
+	case mailboxDrained:
 		l.flush(ctx)
 	}
 }
 
-// flush makes one commit. Writes that are left over go on in the next turn, with those that have come meanwhile.
+// flush makes one commit. Writes that do not fit are carried over to the next iteration.
 func (l *LogWriter) flush(ctx actor.Context) {
 	if l.failed || len(l.queue) == 0 {
 		clear(l.queue)
-		l.queue, l.left = l.queue[:0], 0
+		l.queue, l.carriedOver = l.queue[:0], 0
 		return
 	}
 	if l.bytes > l.cfg.CommitBytesMax {
-		votesFirst(l.queue)
+		moveVotesFirst(l.queue)
 	}
-	n := l.fill(l.queue)
+	n := l.fillBatch(l.queue)
 	if err := l.commit(l.queue[:n]); err != nil {
 		l.failed = true
 		l.cfg.Counters.WriteFailures.Add(1)
@@ -108,22 +111,23 @@ func (l *LogWriter) flush(ctx actor.Context) {
 		return
 	}
 	l.release(ctx, l.queue[:n])
-	l.left = copy(l.queue, l.queue[n:])
-	clear(l.queue[l.left:])
-	l.queue = l.queue[:l.left]
-	l.cfg.Backlog.finished(n)
-	if l.left > 0 {
+	l.carriedOver = copy(l.queue, l.queue[n:])
+	clear(l.queue[l.carriedOver:])
+	l.queue = l.queue[:l.carriedOver]
+	l.cfg.Backlog.recordFinished(n)
+	if l.carriedOver > 0 {
 		ctx.Send(ctx.Self(), flush{})
 	}
 }
 
-// votesFirst puts terms and votes before what other groups write. Each group's own writes keep their order.
-func votesFirst(ws []*Write) {
+// moveVotesFirst moves term and vote writes ahead of other groups' writes. Each group's own writes
+// keep their order.
+func moveVotesFirst(ws []*Write) {
 	records := make(map[*actor.PID]bool)
 	var later []*Write
 	n := 0
 	for _, w := range ws {
-		if w.vote && !records[w.To] {
+		if w.hardStateOnly && !records[w.To] {
 			ws[n] = w
 			n++
 			continue
@@ -134,8 +138,8 @@ func votesFirst(ws []*Write) {
 	copy(ws[n:], later)
 }
 
-// fill puts as many writes into the batch as one commit may hold, at least one.
-func (l *LogWriter) fill(ws []*Write) int {
+// fillBatch merges as many writes as fit into one commit, at least one, and returns their number.
+func (l *LogWriter) fillBatch(ws []*Write) int {
 	l.batch.Reset()
 	for i, w := range ws {
 		if i > 0 && l.batch.Bytes()+w.Batch.Bytes() > l.cfg.CommitBytesMax {
@@ -146,8 +150,8 @@ func (l *LogWriter) fill(ws []*Write) int {
 	return len(ws)
 }
 
-// commit never lets a panic of the store reach the supervisor, which would only stop this actor: a log that
-// panics has failed.
+// commit writes the batch. It turns a panic in the store into an error, because the log has then
+// failed and the supervisor would stop only this actor.
 func (l *LogWriter) commit(ws []*Write) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -166,18 +170,18 @@ func (l *LogWriter) commit(ws []*Write) (err error) {
 		}
 	}
 	c := l.cfg.Counters
-	began, beganMillis := c.now(), l.cfg.Backlog.clock()
+	began, beganMillis := c.now(), l.cfg.Backlog.nowMillis()
 	if err := l.commitBatch(sync); err != nil {
 		return err
 	}
-	l.cfg.Backlog.wrote(l.batch.Bytes(), beganMillis)
+	l.cfg.Backlog.recordThroughput(l.batch.Bytes(), beganMillis)
 	if fsync != nil {
 		endFsync(fsync, ws, appends)
 	}
 	c.Commits.Add(1)
 	c.CommitBytes.Observe(l.batch.Bytes())
 	if sync {
-		c.since(&c.Sync, began)
+		c.observeSince(&c.Sync, began)
 		c.Syncs.Add(1)
 		c.SyncedAppends.Add(appends)
 		c.SyncEntries.Observe(entries)
@@ -185,34 +189,36 @@ func (l *LogWriter) commit(ws []*Write) (err error) {
 	return nil
 }
 
-// commitBatch raises the store's format before, and with, the first batch that requires a later one.
+// commitBatch commits the batch. If the batch requires a higher cluster version, it locks out older
+// builds first and stores the new format in the same commit.
 func (l *LogWriter) commitBatch(sync bool) error {
 	v := l.batch.Requires()
 	if v <= l.cfg.Gate.Version() {
 		return l.cfg.Log.Commit(&l.batch, sync)
 	}
-	if err := l.cfg.Gate.closeTo(v); err != nil {
+	if err := l.cfg.Gate.blockOlderBuilds(v); err != nil {
 		return fmt.Errorf("cannot record in the data directory that it requires cluster version %d: %w", v, err)
 	}
 	store.PutFormat(&l.batch, v)
 	if err := l.cfg.Log.Commit(&l.batch, true); err != nil {
 		return err
 	}
-	l.cfg.Gate.opened(v)
+	l.cfg.Gate.setVersion(v)
 	return nil
 }
 
-// release lets go of what waited for these writes, and of the answers behind them that had nothing to store.
+// release sends the responses of committed writes, followed by the responses that their syncBarrier
+// held back.
 func (l *LogWriter) release(ctx actor.Context, ws []*Write) {
 	for _, w := range ws {
-		l.cfg.Counters.queued(w, -1)
+		l.cfg.Counters.addQueued(w, -1)
 		l.bytes -= w.Batch.Bytes()
-		l.out.release(ctx, w)
-		if w.answers == nil {
+		l.sender.release(ctx, w)
+		if w.barrier == nil {
 			continue
 		}
-		for a := w.answers.next(w); a != nil; a = w.answers.next(w) {
-			l.out.release(ctx, a)
+		for a := w.barrier.next(w); a != nil; a = w.barrier.next(w) {
+			l.sender.release(ctx, a)
 		}
 	}
 }

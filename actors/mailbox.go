@@ -9,80 +9,81 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// drained is delivered to the actor, in its own turn, when its mailbox has run dry or after turnMax messages
-// : the moment to flush what they asked for.
-type drained struct{}
+// mailboxDrained is delivered to an actor when its mailbox is empty, or after iterationMax
+// messages. The actor then flushes the work that those messages queued.
+type mailboxDrained struct{}
 
-// turnMessagesMax is how many messages are handled before a flush, unless the actor's configuration says otherwise.
-// It must be finite: under open-loop load the mailbox never runs dry.
-const turnMessagesMax = 1024
+// iterationMessagesMax is the default limit on the messages handled before a flush. A limit is
+// needed because the mailbox never becomes empty under sustained load.
+const iterationMessagesMax = 1024
 
-// drainMailbox is a protoactor Mailbox for the "step many, flush once" loop: a double-buffered queue that
-// tells its actor when it has drained. It is unbounded: the router admits by bytes in front of it, and a
-// storage response must never be refused.
+// drainMailbox is a protoactor Mailbox that lets an actor batch its work: it delivers
+// mailboxDrained after each run of messages. It is unbounded, because the router limits bytes in
+// front of it and a storage response must never be rejected.
 //
-// Producers append to user under mu; the single consumer swaps user for cur when cur is used up, so that
-// the lock is taken once per batch on its side. Order is FIFO per producer. System messages go first.
+// The queue is double-buffered. Senders append to userQueue under mu. The single consumer swaps
+// userQueue with cur when cur is exhausted, so it locks once per batch. Order is FIFO per sender,
+// and system messages go first.
 type drainMailbox struct {
-	mu      sync.Mutex
-	user    []any
-	sys     []any
-	waiting atomic.Int64 // user messages not yet taken, in user and cur
-	system  atomic.Int64
-	running atomic.Bool // Invariant: at most one process() runs; set by whoever schedules it
+	mu          sync.Mutex
+	userQueue   []any
+	systemQueue []any
+	waiting     atomic.Int64 // undelivered messages in userQueue and cur
+	systemCount atomic.Int64
+	running     atomic.Bool // set when process is scheduled, so that at most one runs
 
-	// Consumer only.
+	// Only the consumer uses these fields.
 	cur       []any
 	pos       int
-	since     int // messages handled since the last drained
+	handled   int // messages since the last mailboxDrained
 	suspended atomic.Bool
-	stopped   atomic.Bool // the actor has been told to stop: what still comes ends here
+	stopped   atomic.Bool // the actor has stopped; later requests fail with ErrStopped
 
-	turnMax    int       // messages handled between two drained
-	posted     func(any) // is shown each user message before the actor can see it; nil = nobody counts them
-	task       func()    // process, bound once
-	invoker    actor.MessageInvoker
-	dispatcher actor.Dispatcher
+	iterationMax int       // maximum messages between two mailboxDrained
+	onPost       func(any) // if set, sees each user message before it is queued
+	task         func()    // the process method, bound once to avoid allocations
+	invoker      actor.MessageInvoker
+	dispatcher   actor.Dispatcher
 }
 
-// newDrainMailbox returns an empty one; 0 = as many messages per turn as by default.
-func newDrainMailbox(turnMax int) *drainMailbox {
-	return &drainMailbox{turnMax: cmp.Or(turnMax, turnMessagesMax)}
+// newDrainMailbox returns an empty mailbox. An iterationMax of 0 selects the default.
+func newDrainMailbox(iterationMax int) *drainMailbox {
+	return &drainMailbox{iterationMax: cmp.Or(iterationMax, iterationMessagesMax)}
 }
 
-// RegisterHandlers is part of actor.Mailbox.
+// RegisterHandlers implements actor.Mailbox.
 func (b *drainMailbox) RegisterHandlers(i actor.MessageInvoker, d actor.Dispatcher) {
 	b.invoker, b.dispatcher, b.task = i, d, b.process
 }
 
-// Start is part of actor.Mailbox.
+// Start implements actor.Mailbox.
 func (b *drainMailbox) Start() {}
 
-// UserMessageCount is part of actor.Mailbox.
+// UserMessageCount implements actor.Mailbox.
 func (b *drainMailbox) UserMessageCount() int { return int(b.waiting.Load()) }
 
-// PostUserMessage is part of actor.Mailbox.
+// PostUserMessage implements actor.Mailbox.
 func (b *drainMailbox) PostUserMessage(m any) {
 	if b.stopped.Load() {
 		End(m, ErrStopped)
 		return
 	}
-	if b.posted != nil {
-		b.posted(m)
+	if b.onPost != nil {
+		b.onPost(m)
 	}
 	b.mu.Lock()
-	b.user = append(b.user, m)
+	b.userQueue = append(b.userQueue, m)
 	b.mu.Unlock()
 	b.waiting.Add(1)
 	b.schedule()
 }
 
-// PostSystemMessage is part of actor.Mailbox.
+// PostSystemMessage implements actor.Mailbox.
 func (b *drainMailbox) PostSystemMessage(m any) {
 	b.mu.Lock()
-	b.sys = append(b.sys, m)
+	b.systemQueue = append(b.systemQueue, m)
 	b.mu.Unlock()
-	b.system.Add(1)
+	b.systemCount.Add(1)
 	b.schedule()
 }
 
@@ -92,13 +93,13 @@ func (b *drainMailbox) schedule() {
 	}
 }
 
-// process runs the actor until there is nothing to do, then looks once more: a message posted between the
-// last look and running = false did not schedule.
+// process runs the actor until the mailbox is empty. It checks again after clearing running,
+// because a message posted just before that did not schedule a run.
 func (b *drainMailbox) process() {
 	for {
 		b.run()
 		b.running.Store(false)
-		more := b.system.Load() > 0 || (b.stopped.Load() || !b.suspended.Load()) && b.waiting.Load() > 0
+		more := b.systemCount.Load() > 0 || (b.stopped.Load() || !b.suspended.Load()) && b.waiting.Load() > 0
 		if !more || !b.running.CompareAndSwap(false, true) {
 			return
 		}
@@ -121,8 +122,8 @@ func (b *drainMailbox) run() {
 			b.handleSystem(msg)
 			continue
 		}
-		if b.stopped.Load() { // also what was posted by somebody who had looked before
-			b.endQueued()
+		if b.stopped.Load() { // covers messages whose sender checked stopped just before it was set
+			b.failQueued()
 			return
 		}
 		if b.suspended.Load() {
@@ -144,44 +145,46 @@ func (b *drainMailbox) handleSystem(msg any) {
 	case *actor.Stop:
 		b.invoker.InvokeSystemMessage(msg)
 		b.stopped.Store(true)
-		b.endQueued()
+		b.failQueued()
 	default:
 		b.invoker.InvokeSystemMessage(msg)
 	}
 }
 
-// next returns the next message for the actor: a queued one, or drained after the last of a turn.
+// next returns the next queued message, or mailboxDrained at the end of a batch, or nil if there is
+// nothing to do.
 func (b *drainMailbox) next() any {
-	if b.since < b.turnMax {
+	if b.handled < b.iterationMax {
 		if m := b.popUser(); m != nil {
-			b.since++
+			b.handled++
 			return m
 		}
 	}
-	if b.since == 0 {
+	if b.handled == 0 {
 		return nil
 	}
-	b.since = 0
-	return drained{}
+	b.handled = 0
+	return mailboxDrained{}
 }
 
-// endQueued ends the requests that the actor did not live to see. protoactor drops them without a word.
-func (b *drainMailbox) endQueued() {
+// failQueued fails the requests left in a stopped actor's queue. protoactor would drop them
+// silently.
+func (b *drainMailbox) failQueued() {
 	for m := b.popUser(); m != nil; m = b.popUser() {
 		End(m, ErrStopped)
 	}
 }
 
 func (b *drainMailbox) popSystem() any {
-	if b.system.Load() == 0 {
+	if b.systemCount.Load() == 0 {
 		return nil
 	}
 	b.mu.Lock()
-	m := b.sys[0]
-	b.sys[0] = nil
-	b.sys = b.sys[1:]
+	m := b.systemQueue[0]
+	b.systemQueue[0] = nil
+	b.systemQueue = b.systemQueue[1:]
 	b.mu.Unlock()
-	b.system.Add(-1)
+	b.systemCount.Add(-1)
 	return m
 }
 
@@ -204,7 +207,7 @@ func (b *drainMailbox) popUser() any {
 
 func (b *drainMailbox) swap() {
 	b.mu.Lock()
-	b.cur, b.user = b.user, b.cur[:0]
+	b.cur, b.userQueue = b.userQueue, b.cur[:0]
 	b.mu.Unlock()
 	b.pos = 0
 }

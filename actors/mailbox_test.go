@@ -7,19 +7,19 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-func TestAMessagePostedWhileItsActorStopsStillEnds(t *testing.T) {
+func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	disp := &queueDispatcher{}
 	system := actor.NewActorSystem()
 	var box *drainMailbox
-	late := &result{t: t}
+	late := &proposalResult{t: t}
 	pid := system.Root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, actor.WithDispatcher(disp),
 		actor.WithMailbox(func() actor.Mailbox { box = &drainMailbox{}; return box })))
 	disp.run()
 	system.Root.Stop(pid)
 	disp.run()
-	// Somebody who had seen the mailbox open posts now.
+	// Simulate a sender that passed the stopped check just before the actor stopped.
 	box.mu.Lock()
-	box.user = append(box.user, &Propose{Reply: late})
+	box.userQueue = append(box.userQueue, &Propose{Reply: late})
 	box.mu.Unlock()
 	box.waiting.Add(1)
 	box.schedule()

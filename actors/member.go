@@ -10,57 +10,61 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// member is what all parts of a replica share: its place in the group, its log, and its state machine.
-type member struct {
+// sharedState is the state that all components of a replica share: its role in the group, its log
+// and its state machine.
+type sharedState struct {
 	cfg     ReplicaConfig
 	self    *actor.PID
 	root    *actor.RootContext
 	core    *raftcore.Core
 	log     *store.Log
 	machine Machine
-	state   store.State // applied in memory; what is stored follows through the LogWriter
+	state   store.State // applied state in memory; the stored copy follows through the LogWriter
 	origin  raftcore.Origin
-	// reloading: a snapshot is in force in the log, and state and machine are those before it.
+	// reloading is set while a snapshot has replaced the log, but state and machine still predate
+	// it.
 	reloading bool
 
-	// leading is the term in which this replica leads; 0 = it does not. Invariant: nobody waits for an append or a read
-	// when it is 0.
-	leading uint64
-	failure error
-	unsound *store.DamageError // corruption that cannot be repaired in place; see noteDamage
-	repair  RepairStatus       // of corrupt entries
-	// target is the membership that the group is on the way to, as metadata say; without voters it is on no way.
+	// leaderTerm is the term in which this replica is leader, or 0 if it is not. Invariant: when it
+	// is 0, there are no waiters for appends or reads.
+	leaderTerm uint64
+	failure    error
+	corruption *store.DamageError // not repairable in place; see recordCorruption
+	repair     RepairStatus       // the Repairer's latest report on corrupt entries
+	// target is the membership that the cluster metadata wants for the group. It has no voters if
+	// no change is wanted.
 	target raftcore.Target
 
-	// membersChanged makes the next publish work out the nodes of voters and learners anew.
+	// membersChanged makes the next publish recompute the lists of voters and learners.
 	membersChanged bool
-	// speakers are replicas that are no members as far as this one knows, and spoke for a node that metadata
-	// place them on: a later leader, whom an answer has to reach. Few, and forgotten with the next change.
-	speakers map[raftcore.ReplicaID]raftcore.NodeID
+	// nonMemberPeers maps replicas that are not in the local membership, but were admitted by
+	// ReplicaConfig.Vouch, to their nodes. It lets responses reach a leader that joined later. The
+	// map is small, and each membership change clears it.
+	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
 }
 
-// nodeOf returns where a replica lives, as its group's membership says, or as it said itself when metadata
-// vouched for it; 0 = unknown.
-func (m *member) nodeOf(id raftcore.ReplicaID) raftcore.NodeID {
+// nodeOf returns the node that hosts a replica, from the membership or from nonMemberPeers, or 0 if
+// it is unknown.
+func (m *sharedState) nodeOf(id raftcore.ReplicaID) raftcore.NodeID {
 	if node, ok := m.state.Members[id]; ok {
 		return node
 	}
-	return m.speakers[id]
+	return m.nonMemberPeers[id]
 }
 
-// noteSpeaker remembers who was admitted without being a member.
-func (m *member) noteSpeaker(id raftcore.ReplicaID, node raftcore.NodeID) {
+// recordNonMemberPeer remembers the node of an admitted sender that is not a member.
+func (m *sharedState) recordNonMemberPeer(id raftcore.ReplicaID, node raftcore.NodeID) {
 	if _, member := m.state.Members[id]; member {
 		return
 	}
-	if m.speakers == nil {
-		m.speakers = map[raftcore.ReplicaID]raftcore.NodeID{}
+	if m.nonMemberPeers == nil {
+		m.nonMemberPeers = map[raftcore.ReplicaID]raftcore.NodeID{}
 	}
-	m.speakers[id] = node
+	m.nonMemberPeers[id] = node
 }
 
-func (m *member) hasMember(n raftcore.NodeID) bool {
-	for _, node := range m.state.Members { // whether, not which: the order does not matter
+func (m *sharedState) hasMember(n raftcore.NodeID) bool {
+	for _, node := range m.state.Members { // an existence check: the order does not matter
 		if node == n {
 			return true
 		}
@@ -68,33 +72,34 @@ func (m *member) hasMember(n raftcore.NodeID) bool {
 	return false
 }
 
-func (m *member) notLeader() error {
+func (m *sharedState) notLeaderError() error {
 	st := m.core.Status()
 	leader := m.nodeOf(st.Leader)
-	if st.Leader == m.log.Replica() { // elected, but the turn has not seen it: nobody to send a client to
+	// Just elected and not serving yet, so there is no leader to hint at.
+	if st.Leader == m.log.Replica() {
 		leader = 0
 	}
 	return &NotLeaderError{Leader: leader, Term: st.Term}
 }
 
-// refused counts a message that could not even be taken for one of Raft's.
-func (m *member) refused(err error) {
+// countRefusal counts a message that could not be converted to a Raft message.
+func (m *sharedState) countRefusal(err error) {
 	var refusal *raftcore.Refusal
 	if errors.As(err, &refusal) {
 		m.cfg.Core.Refuse(refusal.Reason)
 	}
 }
 
-// newWrite returns one that the LogWriter answers to this replica.
-func (m *member) newWrite() *Write { return &Write{Batch: new(store.Batch), To: m.self} }
+// newWrite returns an empty Write whose completion is sent to this replica.
+func (m *sharedState) newWrite() *Write { return &Write{Batch: new(store.Batch), To: m.self} }
 
-// store gives a write to the LogWriter.
-func (m *member) store(w *Write) { m.root.Send(m.cfg.Writer, w) }
+// submitWrite sends a write to the LogWriter.
+func (m *sharedState) submitWrite(w *Write) { m.root.Send(m.cfg.Writer, w) }
 
-// turnAgain asks for another turn after this one.
-func (m *member) turnAgain() { m.root.Send(m.self, flush{}) }
+// scheduleIteration requests another loop iteration after the current one.
+func (m *sharedState) scheduleIteration() { m.root.Send(m.self, flush{}) }
 
-func (m *member) groupAttrs(at raftcore.Position) []trace.Attr {
+func (m *sharedState) groupAttrs(at raftcore.Position) []trace.Attr {
 	return []trace.Attr{
 		trace.Number(trace.AttrGroup, uint64(m.cfg.Group)), trace.Number(trace.AttrTerm, at.Term), trace.Number(trace.AttrIndex, uint64(at.Index)),
 	}

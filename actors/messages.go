@@ -11,45 +11,48 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ---- to a Replica ----
+// Messages to a Replica.
 
-// Propose asks the replica to replicate one payload, which the sender has checked. Reply is called exactly
-// once, from the replica's turn.
+// Propose asks the replica to replicate one payload, which the sender has validated. Reply is
+// called exactly once, on the replica's goroutine.
 type Propose struct {
 	Payload []byte
 	Reply   ProposeReply
-	Since   int64 // when it was admitted, by Counters.Nanos; 0 = not measured
-	// FirstSentAgo is how many milliseconds ago a batch was first sent that may have been stored then; 0 = not known.
+	Since   int64 // admission time, by Counters.Nanos; 0 if not measured
+	// FirstSentAgo is the number of milliseconds since the first attempt of a retried batch, which
+	// may already be stored. It is 0 if unknown.
 	FirstSentAgo int64
-	// Term is the only one in which it may be proposed; 0 = any.
+	// Term, if not 0, is the only term in which the payload may be proposed.
 	Term uint64
-	// Wait is the payload's time in the mailbox, in its trace; nil = it is not sampled.
+	// Wait is the trace span for the time in the mailbox, or nil if the append is not sampled.
 	Wait *trace.Span
 
-	proposing *trace.Span
+	proposeSpan *trace.Span
 }
 
-// ProposeReply takes the end of a Propose. It must not block.
+// ProposeReply receives the result of a Propose. It must not block.
 type ProposeReply interface{ Proposed(ProposeResult) }
 
-// ProposeResult is the end of a Propose. Without Err the payload's entry is committed, and Outcome is what
-// the machine made of it.
+// ProposeResult is the result of a Propose. If Err is nil, the payload's entry is committed and
+// Outcome is the state machine's result.
 type ProposeResult struct {
 	Outcome raftcore.Outcome
 	At      raftcore.Position
 	Fsynced int   // replicas known to have fsynced the entry, at least a majority
-	Settled int64 // when, by Counters.Nanos; for telemetry
-	Err     error // *NotLeaderError, ErrOutcomeUnknown, ErrOverloaded, ErrDiskStalled, ErrStopped or ErrTooLarge
+	Settled int64 // completion time, by Counters.Nanos; for metrics only
+	// Err is *NotLeaderError, ErrOutcomeUnknown, ErrOverloaded, ErrDiskStalled, ErrNoTime,
+	// ErrStopped or ErrTooLarge.
+	Err error
 }
 
-// Inbound carries what one frame held for one group, from a node whose connection passed the handshake. Done,
-// unless it is nil, is called once, when this is in no mailbox any more.
+// Inbound carries one group's messages from one transport frame, sent by a node that passed the
+// handshake. Done, if set, is called once, when the Inbound has been processed or dropped.
 type Inbound struct {
 	From       raftcore.NodeID
 	Heartbeats []*raftv1.GroupHeartbeat
 	Envelopes  []*raftv1.Envelope
 	Done       func()
-	// Arrived are the sampled writes in them.
+	// Arrived lists the sampled writes in the messages.
 	Arrived []Arrived
 }
 
@@ -59,33 +62,34 @@ func (m *Inbound) done() {
 	}
 }
 
-// Arrived is a sampled write in an Inbound: the entry at Index, or with index 0 the message itself. Wait is its time
-// in the mailbox, and stands below what the sender traces.
+// Arrived is a sampled write in an Inbound: the entry at Index, or the message itself if Index is
+// 0. Wait is the span for its time in the mailbox, a child of the sender's span.
 type Arrived struct {
 	Index raftcore.Index
 	Wait  *trace.Span
 }
 
-// Unary is the request of a canonical RPC, or one chunk of a snapshot: exactly one of Append, Vote and Snapshot
-// is set.
+// Unary is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly one
+// of Append, Vote and Snapshot is set.
 type Unary struct {
 	From     raftcore.NodeID
 	Append   *raftv1.AppendEntriesRequest
 	Vote     *raftv1.RequestVoteRequest
 	Snapshot *raftv1.InstallSnapshotRequest
 	Reply    UnaryReply
-	// Trace is what the caller traces; zero = nothing.
+	// Trace is the caller's trace context, or zero if the call is not traced.
 	Trace trace.Context
 
-	msg *raftpb.Message // what stands for it in Raft, once it has been stepped
+	msg *raftpb.Message // the equivalent Raft message, set when the request is stepped
 }
 
-// UnaryReply takes the end of a Unary. It must not block.
+// UnaryReply receives the result of a Unary. It must not block.
 type UnaryReply interface{ Answered(UnaryAnswer) }
 
-// UnaryAnswer is the end of a Unary: the response that belongs to the request, durable, without its header;
-// or Err, a *raftcore.Refusal among others, and nothing has changed. For a chunk that was taken, and is not the last,
-// it is empty: the next one may come.
+// UnaryAnswer is the result of a Unary. It holds the matching response, without its header, and is
+// delivered once the state behind it is durable. If Err is set, for example to a *raftcore.Refusal,
+// nothing has changed. It is empty for an accepted snapshot chunk other than the last, which means
+// that the next chunk may be sent.
 type UnaryAnswer struct {
 	Append   *raftv1.AppendEntriesResponse
 	Vote     *raftv1.RequestVoteResponse
@@ -93,9 +97,9 @@ type UnaryAnswer struct {
 	Err      error
 }
 
-// Persisted releases the storage responses of a Write that is durable (of an append), or visible (of an
-// apply; then Readable is the watermark up to which readers find records). Activated says that the append has put
-// a snapshot in force.
+// Persisted delivers the storage responses of a completed Write. A log append completes when it is
+// durable. An apply (Applied is set) completes when it is visible, and records below Readable can
+// then be read. Activated means that the append installed a snapshot.
 type Persisted struct {
 	Incarnation uint64
 	Responses   []*raftpb.Message
@@ -103,77 +107,90 @@ type Persisted struct {
 	Readable    raftcore.Offset
 	Activated   bool
 
-	handed  int64 // when the write was given to the LogWriter, by Counters.Nanos
-	appends int   // proposed here that the write holds
-	// unstored says that there was nothing to store: the end of such a write tells nothing of the disk.
-	unstored bool
+	submittedAt int64 // when the write went to the LogWriter, by Counters.Nanos
+	appends     int   // number of locally proposed appends in the write
+	// nothingStored means that the write was empty, so its completion does not prove that the disk
+	// works.
+	nothingStored bool
 }
 
-// ReadEnd asks for the linearizable bounds of the group's log. Only the leader can answer.
+// ReadEnd requests the group's log start offset and high watermark, with a linearizable read. Only
+// the leader can serve it.
 type ReadEnd struct{ Reply ReadEndReply }
 
-// ReadEndReply takes the end of a ReadEnd. It must not block.
+// ReadEndReply receives the result of a ReadEnd. It must not block.
 type ReadEndReply interface {
 	ReadEnd(logStart, highWatermark raftcore.Offset, term uint64, err error)
 }
 
-// AllApplied is the offset of the last record that a replica has applied when it is asked: all that its clients have been told of.
+// AllApplied, as WaitReadable.Offset, stands for the last record applied when the request arrives.
+// That covers every append that the replica has acknowledged.
 const AllApplied raftcore.Offset = -1
 
-// WaitReadable asks to be told once records at Offset can be read from a View. ID names it for CancelWait.
+// WaitReadable requests a notification once the record at Offset can be read from a View. ID
+// identifies the request for CancelWait.
 type WaitReadable struct {
 	ID     uint64
 	Offset raftcore.Offset
-	Reply  chan<- error // one slot; nil when readable, ErrStopped when the replica ends
+	Reply  chan<- error // needs capacity 1; gets nil when readable, or ErrStopped
 }
 
-// CancelWait forgets the WaitReadable with that id.
+// CancelWait cancels the WaitReadable with the same ID.
 type CancelWait struct{ ID uint64 }
 
-// Retain says how long the records of the replica's partition are kept from now on.
+// Retain replaces the retention policy of the replica's partition.
 type Retain struct{ Retention partition.Retention }
 
-// Unreachable says that an append to a node was lost.
+// Unreachable reports that an append to a node was lost.
 type Unreachable struct{ Node raftcore.NodeID }
 
-// NodeGone says that a node's process has ended: its connections broke and its port refuses new ones. A replica that is led
-// from there lets go of its leader at once, and campaigns After so many ticks.
+// NodeGone reports that a node's process has exited: its connections broke and its port refuses new
+// ones. A replica whose leader was on that node forgets it immediately, and campaigns after After
+// ticks.
 type NodeGone struct {
 	Node  raftcore.NodeID
 	After int
 }
 
-// Quiesce says that the group's leader, on node From, goes quiet in a term, its log committed and applied up to Commit.
+// Quiesce reports that the group's leader, on node From, has quiesced in Term with its log
+// committed and applied up to Commit.
 type Quiesce struct {
 	From   raftcore.NodeID
 	Term   uint64
 	Commit raftcore.Index
 }
 
-// Suspect says that nothing was heard of a node for an election timeout, or that it has started anew. It is for
-// replicas that are quiet: others have Raft's own means. After is NodeGone's.
+// Suspect reports that a node has been silent for an election timeout or has restarted. It matters
+// to quiesced replicas, because others rely on Raft's own timeouts. After is the same as in
+// NodeGone.
 type Suspect struct {
 	Node  raftcore.NodeID
 	After int
 }
 
-// NodeBack says that something was heard of a node again that had been silent for an election timeout.
+// NodeBack reports that a node is reachable again after an election timeout of silence.
 type NodeBack struct{ Node raftcore.NodeID }
 
-// Campaign asks the replica to campaign without waiting for an election timeout, unless it has a leader.
+// Campaign asks the replica to campaign without waiting for an election timeout, unless it has a
+// leader.
 type Campaign struct{}
 
-// Wake says that the replica's group may not be quiet.
+// Wake makes a quiesced replica resume ticking.
 type Wake struct{}
 
-// SetTarget tells the replica which members metadata want in its group. The replica that leads steers its
-// group there, one change at a time. It takes the place of the one before; without voters there is none.
+// SetTarget gives the replica the membership that the cluster metadata wants for its group. The
+// leader moves the group toward it, one change at a time. It replaces the previous target, and a
+// target without voters clears it.
 type SetTarget struct{ Target raftcore.Target }
 
-// Transfer asks the replica to hand leadership to a voter that has caught up: the one on node To, or Replica, or,
-// with neither, the best that is on none of the nodes Avoid. With a Term it is refused unless the replica leads in that
-// term. With a Replica as well it is only to even out leaders, and a coordinator refuses it while it agrees on members. It ends when
-// another leads, or after an election timeout; Reply is called exactly once, nil = nobody wants to know.
+// Transfer asks the replica to transfer leadership to a caught-up voter: Replica, or the one on
+// node To, or, if neither is set, the best one that is not on a node in Avoid.
+//
+// If Term is set, the replica must be leader in that term. Setting both Term and Replica marks the
+// transfer as leader balancing, which a coordinator rejects while a consumer group is rebalancing.
+//
+// The transfer ends when another replica is leader, or after an election timeout. Reply, if set, is
+// called exactly once.
 type Transfer struct {
 	To      raftcore.NodeID
 	Replica raftcore.ReplicaID
@@ -182,22 +199,22 @@ type Transfer struct {
 	Reply   TransferReply
 }
 
-// TransferReply takes the end of a Transfer: the node that leads now, or why it ended without. It must not
+// TransferReply receives the result of a Transfer: the new leader's node, or an error. It must not
 // block.
 type TransferReply interface {
 	Transferred(to raftcore.NodeID, err error)
 }
 
-// tick tells a replica that its tick counter is no longer 0.
+// tick notifies a replica that its TickCount has pending ticks.
 type tick struct{}
 
-// flush gives the replica another turn.
+// flush makes an actor run another loop iteration.
 type flush struct{}
 
-// ---- to the LogWriter ----
+// Messages to the LogWriter.
 
-// Write asks for one group's batch to be committed, in the order of arrival. When it is (durably, with
-// Sync), Remote goes to the peers and Done to To.
+// Write asks the LogWriter to commit one group's batch, in arrival order and with an fsync if Sync
+// is set. After the commit, Remote is sent to the peers and Done is sent to To.
 type Write struct {
 	Batch  *store.Batch
 	Sync   bool
@@ -205,14 +222,15 @@ type Write struct {
 	To     *actor.PID
 	Done   any
 
-	entries int // of Raft in the batch
-	unary   []withheld
-	traced  *tracedWrite // nil = nothing in it is sampled
-	since   int64        // when it was handed over, by Backlog.ticks
-	vote    bool         // a hard state alone: a term, a vote or a commit index
-	// answers of the replica may wait for the write, which is the one with this number; nil = none do.
-	answers *answers
-	number  uint64
+	entries       int // number of Raft entries in the batch
+	heldAnswers   []heldAnswer
+	traced        *tracedWrite // nil if nothing in the write is sampled
+	queuedAt      int64        // Backlog tick at which the write was queued
+	hardStateOnly bool         // holds only a term, a vote or a commit index
+	// barrier, if set, may hold later responses of the replica until this write is durable.
+	// barrierSeq is the write's number in it.
+	barrier    *syncBarrier
+	barrierSeq uint64
 }
 
 // Outbound is a message for another node's replica.
@@ -220,16 +238,16 @@ type Outbound struct {
 	Node raftcore.NodeID
 	Env  *raftv1.Envelope
 
-	beside []trace.Carried
+	traceContexts []trace.Carried
 }
 
-// withheld is the answer to a Unary that waits for its Write to be durable.
-type withheld struct {
+// heldAnswer is the response to a Unary, held until its Write is durable.
+type heldAnswer struct {
 	reply  UnaryReply
 	answer UnaryAnswer
 }
 
-// ---- to the Clock ----
+// Messages to the clock actor.
 
 // ClockTick is one tick of the node's clock for every tracked replica.
 type ClockTick struct{}
@@ -240,10 +258,10 @@ type Track struct {
 	Ticks *TickCount
 }
 
-// Untrack ends them.
+// Untrack stops ticks for a replica.
 type Untrack struct{ PID *actor.PID }
 
-// End ends a request that reaches no replica, or none that lives. Other messages it ignores.
+// End fails a request that cannot be delivered to a running replica. It ignores other messages.
 func End(msg any, err error) {
 	switch m := msg.(type) {
 	case *Propose:

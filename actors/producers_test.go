@@ -9,14 +9,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// rigIdleTicks is how long a producer of a sessionsRig must be silent to be forgotten.
-const rigIdleTicks = 60
+// testIdleTicks is how long a producer must be idle to expire in newProducerFixture.
+const testIdleTicks = 60
 
-// sessionsRig is a rig whose leader has room for two producers.
-func sessionsRig(t *testing.T) *rig {
+// newProducerFixture returns a leader with capacity for two producer sessions.
+func newProducerFixture(t *testing.T) *fixture {
 	t.Helper()
-	r := recordsRig(t, func(c *ReplicaConfig) {
-		c.Gate, c.MinuteTicks = NewGate(raftcore.Version3, nil), rigIdleTicks
+	r := newPartitionFixture(t, func(c *ReplicaConfig) {
+		c.Gate, c.MinuteTicks = NewGate(raftcore.Version3, nil), testIdleTicks
 		c.OpenMachine = func(v store.View, prefix []byte) (Machine, error) {
 			return partition.Open(v, prefix, partition.Limits{Sessions: 2, IdleMillis: 60_000})
 		}
@@ -25,50 +25,52 @@ func sessionsRig(t *testing.T) *rig {
 	return r
 }
 
-// first proposes a producer's first batch, which was sent before so many ticks ago; 0 = it was not. It says what became of it.
-func (r *rig) first(producer int64, ticksAgo int64) raftcore.Verdict {
+// proposeFirstBatch proposes a producer's first batch and returns the result. If ticksAgo is not 0,
+// the batch is a retry whose first attempt was that long ago.
+func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Verdict {
 	r.t.Helper()
 	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: producer}, make([]recordbatch.Record, 1))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	res := &result{t: r.t}
-	r.tell(&Propose{Payload: b, FirstSentAgo: ticksAgo * 60_000 / rigIdleTicks, Reply: res})
-	r.settle(r.run())
+	res := &proposalResult{t: r.t}
+	r.post(&Propose{Payload: b, FirstSentAgo: ticksAgo * 60_000 / testIdleTicks, Reply: res})
+	r.ackUntilIdle(r.run())
 	if !res.ended || res.Err != nil {
 		r.t.Fatalf("%+v", res)
 	}
 	return res.Outcome.Verdict
 }
 
-func (r *rig) wantVerdict(producer, ticksAgo int64, want raftcore.Verdict) {
+func (r *fixture) wantVerdict(producer, ticksAgo int64, want raftcore.Verdict) {
 	r.t.Helper()
-	if got := r.first(producer, ticksAgo); got != want {
+	if got := r.proposeFirstBatch(producer, ticksAgo); got != want {
 		r.t.Fatalf("the first batch of producer %d, sent %d ticks ago: %v, want %v", producer, ticksAgo, got, want)
 	}
 }
 
-func TestALeaderForgetsProducersByItsOwnTicksAndNoClockMakesItFaster(t *testing.T) {
-	r := sessionsRig(t)
+func TestProducerExpiryIgnoresClockJumps(t *testing.T) {
+	r := newProducerFixture(t)
 	for id := range int64(4) {
 		r.wantVerdict(id, 0, raftcore.Accepted)
 	}
 	r.now += 100 * 24 * 3600 * 1000
-	r.pass(rigIdleTicks - 1)
+	r.tick(testIdleTicks - 1)
 	r.wantVerdict(0, 0, raftcore.Duplicate)
-	r.pass(2 * rigRetentionTicks)
-	r.wantVerdict(99, 0, raftcore.Accepted) // sessions go with the next entry
-	r.wantVerdict(0, rigIdleTicks+2*rigRetentionTicks, raftcore.UnknownProducer)
+	r.tick(2 * testRetentionTicks)
+	r.wantVerdict(99, 0, raftcore.Accepted) // expired sessions are removed with the next entry
+	r.wantVerdict(0, testIdleTicks+2*testRetentionTicks, raftcore.UnknownProducer)
 	r.wantVerdict(99, 0, raftcore.Duplicate)
 }
 
-func TestAFirstBatchThatWasSentLatelyIsStoredThoughProducersWereForgotten(t *testing.T) {
-	r := sessionsRig(t)
+func TestProducerExpiryAcceptsRecentRetry(t *testing.T) {
+	r := newProducerFixture(t)
 	for id := range int64(4) {
 		r.wantVerdict(id, 0, raftcore.Accepted)
 	}
-	r.pass(2 * rigIdleTicks)
+	r.tick(2 * testIdleTicks)
 	r.wantVerdict(10, 1, raftcore.Accepted)
-	r.wantVerdict(11, rigIdleTicks, raftcore.Accepted) // nobody has written since
-	r.wantVerdict(12, 3*rigIdleTicks, raftcore.UnknownProducer)
+	// No producer has written since the first attempt.
+	r.wantVerdict(11, testIdleTicks, raftcore.Accepted)
+	r.wantVerdict(12, 3*testIdleTicks, raftcore.UnknownProducer)
 }

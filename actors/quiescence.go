@@ -10,49 +10,53 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A group in which nothing happens goes quiet: its replicas take no ticks, so that no heartbeat is sent and no
-// election timeout runs (rules 30 and 31; CockroachDB and TiKV do the same, under "quiescence" and "hibernate").
+// An idle group is quiesced: its replicas stop ticking, so no heartbeats are sent and no election
+// timeout runs. CockroachDB also leaderAwake this quiescence, and TiKV leaderAwake it hibernation.
 //
-//	leader     a tick, nothing under way, all members hold the same --> KIND_QUIESCE to all of them, quiet
-//	follower   KIND_QUIESCE of its leader, and it has all of its log --> quiet, when that is applied; else KIND_WAKE to the leader
-//	either     anything but time and questions                      --> awake; a follower says KIND_WAKE to its leader, unless
-//	                                                                    that one waits for its answer
+//   - The leader quiesces on a tick if it has no work in progress and all members have its whole
+//     log. It sends KIND_QUIESCE to all of them.
+//   - A follower that receives KIND_QUIESCE quiesces once it has applied the leader's whole log. If
+//     its log differs, it sends KIND_WAKE to the leader.
+//   - Any message other than a tick or a status query wakes a replica. A follower then sends
+//     KIND_WAKE, unless the leader is already waiting for its response.
 //
-// It does so at once, though a client may well ask again: to go quiet costs a message to each member, and to wake costs none,
-// while one that stays awake sends two for each of them at every tick. With thousands of partitions that have a record a second,
-// nearly all that a node did would be heartbeats.
+// A group quiesces without delay, even though a client may soon send more. Quiescing costs one
+// message per member and waking costs none, whereas an awake group exchanges two per member on
+// every tick. With thousands of partitions that each get one record per second, heartbeats would be
+// nearly all of a node's work.
 //
-// Members on a node of which nothing has been heard for an election timeout are not waited for: a node that stays away would
-// keep every group awake that it is in. When it is heard again the Router says so
-// to every leader (NodeBack), who then looks after its member.
+// The leader does not wait for members on a node that has been silent for an election timeout,
+// because one dead node would keep all its groups awake. When the node returns, the Router sends
+// NodeBack to every leader, which then catches its member up.
 //
-// It is safe since nodes watch each other: of one that is silent, or has started anew, the Router tells every replica. It
-// stays live though KIND_QUIESCE or KIND_WAKE be lost, since a replica that is awake has an election timeout, and its request
-// for votes wakes the others.
+// Quiescence is safe because nodes monitor each other, and the Router sends Suspect to every
+// replica when a node is silent or has restarted. A lost KIND_QUIESCE or KIND_WAKE is harmless: the
+// election timeout of a replica that is awake expires, and its vote requests wake the others.
 //
-// The metadata group never is quiet.
+// The metadata group never quiesces.
 
-// quiescence is whether the replica is quiet, and how long it has had nothing to do.
+// quiescence decides when an idle replica stops ticking and when it wakes.
 type quiescence struct {
-	*member
-	candidacy *candidacy
-	steering  *steering
+	*sharedState
+	campaigner   *campaigner
+	reconfigurer *reconfigurer
 
-	// quiet: no ticks, until something happens. Invariant: nothing is under way then.
-	quiet bool
-	asked *Quiesce // by the leader, until this replica is as far as the leader was
-	late  int      // ticks since then
-	slept int      // ticks that passed while it was quiet, and of which no part has heard
-	// unseen: something has changed since the last tick. The parts, and the members by a heartbeat, are asked about it first. They
-	// were asked last in the tick since.
-	unseen bool
-	since  int
+	// quiesced is set while the replica does not tick. Invariant: no component is busy then.
+	quiesced     bool
+	request      *Quiesce // the leader's request, kept until this follower has caught up
+	requestTicks int      // ticks since request arrived
+	skippedTicks int      // ticks that passed while quiesced, not yet given to the components
+	// changed is set if something has changed since the last tick. The replica may not quiesce
+	// until another tick has run the components and sent heartbeats. changedAtTick is the Raft tick
+	// count at which that last happened.
+	changed       bool
+	changedAtTick int
 }
 
-// rest lets a leader whose group has nothing to do go quiet, and tells its members. It comes before the tick: what
-// is sent after KIND_QUIESCE would wake them.
-func (q *quiescence) rest(underWay func() bool) bool {
-	if !q.cfg.GoesQuiet || q.leading == 0 || q.unseen || underWay() || q.steering.promotes() || !q.core.Settled(q.since, q.cfg.Gone) {
+// tryQuiesceLeader quiesces the leader of an idle group and notifies the members. It must run
+// before Raft's tick, because a heartbeat sent after KIND_QUIESCE would wake them.
+func (q *quiescence) tryQuiesceLeader(busy func() bool) bool {
+	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.changed || busy() || q.reconfigurer.promotionPending() || !q.core.Settled(q.changedAtTick, q.cfg.Gone) {
 		return false
 	}
 	st := q.core.Status()
@@ -62,119 +66,125 @@ func (q *quiescence) rest(underWay func() bool) bool {
 				Kind: raftv1.Control_KIND_QUIESCE, GroupId: uint64(q.cfg.Group), ReplicaId: id, Term: st.Term, Commit: uint64(st.Commit)})
 		}
 	}
-	q.steering.noteProgress() // of the last tick, which may have been before a member came back: nothing would correct it
-	q.goQuiet(int32(q.cfg.RetentionTicks))
+	// The last tick's progress may predate a member's return, and no later tick would correct it.
+	q.reconfigurer.updateProgress()
+	q.quiesce(int32(q.cfg.RetentionTicks))
 	return true
 }
 
-// newsTicksMax is for how many ticks a follower waits for news of the last commit. They may have been lost, and a quiet leader says
-// nothing more: the follower would stand for election.
-const newsTicksMax = 3
+// commitWaitTicksMax is how long a follower waits for the final commit index update before it wakes
+// the leader. The update may have been lost, and a quiesced leader does not resend it, so the
+// follower would otherwise start an election.
+const commitWaitTicksMax = 3
 
-// heed follows the leader at the end of the turn in which all that came before is stored and applied. News of the last commit
-// may come after KIND_QUIESCE.
-func (q *quiescence) heed(underWay func() bool) {
-	m := q.asked
+// tryQuiesceFollower acts on the leader's pending request at the end of an iteration. The follower
+// quiesces once everything is stored and applied. The final commit index update may arrive after
+// KIND_QUIESCE.
+func (q *quiescence) tryQuiesceFollower(busy func() bool) {
+	m := q.request
 	if m == nil {
 		return
 	}
 	st := q.core.Status()
 	switch {
-	case q.failure != nil || q.quiet || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.Last > m.Commit: // it has gone on
-	case !underWay() && q.core.Agrees(m.Term, m.Commit):
-		q.goQuiet(math.MaxInt32)
-	case st.Term == m.Term && st.Last == m.Commit && q.late < newsTicksMax:
+	// The request is obsolete.
+	case q.failure != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.Last > m.Commit:
+	case !busy() && q.core.Agrees(m.Term, m.Commit):
+		q.quiesce(math.MaxInt32)
+	case st.Term == m.Term && st.Last == m.Commit && q.requestTicks < commitWaitTicksMax:
 		return
 	default:
-		q.sayWake(m.From)
+		q.sendWake(m.From)
 	}
-	q.asked = nil
+	q.request = nil
 }
 
-func (q *quiescence) goQuiet(nap int32) {
-	q.quiet = true
-	q.cfg.Ticks.nap(nap)
+func (q *quiescence) quiesce(notifyAfter int32) {
+	q.quiesced = true
+	q.cfg.Ticks.setNotifyAfter(notifyAfter)
 	q.log.DropCache()
 	q.cfg.Counters.QuietStarts.Add(1)
 }
 
-// wakes says that a message is a reason to be awake. Time, questions about this replica, and readers who wait for
-// what is not there yet, are none.
-func wakes(msg any) bool {
+// wakesReplica reports whether a message wakes a quiesced replica. Ticks, status queries and long
+// polls do not.
+func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *Coordinate:
-		return !m.looks()
-	case drained, tick, flush, *Inspect, *WaitReadable, *CancelWait, *Retain, *Quiesce, *Suspect, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
+		return !m.isStatusPoll()
+	case mailboxDrained, tick, flush, *Inspect, *WaitReadable, *CancelWait, *Retain, *Quiesce, *Suspect, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
 }
 
-// echo says that a message holds nothing but answers to what this leader said before it went quiet, of a member that has all it
-// has: to news of the last commit, and to heartbeats. A read needs the answers of a majority only, and several ticks in one turn are
-// several heartbeats: what comes later would wake the group again, each time.
-func (q *quiescence) echo(msg any) bool {
+// isLateResponse reports whether msg holds only a caught-up member's responses to heartbeats and
+// commit updates that this leader sent before it quiesced. Such responses are common: a read needs
+// only a majority, and several ticks in one iteration send several heartbeats. Each would otherwise
+// wake the group again.
+func (q *quiescence) isLateResponse(msg any) bool {
 	in, ok := msg.(*Inbound)
-	if !ok || q.leading == 0 {
+	if !ok || q.leaderTerm == 0 {
 		return false
 	}
 	last := q.core.Status().Last
-	if !slices.ContainsFunc(q.steering.progress, func(p raftcore.Progress) bool { return p.Node == in.From && p.Match == last }) {
+	if !slices.ContainsFunc(q.reconfigurer.progress, func(p raftcore.Progress) bool { return p.Node == in.From && p.Match == last }) {
 		return false
 	}
 	return !slices.ContainsFunc(in.Heartbeats, func(h *raftv1.GroupHeartbeat) bool {
-		return !h.GetResponse() || h.GetTerm() != q.leading
+		return !h.GetResponse() || h.GetTerm() != q.leaderTerm
 	}) && !slices.ContainsFunc(in.Envelopes, func(e *raftv1.Envelope) bool {
-		return e.GetType() != raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE || e.GetTerm() != q.leading || e.GetReject() || e.GetIndex() != uint64(last)
+		return e.GetType() != raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE || e.GetTerm() != q.leaderTerm || e.GetReject() || e.GetIndex() != uint64(last)
 	})
 }
 
-// suspect makes a quiet replica look after a node itself that lives no more, as far as its Router knows. A leader's
-// heartbeats tell; a follower lets go of its leader, as if its process had ended: it need not wait for an election
-// timeout once more.
-func (q *quiescence) suspect(n raftcore.NodeID, after int) {
-	if q.asked != nil && q.asked.From == n { // it came before, in the same turn
-		q.asked = nil
+// onSuspect wakes a quiesced replica if the Router suspects that a relevant node is down. A leader
+// checks the member with heartbeats. A follower of that node forgets its leader as if the process
+// had exited, instead of waiting for a second election timeout.
+func (q *quiescence) onSuspect(n raftcore.NodeID, after int) {
+	if q.request != nil && q.request.From == n { // the request arrived earlier in this iteration
+		q.request = nil
 	}
-	q.unseen = true
-	if !q.quiet {
+	q.changed = true
+	if !q.quiesced {
 		return
 	}
 	switch {
-	case q.leading != 0 && q.hasMember(n):
+	case q.leaderTerm != 0 && q.hasMember(n):
 		q.wake()
-	case q.leading == 0 && q.nodeOf(q.core.Status().Leader) == n:
+	case q.leaderTerm == 0 && q.nodeOf(q.core.Status().Leader) == n:
 		q.wake()
-		q.candidacy.nodeGone(n, after)
+		q.campaigner.onNodeGone(n, after)
 	}
 }
 
-// nodeBack makes a quiet leader look after a member that it no longer waited for. One that is awake must not go quiet by
-// what was known of the node before.
-func (q *quiescence) nodeBack(n raftcore.NodeID) {
-	q.unseen = true
-	if q.quiet && q.leading != 0 && q.hasMember(n) {
+// onNodeBack wakes a quiesced leader so that it catches up a member whose node has returned. It
+// also keeps an awake leader from quiescing on stale information about that node.
+func (q *quiescence) onNodeBack(n raftcore.NodeID) {
+	q.changed = true
+	if q.quiesced && q.leaderTerm != 0 && q.hasMember(n) {
 		q.wake()
 	}
 }
 
-// rouse wakes the replica because of a message. What clients ask for changes nothing else: the group is quiet again as soon as
-// they have it.
-func (q *quiescence) rouse(msg any) {
-	calls := q.calledByLeader(msg)
+// wakeFor wakes the replica to handle msg. Client requests do not set changed, so the group can
+// quiesce again as soon as they are served.
+func (q *quiescence) wakeFor(msg any) {
+	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
 	case *Propose, *ReadEnd, *Coordinate:
 	default:
-		q.unseen = true
+		q.changed = true
 	}
-	if q.leading == 0 && !calls {
-		q.sayWake(q.nodeOf(q.core.Status().Leader))
+	if q.leaderTerm == 0 && !leaderAwake {
+		q.sendWake(q.nodeOf(q.core.Status().Leader))
 	}
 }
 
-// calledByLeader says that the leader waits for the answer to a message, an entry or a question of a read: it need not be told to wake.
-func (q *quiescence) calledByLeader(msg any) bool {
+// leaderAwaitsResponse reports whether msg is a new entry or a ReadIndex heartbeat from the leader.
+// The leader is then already awake and needs no KIND_WAKE.
+func (q *quiescence) leaderAwaitsResponse(msg any) bool {
 	in, ok := msg.(*Inbound)
 	st := q.core.Status()
 	if !ok || in.From != q.nodeOf(st.Leader) {
@@ -188,28 +198,28 @@ func (q *quiescence) calledByLeader(msg any) bool {
 	})
 }
 
-// wake makes ticks count from now on.
+// wake resumes ticking.
 func (q *quiescence) wake() {
-	q.quiet = false
-	q.slept += q.cfg.Ticks.nap(0)
+	q.quiesced = false
+	q.skippedTicks += q.cfg.Ticks.setNotifyAfter(0)
 	q.cfg.Counters.QuietEnds.Add(1)
 }
 
-// shown says that the parts and the members have been asked about what has changed.
-func (q *quiescence) shown() {
-	if q.unseen {
-		q.unseen, q.since = false, q.core.Ticks()
+// clearChanged records that a tick has run since the last change.
+func (q *quiescence) clearChanged() {
+	if q.changed {
+		q.changed, q.changedAtTick = false, q.core.Ticks()
 	}
 }
 
-// takeSlept returns the ticks of which no part has heard.
-func (q *quiescence) takeSlept() int {
-	slept := q.slept
-	q.slept = 0
-	return slept
+// takeSkippedTicks returns and resets the ticks that the components have missed.
+func (q *quiescence) takeSkippedTicks() int {
+	skipped := q.skippedTicks
+	q.skippedTicks = 0
+	return skipped
 }
 
-func (q *quiescence) sayWake(leader raftcore.NodeID) {
+func (q *quiescence) sendWake(leader raftcore.NodeID) {
 	if leader != 0 {
 		q.cfg.Sender.SendControl(leader, &raftv1.Control{Kind: raftv1.Control_KIND_WAKE, GroupId: uint64(q.cfg.Group), ReplicaId: uint64(q.log.Replica())})
 	}

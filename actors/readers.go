@@ -6,14 +6,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// readers wait for records that are not there yet.
-type readers struct {
-	readable raftcore.Offset // what a View serves
+// readWaiters holds the long polls that wait for records which are not readable yet.
+type readWaiters struct {
+	readable raftcore.Offset // a View contains the records below this offset
 	waits    []WaitReadable
 }
 
-// wait answers at once when a View can already serve the offset.
-func (r *readers) wait(w WaitReadable) {
+// wait registers w, or replies immediately if its offset is already readable.
+func (r *readWaiters) wait(w WaitReadable) {
 	if w.Offset < r.readable {
 		w.Reply <- nil
 		return
@@ -21,11 +21,11 @@ func (r *readers) wait(w WaitReadable) {
 	r.waits = append(r.waits, w)
 }
 
-func (r *readers) cancel(id uint64) {
+func (r *readWaiters) cancel(id uint64) {
 	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool { return w.ID == id })
 }
 
-func (r *readers) serve(o raftcore.Offset) {
+func (r *readWaiters) setReadable(o raftcore.Offset) {
 	r.readable = o
 	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool {
 		if w.Offset >= o {
@@ -36,13 +36,13 @@ func (r *readers) serve(o raftcore.Offset) {
 	})
 }
 
-// age: readers have deadlines of their own, and say CancelWait.
-func (r *readers) age(int) {}
+// advance does nothing, because readers have their own deadlines and send CancelWait.
+func (r *readWaiters) advance(int) {}
 
-// underWay: a group may go quiet while somebody waits for its next record.
-func (r *readers) underWay() bool { return false }
+// busy returns false, because a group may quiesce while readers wait for its next record.
+func (r *readWaiters) busy() bool { return false }
 
-func (r *readers) end() {
+func (r *readWaiters) shutdown() {
 	for _, w := range r.waits {
 		w.Reply <- ErrStopped
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// readAttemptsMax bounds how often a lost ReadIndex is asked again, with a fresh context each time.
+// readAttemptsMax limits the ReadIndex attempts per round. Each attempt uses a new context.
 const readAttemptsMax = 3
 
-// reads asks for the end of the log on behalf of those who read, by a ReadIndex that all reads of a turn share.
-type reads struct {
-	*member
-	ends    []ReadEndReply // this turn's
+// readIndexQueue serves linearizable reads. All reads of one loop iteration share one ReadIndex.
+type readIndexQueue struct {
+	*sharedState
+	pending []ReadEndReply // reads that arrived in this iteration
 	rounds  []readRound
 	lastCtx uint64
 }
@@ -27,35 +27,38 @@ type readRound struct {
 	replies   []ReadEndReply
 }
 
-// askIndex opens one round for all reads that came in this turn.
-func (r *reads) askIndex() {
-	if len(r.ends) == 0 {
+// startRound starts one ReadIndex round for all pending reads.
+func (r *readIndexQueue) startRound() {
+	if len(r.pending) == 0 {
 		return
 	}
-	replies := slices.Clone(r.ends)
-	clear(r.ends)
-	r.ends = r.ends[:0]
-	if r.leading == 0 {
-		endReads(replies, r.notLeader())
+	replies := slices.Clone(r.pending)
+	clear(r.pending)
+	r.pending = r.pending[:0]
+	if r.leaderTerm == 0 {
+		failReads(replies, r.notLeaderError())
 		return
 	}
 	last := len(r.rounds)
-	r.rounds = append(r.rounds, readRound{replies: replies}) // before it is asked: the replica may end there, damaged, and ends these
-	if err := r.ask(&r.rounds[last]); err != nil {
-		endReads(replies, r.notLeader())
+	// Register the round first. requestIndex can panic on corrupt data, and shutdown must then find
+	// these replies.
+	r.rounds = append(r.rounds, readRound{replies: replies})
+	if err := r.requestIndex(&r.rounds[last]); err != nil {
+		failReads(replies, r.notLeaderError())
 		r.rounds = r.rounds[:last]
 	}
 }
 
-// ask never reuses a context: a late answer to an earlier attempt would serve a stale read.
-func (r *reads) ask(round *readRound) error {
+// requestIndex sends the round's ReadIndex with a new context. With a reused context, a late
+// response to an earlier attempt would serve a stale read.
+func (r *readIndexQueue) requestIndex(round *readRound) error {
 	r.lastCtx++
 	round.ctx, round.ticks = r.lastCtx, 0
 	round.attempts++
 	return r.core.ReadIndex(round.ctx)
 }
 
-func (r *reads) confirm(states []raftcore.ReadState) {
+func (r *readIndexQueue) confirm(states []raftcore.ReadState) {
 	for _, s := range states {
 		for i := range r.rounds {
 			if r.rounds[i].ctx == s.Context {
@@ -64,26 +67,27 @@ func (r *reads) confirm(states []raftcore.ReadState) {
 		}
 	}
 	if len(states) > 0 {
-		r.answer()
+		r.respondApplied()
 	}
 }
 
-// answer answers the reads whose index has been applied.
-func (r *reads) answer() {
+// respondApplied completes the confirmed rounds whose index has been applied.
+func (r *readIndexQueue) respondApplied() {
 	start, high := r.machine.Bounds()
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool {
 		if !round.confirmed || round.index > r.state.Applied {
 			return false
 		}
 		for _, reply := range round.replies {
-			reply.ReadEnd(start, high, r.leading, nil)
+			reply.ReadEnd(start, high, r.leaderTerm, nil)
 		}
 		return true
 	})
 }
 
-// age asks again for rounds that were lost on the way, and gives up in the end.
-func (r *reads) age(ticks int) {
+// advance retries rounds that are unconfirmed after an election timeout, and fails them after
+// readAttemptsMax attempts.
+func (r *readIndexQueue) advance(ticks int) {
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool { return round.attempts == 0 })
 	for i := range r.rounds {
 		round := &r.rounds[i]
@@ -94,34 +98,34 @@ func (r *reads) age(ticks int) {
 			continue
 		}
 		if round.attempts == readAttemptsMax {
-			endReads(round.replies, ErrReadTimeout)
-			round.attempts = 0 // taken out at the next ageing
+			failReads(round.replies, ErrReadTimeout)
+			round.attempts = 0 // marks the round for removal by the next advance
 			round.replies = nil
 			continue
 		}
-		if err := r.ask(round); err != nil {
-			endReads(round.replies, r.notLeader())
+		if err := r.requestIndex(round); err != nil {
+			failReads(round.replies, r.notLeaderError())
 			round.attempts, round.replies = 0, nil
 		}
 	}
 }
 
-func (r *reads) underWay() bool { return len(r.ends) > 0 || len(r.rounds) > 0 }
+func (r *readIndexQueue) busy() bool { return len(r.pending) > 0 || len(r.rounds) > 0 }
 
-func (r *reads) end() {
-	endReads(r.ends, ErrStopped)
-	r.ends = nil
-	r.endRounds(ErrStopped)
+func (r *readIndexQueue) shutdown() {
+	failReads(r.pending, ErrStopped)
+	r.pending = nil
+	r.failRounds(ErrStopped)
 }
 
-func (r *reads) endRounds(err error) {
+func (r *readIndexQueue) failRounds(err error) {
 	for _, round := range r.rounds {
-		endReads(round.replies, err)
+		failReads(round.replies, err)
 	}
 	r.rounds = nil
 }
 
-func endReads(replies []ReadEndReply, err error) {
+func failReads(replies []ReadEndReply, err error) {
 	for _, reply := range replies {
 		reply.ReadEnd(0, 0, 0, err)
 	}

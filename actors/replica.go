@@ -10,38 +10,39 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Replica is the actor of one member of one group. It is made of parts, each of which does one thing and answers for what
-// it has under way; what they share is the member. The Replica itself hands out messages as they come, and has the turn.
+// Replica is the actor for one member of one Raft group. It dispatches messages to its components
+// and runs the loop iteration. Each component handles one concern and owns its work in progress.
 //
-// Life: Started opens the log and the machine and builds the Core. From then on messages are stepped as they
-// come and flushed once per turn. Stopping, after a stop or a panic, ends every request that still waits.
+// On actor.Started, it opens the log and the state machine and creates the Core. It then steps
+// messages as they arrive and flushes once per iteration. On actor.Stopping, after a stop or a
+// panic, it fails every pending request.
 type Replica struct {
-	member
+	sharedState
 
-	appends      appends
-	reads        reads
-	readers      readers
-	disk         disk
-	applier      applier
-	candidacy    candidacy
-	handover     handover
-	steering     steering
-	snapshotsOut snapshotsOut
-	snapshotsIn  snapshotsIn
-	retention    retention
-	settings     settings
-	producers    producers
-	coordination coordination
-	calls        calls
-	quiescence   quiescence
-	timings      timings
-	traces       traces
+	proposer         proposer
+	reads            readIndexQueue
+	readWaiters      readWaiters
+	disk             diskTracker
+	applier          applier
+	campaigner       campaigner
+	leaderTransfer   leaderTransfer
+	reconfigurer     reconfigurer
+	snapshotsOut     snapshotsOut
+	snapshotsIn      snapshotsIn
+	retention        retentionEnforcer
+	settings         settingsCheck
+	producerExpiry   producerExpiry
+	groupCoordinator groupCoordinator
+	rpcs             rpcQueue
+	quiescence       quiescence
+	metrics          replicaMetrics
+	traces           traces
 
-	debug bool // every RPC is logged
+	debug bool // log every RPC
 }
 
-// ReplicaProps returns the Props with which a Replica is spawned. The producer has no side effects:
-// protoactor calls it before it checks the name.
+// ReplicaProps returns the Props for spawning a Replica. The producer function has no side effects,
+// because protoactor calls it before it checks that the name is free.
 func ReplicaProps(cfg ReplicaConfig, opts ...actor.PropsOption) *actor.Props {
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
 		b := newDrainMailbox(cfg.TurnMessagesMax)
@@ -51,92 +52,92 @@ func ReplicaProps(cfg ReplicaConfig, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor { return newReplica(cfg) }, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (r *Replica) Receive(ctx actor.Context) {
-	if r.quiescence.quiet && wakes(ctx.Message()) && !r.quiescence.echo(ctx.Message()) {
-		r.quiescence.rouse(ctx.Message())
+	if r.quiescence.quiesced && wakesReplica(ctx.Message()) && !r.quiescence.isLateResponse(ctx.Message()) {
+		r.quiescence.wakeFor(ctx.Message())
 	}
 	switch m := ctx.Message().(type) {
-	case drained:
-		r.turn()
+	case mailboxDrained:
+		r.runIteration()
 	case *Propose:
 		if m.Wait != nil {
-			r.traces.takeTraced(m)
+			r.traces.startProposeSpan(m)
 		}
 		if m.FirstSentAgo > 0 {
-			r.producers.takeRepeated(m)
+			r.producerExpiry.markRetry(m)
 		}
-		r.appends.proposals = append(r.appends.proposals, m)
+		r.proposer.proposals = append(r.proposer.proposals, m)
 	case *Inbound:
 		r.step(m)
 	case *Persisted:
-		r.persisted(m)
+		r.onPersisted(m)
 	case *ReadEnd:
-		r.reads.ends = append(r.reads.ends, m.Reply)
+		r.reads.pending = append(r.reads.pending, m.Reply)
 	case *Coordinate:
-		r.coordination.serve(m)
+		r.groupCoordinator.serve(m)
 	case *WaitReadable:
-		r.await(*m)
+		r.waitReadable(*m)
 	case *CancelWait:
-		r.readers.cancel(m.ID)
+		r.readWaiters.cancel(m.ID)
 	case *Unary:
-		r.calls.waiting = append(r.calls.waiting, m)
+		r.rpcs.waiting = append(r.rpcs.waiting, m)
 	case *chunkStored:
-		r.snapshotsIn.stored(m)
+		r.snapshotsIn.onChunkStored(m)
 	case *snapshotEnded:
-		r.snapshotEnded(m)
+		r.onSnapshotEnded(m)
 	case *Inspect:
 		r.inspect(m)
 	case *Damaged:
-		r.noteDamage(m.Err)
+		r.recordCorruption(m.Err)
 	case *RepairStatus:
 		r.repair = *m
 	case *Retain:
 		r.cfg.Retention = m.Retention
 	case *Settings:
-		r.settings.answered(m.Question)
+		r.settings.onResponse(m.Question)
 	case *RenewSettings:
 		r.settings.renew(m.Reply)
 	case *Confirm:
-		r.reads.ends = append(r.reads.ends, confirming{&r.member, m.Reply})
+		r.reads.pending = append(r.reads.pending, confirmAdapter{&r.sharedState, m.Reply})
 	case *Unreachable:
-		r.unreachable(m.Node)
+		r.reportUnreachable(m.Node)
 	case *NodeGone:
-		r.candidacy.nodeGone(m.Node, m.After)
-	case *SetTarget:
-		r.steering.target, r.quiescence.unseen = m.Target, true // what steered says is of the one before
+		r.campaigner.onNodeGone(m.Node, m.After)
+	case *SetTarget: // sets changed, because lastStep refers to the old target
+		r.reconfigurer.target, r.quiescence.changed = m.Target, true
 	case *Transfer:
-		r.transfer(m)
+		r.startTransfer(m)
 	case *Campaign:
-		r.candidacy.campaigns, r.candidacy.campaignIn, r.candidacy.lostLeader = campaignsMax, 0, 0
+		r.campaigner.campaignsLeft, r.campaigner.ticksToCampaign, r.campaigner.lostLeader = campaignsMax, 0, 0
 	case *Quiesce:
-		r.quiescence.asked, r.quiescence.late = m, 0
+		r.quiescence.request, r.quiescence.requestTicks = m, 0
 	case *Suspect:
-		r.quiescence.suspect(m.Node, m.After)
+		r.quiescence.onSuspect(m.Node, m.After)
 	case *NodeBack:
-		r.quiescence.nodeBack(m.Node)
-	case tick, flush, *Wake: // what they announce is read in the turn that follows
+		r.quiescence.onNodeBack(m.Node)
+	case tick, flush, *Wake: // these only trigger the next iteration
 	case *actor.Started:
 		r.start(ctx)
-	case *actor.Stopping, *actor.Restarting: // the supervisor never restarts; if something did, nobody may be left waiting
-		r.end()
+	case *actor.Stopping, *actor.Restarting: // never restarted, but must not strand requests
+		r.shutdown()
 	}
 }
 
-func (r *Replica) transfer(m *Transfer) {
-	if r.coordination.holds(m) {
+func (r *Replica) startTransfer(m *Transfer) {
+	if r.groupCoordinator.blocksTransfer(m) {
 		End(m, coordinator.ErrRebalancing)
 		return
 	}
-	r.handover.begin(m)
+	r.leaderTransfer.begin(m)
 }
 
-func (r *Replica) await(w WaitReadable) {
+func (r *Replica) waitReadable(w WaitReadable) {
 	if w.Offset == AllApplied {
 		_, high := r.machine.Bounds()
 		w.Offset = high - 1
 	}
-	r.readers.wait(w)
+	r.readWaiters.wait(w)
 }
 
 func (r *Replica) start(ctx actor.Context) {
@@ -144,47 +145,48 @@ func (r *Replica) start(ctx actor.Context) {
 	if err := r.open(); err != nil {
 		panic(fmt.Errorf("cannot open the replica of Raft group %d: %w", r.cfg.Group, err))
 	}
-	r.debug = debugs(r.cfg.Logger)
-	r.disk.out = outlet{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
+	r.debug = debugEnabled(r.cfg.Logger)
+	r.disk.sender = heldSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
 	if w := r.newWrite(); r.log.DropStrays(w.Batch) {
-		r.store(w)
+		r.submitWrite(w)
 	}
 	if r.cfg.Campaign {
-		r.candidacy.campaigns = campaignsMax
+		r.campaigner.campaignsLeft = campaignsMax
 	}
-	_, r.readers.readable = r.machine.Bounds()
-	r.disk.leaveAt = r.cfg.ElectionTicks
-	r.timings.role, r.timings.term = raftcore.Follower, r.core.Status().Term
-	r.retention.retainIn = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks)) // not all groups at the same tick
+	_, r.readWaiters.readable = r.machine.Bounds()
+	r.disk.transferAtTicks = r.cfg.ElectionTicks
+	r.metrics.role, r.metrics.term = raftcore.Follower, r.core.Status().Term
+	// Spread the groups' retention checks over different ticks.
+	r.retention.ticksToCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
 	r.publish()
 	if r.cfg.OnApplied != nil {
 		r.cfg.OnApplied(r.machine)
 	}
-	r.turnAgain()
+	r.scheduleIteration()
 }
 
-// newReplica gives each part the member, and those other parts that it needs.
+// newReplica creates a Replica and wires each component to its dependencies.
 func newReplica(cfg ReplicaConfig) *Replica {
 	r := new(Replica)
 	r.cfg = cfg.withDefaults()
-	m := &r.member
-	r.appends = appends{member: m, disk: &r.disk, handover: &r.handover, timings: &r.timings, traces: &r.traces}
-	r.reads.member = m
-	r.disk = disk{member: m, calls: &r.calls, handover: &r.handover, snapshotsIn: &r.snapshotsIn, timings: &r.timings, traces: &r.traces}
-	r.applier = applier{member: m, appends: &r.appends, disk: &r.disk, readers: &r.readers, reads: &r.reads, snapshotsOut: &r.snapshotsOut, traces: &r.traces}
-	r.candidacy.member = m
-	r.handover = handover{member: m, appends: &r.appends, traces: &r.traces}
-	r.steering = steering{member: m, handover: &r.handover, traces: &r.traces}
-	r.snapshotsOut = snapshotsOut{member: m, traces: &r.traces}
-	r.snapshotsIn = snapshotsIn{member: m, traces: &r.traces}
-	r.retention = retention{member: m, appends: &r.appends, settings: &r.settings}
-	r.settings = settings{member: m, reads: &r.reads, retention: &r.retention}
-	r.producers = producers{member: m, appends: &r.appends}
-	r.coordination = coordination{member: m, appends: &r.appends, reads: &r.reads, clock: Steady(r.cfg.Clock)}
-	r.calls.member = m
-	r.quiescence = quiescence{member: m, candidacy: &r.candidacy, steering: &r.steering}
-	r.timings.member = m
-	r.traces.connect(m, &r.steering)
+	m := &r.sharedState
+	r.proposer = proposer{sharedState: m, disk: &r.disk, leaderTransfer: &r.leaderTransfer, metrics: &r.metrics, traces: &r.traces}
+	r.reads.sharedState = m
+	r.disk = diskTracker{sharedState: m, rpcs: &r.rpcs, leaderTransfer: &r.leaderTransfer, snapshotsIn: &r.snapshotsIn, metrics: &r.metrics, traces: &r.traces}
+	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, reads: &r.reads, snapshotsOut: &r.snapshotsOut, traces: &r.traces}
+	r.campaigner.sharedState = m
+	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
+	r.reconfigurer = reconfigurer{sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces}
+	r.snapshotsOut = snapshotsOut{sharedState: m, traces: &r.traces}
+	r.snapshotsIn = snapshotsIn{sharedState: m, traces: &r.traces}
+	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settings: &r.settings}
+	r.settings = settingsCheck{sharedState: m, reads: &r.reads, retention: &r.retention}
+	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
+	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, reads: &r.reads, clock: Steady(r.cfg.Clock)}
+	r.rpcs.sharedState = m
+	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, reconfigurer: &r.reconfigurer}
+	r.metrics.sharedState = m
+	r.traces.wire(m, &r.reconfigurer)
 	return r
 }
 
@@ -197,75 +199,82 @@ func (r *Replica) open() (err error) {
 		return err
 	}
 	r.origin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
-	r.appends.nextSeq = r.cfg.FirstProposal
+	r.proposer.nextSeq = r.cfg.FirstProposal
 	r.core, err = raftcore.New(raftcore.Config{
-		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &soundLog{Log: r.log, member: &r.member, disk: &r.disk}, Applied: r.state.Applied,
+		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &raftStorage{Log: r.log, member: &r.sharedState, disk: &r.disk}, Applied: r.state.Applied,
 		ElectionTicks: r.cfg.ElectionTicks,
-		Members:       r.state.Members, FollowedTarget: r.state.FollowedTarget, Vouch: r.cfg.Vouch, Counters: r.cfg.Core, Staged: r.snapshotsIn.staged,
+		Members:       r.state.Members, FollowedTarget: r.state.FollowedTarget, Vouch: r.cfg.Vouch, Counters: r.cfg.Core, Staged: r.snapshotsIn.isStaged,
 		EntryBytesMax: r.cfg.EntryBytesMax + raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), Limits: r.cfg.Raft,
 	})
 	return err
 }
 
-// end answers everybody who waits.
-func (r *Replica) end() {
-	for _, p := range r.parts() {
-		p.end()
+// shutdown fails all pending requests and releases the entry cache.
+func (r *Replica) shutdown() {
+	for _, p := range r.components() {
+		p.shutdown()
 	}
-	r.traces.lost(ErrStopped)
+	r.traces.failAll(ErrStopped)
 	if r.log != nil {
 		r.log.DropCache()
 	}
 }
 
-func (r *Replica) unreachable(n raftcore.NodeID) {
-	for id, node := range r.state.Members { // at most one member of a group per node: the order does not matter
+func (r *Replica) reportUnreachable(n raftcore.NodeID) {
+	for id, node := range r.state.Members { // one member per node: the order does not matter
 		if node == n {
 			r.core.ReportUnreachable(id)
 		}
 	}
 }
 
-// fail takes the replica out of its group without touching its durable state.
+// fail stops the replica from taking part in its group, and leaves its durable state untouched.
 func (r *Replica) fail(err error) {
 	r.failure = err
 	r.cfg.Logger.Error("replica failed", "group", r.cfg.Group, "err", err)
 	r.publish()
 }
 
-// part is one concern of a replica. Everything that can be under way belongs to one, which answers for it.
-type part interface {
-	// age lets time pass. In most turns no tick has come, and ticks is 0.
-	age(ticks int)
-	// underWay says that something has begun and not ended: the group does not go quiet meanwhile.
-	underWay() bool
-	// end answers everybody who waits. Nothing follows it.
-	end()
+// component is one concern of a replica. All work in progress must belong to a component.
+type component interface {
+	// advance runs the component's timers. It is called in every iteration, usually with 0 ticks.
+	advance(ticks int)
+	// busy reports whether work is in progress, which keeps the group from quiescing.
+	busy() bool
+	// shutdown fails all pending requests. The component does no further work.
+	shutdown()
 }
 
-// parts are in the order in which time passes for them. The disk is first: one of Raft's ticks lets it forget who was heard of
-// lately, and leadership goes to one of those when the disk has stalled. Raft's ticks follow, with candidacy: what comes after
-// asks it who leads. The handover is before steering, which begins some: no time has passed for those. Retention, producers and
-// coordination come last: their proposals are in the entries of the same turn.
-func (r *Replica) parts() [14]part {
-	return [...]part{
-		&r.disk, &r.candidacy, &r.appends, &r.handover, &r.reads, &r.settings, &r.readers,
-		&r.steering, &r.snapshotsOut, &r.snapshotsIn, &r.calls, &r.retention, &r.producers, &r.coordination,
+// components returns the components in the order in which they advance:
+//
+//   - The disk is first. After a stall it transfers leadership to a recently active follower, and
+//     Raft's ticks can reset that information.
+//   - The campaigner ticks Raft next, because the remaining components ask Raft for the leader.
+//   - leaderTransfer precedes the reconfigurer, so that a transfer that the reconfigurer starts
+//     does not lose these ticks.
+//   - Retention, producer expiry and the group coordinator are last. Their proposals join the
+//     entries of the same iteration.
+func (r *Replica) components() [14]component {
+	return [...]component{
+		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.reads, &r.settings, &r.readWaiters,
+		&r.reconfigurer, &r.snapshotsOut, &r.snapshotsIn, &r.rpcs, &r.retention, &r.producerExpiry, &r.groupCoordinator,
 	}
 }
 
-// stopAndReport is a supervisor that never restarts: a panic is a broken invariant, and the state that broke
-// it must not serve again. The child is stopped and report is told, in the parent's turn.
+// stopAndReport is a supervisor that never restarts a child. A panic means a broken invariant, and
+// the state that broke it must not serve again. It stops the child and calls report on the parent's
+// goroutine.
 type stopAndReport struct {
 	report func(child *actor.PID, reason any)
 }
 
-// StopAndReport returns the supervisor for a parent of replicas. protoactor's default restarts.
+// StopAndReport returns the supervisor for a parent of replicas. It replaces protoactor's default,
+// which restarts a failed child.
 func StopAndReport(report func(child *actor.PID, reason any)) actor.SupervisorStrategy {
 	return &stopAndReport{report}
 }
 
-// HandleFailure is part of actor.SupervisorStrategy.
+// HandleFailure implements actor.SupervisorStrategy.
 func (s *stopAndReport) HandleFailure(_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any) {
 	sup.StopChildren(child)
 	s.report(child, reason)

@@ -9,12 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func TestAppendsOfOneTurnAreMergedIntoOneEntry(t *testing.T) {
-	r := newRig(t, nil)
+func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, results := proposals(t, "a", "b", "c")
-	r.tell(ms...)
-	app := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(app.Entries) != 1 {
 		t.Fatalf("%d entries, want 1", len(app.Entries))
 	}
@@ -27,7 +27,7 @@ func TestAppendsOfOneTurnAreMergedIntoOneEntry(t *testing.T) {
 			t.Fatal("answered before a majority has it")
 		}
 	}
-	r.tell(ack(app))
+	r.post(ack(app))
 	r.run()
 	for i, res := range results {
 		if !res.ended || res.Err != nil || res.Outcome.Offset != raftcore.Offset(i) || res.Fsynced < 2 {
@@ -36,13 +36,13 @@ func TestAppendsOfOneTurnAreMergedIntoOneEntry(t *testing.T) {
 	}
 }
 
-func TestAFollowersAcknowledgementWaitsForItsFsync(t *testing.T) {
-	r := newRig(t, nil)
-	r.disp.run() // opens, campaigns; nobody answers
+func TestFollowerAckWaitsForFsync(t *testing.T) {
+	r := newFixture(t, nil)
+	r.disp.run() // the replica opens and campaigns, and gets no response
 	term := r.status().Term + 5
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1,
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1,
 		Entries: []*raftv1.LogEntry{{Term: term, Index: 2}}}))
-	// Run only the replica: the LogWriter's mailbox is the next in the queue and must be what sends the answer.
+	// Run only the replica. The response must come from the LogWriter, which has not run yet.
 	r.out = nil
 	f := r.disp.queue[0]
 	r.disp.queue = r.disp.queue[1:]
@@ -51,19 +51,19 @@ func TestAFollowersAcknowledgementWaitsForItsFsync(t *testing.T) {
 		t.Fatalf("sent %v before the log was synced", r.out)
 	}
 	syncs := r.counters.Syncs.Load()
-	resp := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
+	resp := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if resp.Index != 2 || resp.Reject || r.counters.Syncs.Load() != syncs+1 {
 		t.Fatalf("answer %v after %d syncs", resp, r.counters.Syncs.Load()-syncs)
 	}
 }
 
-func TestLosingLeadershipEndsEveryWaiterAsUnknown(t *testing.T) {
-	r := newRig(t, nil)
+func TestStepDownFailsProposalsAsUnknown(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, results := proposals(t, "a", "b")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
-	r.tell(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.run()
 	for _, res := range results {
 		if !res.ended || !errors.Is(res.Err, ErrOutcomeUnknown) {
@@ -71,7 +71,7 @@ func TestLosingLeadershipEndsEveryWaiterAsUnknown(t *testing.T) {
 		}
 	}
 	ms, results = proposals(t, "c")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
 	var not *NotLeaderError
 	if !errors.As(results[0].Err, &not) || not.Leader != 3 {
@@ -79,11 +79,11 @@ func TestLosingLeadershipEndsEveryWaiterAsUnknown(t *testing.T) {
 	}
 }
 
-func TestProposalsThatNeverEnteredTheLogAreRefusedNotUnknown(t *testing.T) {
-	r := newRig(t, nil)
+func TestProposalWithoutLeaderIsRejected(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
 	ms, results := proposals(t, "a")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
 	var not *NotLeaderError
 	if !errors.As(results[0].Err, &not) || not.Leader != 0 {
@@ -91,8 +91,8 @@ func TestProposalsThatNeverEnteredTheLogAreRefusedNotUnknown(t *testing.T) {
 	}
 }
 
-func TestHostileMessagesChangeNothing(t *testing.T) {
-	r := newRig(t, nil)
+func TestInvalidMessagesChangeNothing(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	before := *r.status()
 	for _, env := range []*raftv1.Envelope{
@@ -102,13 +102,13 @@ func TestHostileMessagesChangeNothing(t *testing.T) {
 		{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: before.Term, Index: 1, LogTerm: 1, Entries: []*raftv1.LogEntry{{Term: 1, Index: 7}}},
 		{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, ToReplica: 9},
 	} {
-		r.tell(inbound(3, env))
+		r.post(inbound(3, env))
 	}
-	r.tell(inbound(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
+	r.post(inbound(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
 	if out := r.run(); len(out) != 0 {
 		t.Fatalf("answered %v", out)
 	}
-	if after := *r.status(); !after.same(&before) {
+	if after := *r.status(); !after.equal(&before) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
 	if len(r.panics) != 0 {
@@ -116,39 +116,40 @@ func TestHostileMessagesChangeNothing(t *testing.T) {
 	}
 }
 
-func TestAHeartbeatBeyondTheLogQuarantinesTheReplica(t *testing.T) {
-	r := newRig(t, nil)
+func TestQuarantineOnCommitBeyondLog(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.run()
 	if len(r.panics) != 1 {
 		t.Fatalf("it ended %d times", len(r.panics))
 	}
-	err, _ := r.panics[0].(error) // like one that is damaged: it never runs again, and another one takes its place
+	// The replica is treated as corrupt: it never runs again and is replaced.
+	err, _ := r.panics[0].(error)
 	var damage *store.DamageError
-	if !errors.As(err, &damage) || damage.Group != rigGroup || !errors.Is(err, ErrQuarantined) {
+	if !errors.As(err, &damage) || damage.Group != testGroupID || !errors.Is(err, ErrQuarantined) {
 		t.Errorf("it ended with %v", r.panics[0])
 	}
 }
 
-func TestOneOfTwoVotersThatIsQuarantinedOnlyStops(t *testing.T) {
-	r := newRig(t, nil)
+func TestQuarantineOfOneOfTwoVotersOnlyStops(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
-	r.self.state.ConfState.Voters = []uint64{1, 2}
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.actor.state.ConfState.Voters = []uint64{1, 2}
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.run()
 	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
 		t.Fatalf("%+v, %v", s, r.panics)
 	}
 }
 
-func TestAPanicStopsTheReplicaAndEndsItsRequests(t *testing.T) {
-	r := newRig(t, nil)
+func TestPanicStopsReplicaAndFailsRequests(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, results := proposals(t, "a", "panic", "b")
-	r.tell(ms...)
-	app := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.tell(ack(app))
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ack(app))
 	r.run()
 	if len(r.panics) != 1 {
 		t.Fatalf("panics: %v", r.panics)
@@ -160,30 +161,30 @@ func TestAPanicStopsTheReplicaAndEndsItsRequests(t *testing.T) {
 	}
 }
 
-type bounds struct {
+type readResult struct {
 	ended bool
 	high  raftcore.Offset
 	err   error
 }
 
-func (b *bounds) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
+func (b *readResult) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
 	b.ended, b.high, b.err = true, high, err
 }
 
-func TestTheEndIsAnsweredAfterOneReadIndexForAllReadsOfATurn(t *testing.T) {
-	r := newRig(t, nil)
+func TestReadEndSharesOneReadIndex(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, _ := proposals(t, "a")
-	r.tell(ms...)
-	r.tell(ack(only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(ms...)
+	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
-	reads := []*bounds{{}, {}}
-	r.tell(&ReadEnd{reads[0]}, &ReadEnd{reads[1]})
-	beat := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	reads := []*readResult{{}, {}}
+	r.post(&ReadEnd{reads[0]}, &ReadEnd{reads[1]})
+	beat := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(beat.Context) != 8 || reads[0].ended {
 		t.Fatalf("heartbeat %v, answered early: %v", beat, reads[0].ended)
 	}
-	r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
 	r.run()
 	for _, b := range reads {
 		if !b.ended || b.err != nil || b.high != 1 {
@@ -192,15 +193,15 @@ func TestTheEndIsAnsweredAfterOneReadIndexForAllReadsOfATurn(t *testing.T) {
 	}
 }
 
-func TestAReadThatIsNeverConfirmedEnds(t *testing.T) {
-	r := newRig(t, nil)
+func TestReadEndFailsWithoutQuorum(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
-	read := &bounds{}
-	r.tell(&ReadEnd{read})
+	read := &readResult{}
+	r.post(&ReadEnd{read})
 	r.run()
 	for range 200 {
 		r.ticks.add()
-		r.tell(tick{})
+		r.post(tick{})
 		r.run()
 	}
 	if !read.ended || read.err == nil {
@@ -208,46 +209,46 @@ func TestAReadThatIsNeverConfirmedEnds(t *testing.T) {
 	}
 }
 
-func TestWaitersForRecordsAreToldWhenAViewHasThem(t *testing.T) {
-	r := newRig(t, nil)
+func TestWaitReadableWakesAfterCommit(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	done := make(chan error, 1)
 	gone := make(chan error, 1)
-	r.tell(&WaitReadable{ID: 1, Offset: 0, Reply: done}, &WaitReadable{ID: 2, Offset: 0, Reply: gone}, &CancelWait{ID: 2})
+	r.post(&WaitReadable{ID: 1, Offset: 0, Reply: done}, &WaitReadable{ID: 2, Offset: 0, Reply: gone}, &CancelWait{ID: 2})
 	ms, _ := proposals(t, "a")
-	r.tell(ms...)
-	app := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(done) != 0 {
 		t.Fatal("told before the record is committed")
 	}
-	r.tell(ack(app))
+	r.post(ack(app))
 	r.run()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
 		t.Fatalf("told: %d, canceled one told: %d", len(done), len(gone))
 	}
 }
 
-func TestTheEndOfTheLeadersProcessStartsAnElectionAtOnce(t *testing.T) {
-	r := newRig(t, nil)
+func TestNodeGoneStartsElectionImmediately(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
 	term := r.status().Term + 3
-	r.tell(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.run()
-	r.tell(&NodeGone{Node: 2})
+	r.post(&NodeGone{Node: 2})
 	if out := r.run(); len(out) != 0 || r.status().Leader != 3 {
 		t.Fatalf("the end of a node that does not lead changed something: %v, %+v", out, r.status())
 	}
-	r.tell(&NodeGone{Node: 3})
-	ask := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
+	r.post(&NodeGone{Node: 3})
+	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
 	if ask.Term != term+1 {
 		t.Fatalf("asks for term %d, want %d", ask.Term, term+1)
 	}
-	// Wrong news: the leader lives. Its next heartbeat is followed, and the campaign ends.
-	r.tell(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	// The report was false and the leader is alive. Its next heartbeat ends the campaign.
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.run()
 	for range 5 {
 		r.ticks.add()
-		r.tell(tick{})
+		r.post(tick{})
 		for _, s := range r.run() {
 			if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE {
 				t.Fatal("campaigns against a leader that it follows")
@@ -259,18 +260,18 @@ func TestTheEndOfTheLeadersProcessStartsAnElectionAtOnce(t *testing.T) {
 	}
 }
 
-func TestALeaderWhoseDiskStallsSaysNothingMoreAsALeader(t *testing.T) {
-	r := newRig(t, nil)
+func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
-	// beats counts the heartbeats of so many ticks; node 2 answers, so that CheckQuorum is content.
+	// beats ticks and counts the heartbeats to node 2, which responds so that CheckQuorum passes.
 	beats := func(ticks int) (n int) {
 		for range ticks {
 			r.ticks.add()
-			r.tell(tick{})
+			r.post(tick{})
 			for _, s := range r.run() {
 				if s.to == 2 && s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT {
 					n++
-					r.tell(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
+					r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
 				}
 			}
 		}
@@ -281,14 +282,14 @@ func TestALeaderWhoseDiskStallsSaysNothingMoreAsALeader(t *testing.T) {
 	}
 	r.stalled = true
 	ms, _ := proposals(t, "a")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
 	if n := beats(30); n < 8 || n > 11 {
 		t.Fatalf("%d heartbeats in 30 ticks of a stalled disk, want those of one election timeout", n)
 	}
-	// An append resets its followers' election timeouts as a heartbeat does.
+	// Appends must be dropped too, because they reset election timeouts as heartbeats do.
 	ms, ends := proposals(t, "b")
-	r.tell(ms...)
+	r.post(ms...)
 	for _, s := range r.run() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND {
 			t.Fatalf("sends %v with a stalled disk", s.env)
@@ -309,14 +310,15 @@ func TestALeaderWhoseDiskStallsSaysNothingMoreAsALeader(t *testing.T) {
 	}
 }
 
-// Found by the simulator, seed 6 of its first version.
-func TestAnEntryCommittedInTheTurnThatEndsLeadershipIsReportedAsFsyncedOnAMajority(t *testing.T) {
-	r := newRig(t, nil)
+// An entry that commits in the iteration that ends leadership is still reported as fsynced on a
+// majority. The simulator found this case.
+func TestCommitAtStepDownReportsQuorumFsync(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, ends := proposals(t, "a")
-	r.tell(ms...)
-	app := only(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.tell(ack(app), inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ack(app), inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.run()
 	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].Fsynced != 2 {
 		t.Fatalf("%+v as %v, want 2 replicas and no leader any more", ends[0].ProposeResult, s.Role)

@@ -8,56 +8,58 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Records is a Machine whose records go in the end.
+// Records is a Machine that stores records which are subject to retention.
 type Records interface {
 	Machine
-	Bytes() int64              // of the records that are stored
-	Discarded() raftcore.Index // the last entry that holds no record any more, by a committed truncation
-	// Empty returns the truncation of the entries up to one, none of which holds a record; false while they are few.
+	Bytes() int64              // size of the stored records
+	Discarded() raftcore.Index // last entry whose records a committed truncation has deleted
+	// Empty returns a truncation of the entries up to the given index, none of which holds a
+	// record. It returns false if there are too few to be worth a truncation.
 	Empty(raftcore.Index) (partition.Truncation, bool)
 }
 
-// retentionTicksDefault is how often a leader looks whether records are to go: every ten election timeouts.
+// retentionTicksDefault is the default interval between retention checks: ten election timeouts.
 const retentionTicksDefault = 100
 
-// shortEntriesBytesMax bounds the entries of one append that a follower takes when its disk is nearly full: what
-// frees space is small.
-const shortEntriesBytesMax = 4 << 10
+// nearlyFullAppendBytesMax is the default size of the largest append that a follower accepts on a
+// nearly full disk. The commands that free space are smaller than this.
+const nearlyFullAppendBytesMax = 4 << 10
 
-// retention proposes to drop the records that a topic's settings do not keep.
-type retention struct {
-	*member
-	appends  *appends
-	settings *settings
+// retentionEnforcer proposes to delete the records that exceed the topic's retention policy.
+type retentionEnforcer struct {
+	*sharedState
+	proposer *proposer
+	settings *settingsCheck
 
-	retainIn   int              // ticks until the next look
-	oldest     partition.Oldest // as of the latest look
-	truncating bool             // a truncation is proposed and has no end yet
+	ticksToCheck int              // until the next retention check
+	oldest       partition.Oldest // the oldest record at the latest check
+	truncating   bool             // a truncation command is in flight
 }
 
-// age proposes the truncation that is due. Only a leader decides, by the clocks of its group's voters; what it decided is an entry
-// like any other, so that all replicas drop the same records. One is under way at most, and between two looks lie
-// RetentionTicks, so that a partition costs next to nothing while nothing is due.
-func (r *retention) age(ticks int) {
-	if r.retainIn -= ticks; r.retainIn > 0 {
+// advance proposes a truncation if one is due. Only the leader decides, using the voters' clocks,
+// and the decision is replicated as an entry so that all replicas delete the same records. At most
+// one truncation is in flight. Checks are RetentionTicks apart, so a partition costs almost nothing
+// while none is due.
+func (r *retentionEnforcer) advance(ticks int) {
+	if r.ticksToCheck -= ticks; r.ticksToCheck > 0 {
 		return
 	}
-	r.retainIn = r.cfg.RetentionTicks
+	r.ticksToCheck = r.cfg.RetentionTicks
 	records, ok := r.machine.(Records)
-	if !ok || r.leading == 0 || r.truncating || r.cfg.Retention == (partition.Retention{}) {
+	if !ok || r.leaderTerm == 0 || r.truncating || r.cfg.Retention == (partition.Retention{}) {
 		return
 	}
-	t, ok, err := r.truncation(records)
+	t, ok, err := r.dueTruncation(records)
 	if err != nil {
-		r.noteDamage(err)
+		r.recordCorruption(err)
 		r.cfg.Logger.Error("cannot enforce retention on the partition", "group", r.cfg.Group, "err", err)
 		return
 	}
-	if ok && !r.settings.known() {
+	if ok && !r.settings.ensureCurrent() {
 		return
 	}
 	if !ok {
-		t, ok = records.Empty(r.beforeRecords(records))
+		t, ok = records.Empty(r.indexBeforeRecords(records))
 	}
 	if !ok {
 		return
@@ -65,17 +67,18 @@ func (r *retention) age(ticks int) {
 	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncating = true
-	r.appends.proposals = append(r.appends.proposals, &Propose{Payload: t.AppendTo(nil), Reply: truncationEnd{r}})
+	r.proposer.proposals = append(r.proposer.proposals, &Propose{Payload: t.AppendTo(nil), Reply: truncationReply{r}})
 }
 
-func (r *retention) underWay() bool { return r.truncating }
+func (r *retentionEnforcer) busy() bool { return r.truncating }
 
-func (r *retention) end() {}
+func (r *retentionEnforcer) shutdown() {}
 
-// truncation reads from the store only when something is due, or where the records begin is not known.
-func (r *retention) truncation(records Records) (t partition.Truncation, ok bool, err error) {
+// dueTruncation returns the truncation that is due, if any. It reads the store only if the cached
+// oldest record has expired or is out of date.
+func (r *retentionEnforcer) dueTruncation(records Records) (t partition.Truncation, ok bool, err error) {
 	start, _ := records.Bounds()
-	keep, now := r.keep()
+	keep, now := r.effectiveRetention()
 	known := r.oldest.Offset == start && r.oldest.TimeMillis != math.MaxInt64
 	if known && !keep.Due(r.oldest, records.Bytes(), now) {
 		return t, false, nil
@@ -94,22 +97,24 @@ func (r *retention) truncation(records Records) (t partition.Truncation, ok bool
 		return t, false, err
 	}
 	if r.oldest.Offset != start || !keep.Due(r.oldest, records.Bytes(), now) {
-		return t, false, nil // the image may lack the truncation before this one
+		return t, false, nil // the read view may not include the previous truncation yet
 	}
 	return keep.Truncation(v, prefix, now)
 }
 
-// keep is what records are to be kept for now. No record is old while the clocks of the voters do not agree.
-func (r *retention) keep() (keep partition.Retention, nowMillis int64) {
-	t := r.time()
+// effectiveRetention returns the policy to enforce and the current time. Time-based retention is
+// suspended while the voters' clocks disagree.
+func (r *retentionEnforcer) effectiveRetention() (keep partition.Retention, nowMillis int64) {
+	t := r.voterTime()
 	if keep = r.cfg.Retention.At(t.Millis); !t.Agreed {
 		keep.Millis = 0
 	}
 	return keep, t.Millis
 }
 
-// beforeRecords returns the last entry before those with records, as of the latest look; 0 = not known.
-func (r *retention) beforeRecords(records Records) raftcore.Index {
+// indexBeforeRecords returns the index of the last entry before the oldest record, as of the latest
+// check, or 0 if it is unknown.
+func (r *retentionEnforcer) indexBeforeRecords(records Records) raftcore.Index {
 	switch start, high := records.Bounds(); {
 	case start == high:
 		return r.state.Applied
@@ -120,11 +125,12 @@ func (r *retention) beforeRecords(records Records) raftcore.Index {
 	}
 }
 
-// truncationEnd hears the end of a truncation. One that is lost is proposed again by whoever leads.
-type truncationEnd struct{ r *retention }
+// truncationReply receives the result of a truncation command. If the command was lost, the current
+// leader proposes it again.
+type truncationReply struct{ r *retentionEnforcer }
 
-// Proposed is part of ProposeReply.
-func (e truncationEnd) Proposed(res ProposeResult) {
+// Proposed implements ProposeReply.
+func (e truncationReply) Proposed(res ProposeResult) {
 	e.r.truncating = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
 		e.r.cfg.Logger.Error("log truncation for retention was rejected", "group", e.r.cfg.Group, "at", res.At.Index)

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// queueDispatcher runs mailboxes one after the other, when the test says so.
+// queueDispatcher runs scheduled mailboxes sequentially, when the test calls run or runOne.
 type queueDispatcher struct{ queue []func() }
 
 func (d *queueDispatcher) Schedule(f func()) { d.queue = append(d.queue, f) }
@@ -20,56 +20,57 @@ func (d *queueDispatcher) Throughput() int   { return 1 << 30 }
 
 func (d *queueDispatcher) run() {
 	for len(d.queue) > 0 {
-		d.one()
+		d.runOne()
 	}
 }
 
-// one runs the mailbox that has waited longest.
-func (d *queueDispatcher) one() {
+// runOne runs the mailbox that was scheduled first.
+func (d *queueDispatcher) runOne() {
 	f := d.queue[0]
 	d.queue = d.queue[1:]
 	f()
 }
 
-type sent struct {
+type sentMessage struct {
 	to  raftcore.NodeID
 	env *raftv1.Envelope
 }
 
-type control struct {
+type sentControl struct {
 	to raftcore.NodeID
 	*raftv1.Control
 }
 
-// rig is one replica (id and node 1 of members 1, 2 and 3) with a LogWriter over an in-memory log, and a
-// sender that only remembers. Nothing happens but in run.
-type rig struct {
+// fixture runs replica 1 of a group with members 1, 2 and 3, with a LogWriter on an in-memory
+// store. Outgoing messages are only recorded. Actors run only during run.
+type fixture struct {
 	t       testing.TB
 	disp    *queueDispatcher
 	system  *actor.ActorSystem
 	kv      store.KV
 	machine *listMachine
 	writer  *actor.PID
-	stalled bool // the disk takes no writes; they wait in held
+	stalled bool // divert all writes to held
 	held    []any
-	now     int64 // of the clock, after a base
-	// holdApplies makes the disk take appends, but not what was applied.
+	now     int64 // fake clock, in milliseconds since the start
+	// holdApplies diverts writes of applied state to held, and lets log appends through.
 	holdApplies bool
 	replica     *actor.PID
-	self        *Replica // for what no message can do
+	actor       *Replica // for direct access to internal state
 	board       *Board
 	ticks       *TickCount
 	counters    Counters
 	core        raftcore.Counters
-	out         []sent
-	controls    []control
+	out         []sentMessage
+	controls    []sentControl
 	failed      []error
 	panics      []any
 }
 
-const rigGroup raftcore.GroupID = 8 // even: of two voters without a leader the first campaigns first
+// testGroupID is even, so that the lower of two remaining voters campaigns first.
+const testGroupID raftcore.GroupID = 8
 
-// listMachine remembers payloads. It panics on "panic".
+// listMachine keeps payloads in memory. It panics on the payload "panic".
 type listMachine struct{ payloads []string }
 
 func (m *listMachine) Apply(_ raftcore.Position, e *raftcore.Entry, _ *store.Batch) []raftcore.Outcome {
@@ -88,39 +89,41 @@ func (m *listMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 	return 0, raftcore.Offset(len(m.payloads))
 }
 
-func (r *rig) Send(to raftcore.NodeID, env *raftv1.Envelope) { r.out = append(r.out, sent{to, env}) }
-func (r *rig) SendControl(to raftcore.NodeID, c *raftv1.Control) {
-	r.controls = append(r.controls, control{to, c})
+func (r *fixture) Send(to raftcore.NodeID, env *raftv1.Envelope) {
+	r.out = append(r.out, sentMessage{to, env})
 }
-func (r *rig) SteadyMillis() int64 { return r.now }
-func (r *rig) NowMillis() int64    { return 1_700_000_000_000 + r.now }
+func (r *fixture) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	r.controls = append(r.controls, sentControl{to, c})
+}
+func (r *fixture) SteadyMillis() int64 { return r.now }
+func (r *fixture) NowMillis() int64    { return 1_700_000_000_000 + r.now }
 
-// failingKV fails from the n-th commit on.
+// failingKV calls fail instead of committing, once commitsLeft commits have succeeded.
 type failingKV struct {
 	store.KV
-	left int
-	how  func() error
+	commitsLeft int
+	fail        func() error
 }
 
 func (k *failingKV) Commit(b *store.Batch, sync bool) error {
-	if k.left--; k.left < 0 {
-		return k.how()
+	if k.commitsLeft--; k.commitsLeft < 0 {
+		return k.fail()
 	}
 	return k.KV.Commit(b, sync)
 }
 
-func newRig(t testing.TB, wrap func(store.KV) store.KV) *rig {
+func newFixture(t testing.TB, wrap func(store.KV) store.KV) *fixture {
 	t.Helper()
-	return newRigWith(t, wrap, func(*ReplicaConfig) {})
+	return newFixtureWith(t, wrap, func(*ReplicaConfig) {})
 }
 
-// newRigWith is newRig with some of the replica's configuration changed.
-func newRigWith(t testing.TB, wrap func(store.KV) store.KV, change func(*ReplicaConfig)) *rig {
+// newFixtureWith is like newFixture, and lets change modify the replica's configuration.
+func newFixtureWith(t testing.TB, wrap func(store.KV) store.KV, change func(*ReplicaConfig)) *fixture {
 	t.Helper()
-	r := &rig{t: t, disp: &queueDispatcher{}, machine: &listMachine{}, board: &Board{}, ticks: &TickCount{}}
+	r := &fixture{t: t, disp: &queueDispatcher{}, machine: &listMachine{}, board: &Board{}, ticks: &TickCount{}}
 	r.kv = store.NewMem()
 	b := new(store.Batch)
-	store.PutBirth(b, store.Birth{Group: rigGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+	store.PutBirth(b, store.Birth{Group: testGroupID, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	if err := r.kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
@@ -147,37 +150,38 @@ func newRigWith(t testing.TB, wrap func(store.KV) store.KV, change func(*Replica
 		ctx.Send(r.writer, w)
 	}, opts...))
 	cfg := ReplicaConfig{
-		Group: rigGroup, Node: 1, Start: 1, Incarnation: 1, Log: r.kv, Writer: gate, Sender: r, Clock: r,
+		Group: testGroupID, Node: 1, Start: 1, Incarnation: 1, Log: r.kv, Writer: gate, Sender: r, Clock: r,
 		OpenMachine: func(store.View, []byte) (Machine, error) { return r.machine, nil },
 		Campaign:    true, Board: r.board, Ticks: r.ticks, Counters: &r.counters, Core: &r.core, Logger: silent,
 	}
 	change(&cfg)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox { return newDrainMailbox(0) }))
-	r.replica = r.system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor { // as ReplicaProps, but for self
-		r.self = newReplica(cfg)
-		return r.self
+	// Like ReplicaProps, but keeps a pointer to the Replica.
+	r.replica = r.system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor {
+		r.actor = newReplica(cfg)
+		return r.actor
 	}, opts...))
 	return r
 }
 
-// tell sends messages without running anything, so that they meet in one turn.
-func (r *rig) tell(ms ...any) {
+// post queues messages without running the replica, so that one iteration handles them all.
+func (r *fixture) post(ms ...any) {
 	for _, m := range ms {
 		r.system.Root.Send(r.replica, m)
 	}
 }
 
-// run runs until nothing is left to do, and returns what was sent meanwhile.
-func (r *rig) run() []sent {
+// run runs the actors until they are idle, and returns the messages that they sent.
+func (r *fixture) run() []sentMessage {
 	r.out = nil
 	r.disp.run()
 	return r.out
 }
 
-// inbound wraps envelopes from a node.
+// inbound returns an Inbound with envelopes from the given node, addressed to replica 1 by default.
 func inbound(from raftcore.NodeID, envs ...*raftv1.Envelope) *Inbound {
 	for _, e := range envs {
-		e.GroupId, e.FromReplica = uint64(rigGroup), uint64(from)
+		e.GroupId, e.FromReplica = uint64(testGroupID), uint64(from)
 		if e.ToReplica == 0 {
 			e.ToReplica = 1
 		}
@@ -185,7 +189,7 @@ func inbound(from raftcore.NodeID, envs ...*raftv1.Envelope) *Inbound {
 	return &Inbound{From: from, Envelopes: envs}
 }
 
-func (r *rig) status() *Status {
+func (r *fixture) status() *Status {
 	r.t.Helper()
 	s := r.board.Load()
 	if s == nil {
@@ -194,32 +198,33 @@ func (r *rig) status() *Status {
 	return s
 }
 
-// elect makes replica 1 the leader, with the vote of 2, and commits its first entry.
-func (r *rig) elect() {
+// elect makes replica 1 the leader with node 2's vote, and commits its first entry.
+func (r *fixture) elect() {
 	r.t.Helper()
 	for _, step := range []struct{ ask, answer raftv1.MessageType }{
 		{raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE},
 		{raftv1.MessageType_MESSAGE_TYPE_VOTE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE},
 	} {
-		ask := only(r.t, r.run(), step.ask, 2)
-		r.tell(inbound(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
+		ask := onlyMessage(r.t, r.run(), step.ask, 2)
+		r.post(inbound(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
 	}
-	app := only(r.t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.tell(ack(app))
+	app := onlyMessage(r.t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ack(app))
 	r.run()
 	if s := r.status(); s.Role != raftcore.Leader || s.Commit != s.Last {
 		r.t.Fatalf("not elected: %+v", s)
 	}
 }
 
-// ack is node 2's acknowledgement of an append.
+// ack returns node 2's acknowledgment of an append.
 func ack(app *raftv1.Envelope) *Inbound {
 	last := app.Index + uint64(len(app.Entries))
 	return inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: app.Term, Index: last})
 }
 
-// only returns the one message of a type that was sent to a node.
-func only(t testing.TB, out []sent, typ raftv1.MessageType, to raftcore.NodeID) *raftv1.Envelope {
+// onlyMessage returns the message of the given type to the given node, and fails the test unless
+// there is exactly one.
+func onlyMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, to raftcore.NodeID) *raftv1.Envelope {
 	t.Helper()
 	var found *raftv1.Envelope
 	for _, s := range out {
@@ -236,25 +241,25 @@ func only(t testing.TB, out []sent, typ raftv1.MessageType, to raftcore.NodeID) 
 	return found
 }
 
-// result remembers the end of a Propose; a second end is a fault.
-type result struct {
+// proposalResult records the result of a Propose. A second result fails the test.
+type proposalResult struct {
 	t     testing.TB
 	ended bool
 	ProposeResult
 }
 
-func (r *result) Proposed(res ProposeResult) {
+func (r *proposalResult) Proposed(res ProposeResult) {
 	if r.ended {
 		r.t.Error("a proposal ended twice")
 	}
 	r.ended, r.ProposeResult = true, res
 }
 
-func proposals(t testing.TB, payloads ...string) ([]any, []*result) {
+func proposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {
 	var ms []any
-	var rs []*result
+	var rs []*proposalResult
 	for _, p := range payloads {
-		res := &result{t: t}
+		res := &proposalResult{t: t}
 		rs = append(rs, res)
 		ms = append(ms, &Propose{Payload: []byte(p), Reply: res})
 	}

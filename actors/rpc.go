@@ -11,12 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// step hands a frame's messages to Raft, heartbeats first. A refused one is counted by the core and
+// step passes a frame's messages to Raft, heartbeats first. A rejected message is counted and
 // changes nothing.
 func (r *Replica) step(m *Inbound) {
 	defer m.done()
 	if m.Arrived != nil {
-		r.traces.arrive(m.Arrived)
+		r.traces.recordArrivals(m.Arrived)
 	}
 	for _, h := range m.Heartbeats {
 		r.stepOne(m.From, raftcore.FromHeartbeat(h))
@@ -24,7 +24,7 @@ func (r *Replica) step(m *Inbound) {
 	for _, env := range m.Envelopes {
 		msg, err := raftcore.FromEnvelope(env)
 		if err != nil {
-			r.refused(err)
+			r.countRefusal(err)
 			continue
 		}
 		r.stepOne(m.From, msg)
@@ -35,11 +35,11 @@ func (r *Replica) stepOne(from raftcore.NodeID, m *raftpb.Message) {
 	if r.failure != nil {
 		return
 	}
-	if r.disk.shortFor(m) {
+	if r.disk.lacksSpaceFor(m) {
 		r.cfg.Counters.AppendsShort.Add(1)
 		return
 	}
-	if m.GetType() == raftpb.MsgTimeoutNow && r.candidacy.hindered() {
+	if m.GetType() == raftpb.MsgTimeoutNow && r.campaigner.diskBacklogged() {
 		return
 	}
 	err := r.core.Step(from, m)
@@ -48,50 +48,51 @@ func (r *Replica) stepOne(from raftcore.NodeID, m *raftpb.Message) {
 	}
 	switch {
 	case errors.Is(err, raftcore.ErrQuarantine):
-		r.endRolledBack()
+		r.stopAfterRollback()
 	case err == nil:
-		r.noteSpeaker(raftcore.ReplicaID(m.GetFrom()), from)
-		r.timings.noteStored(m)
-		r.candidacy.outdo(m)
+		r.recordNonMemberPeer(raftcore.ReplicaID(m.GetFrom()), from)
+		r.metrics.recordAck(m)
+		r.campaigner.onVoteRequest(m)
 		if r.traces.active() {
-			r.traces.noteAnswer(m)
+			r.traces.recordResponse(m)
 		}
 	}
 }
 
-// stepUnaries steps the requests of canonical RPCs, one per peer and turn: Raft answers each with at most one message, which
-// is then unambiguous. Messages that were stepped before have been flushed.
+// stepUnaries steps the queued unary RPCs, at most one per peer in each iteration. Raft produces at
+// most one response to each, so responses can be matched unambiguously. Earlier messages must have
+// been flushed.
 func (r *Replica) stepUnaries() {
-	if len(r.calls.waiting) == 0 {
+	if len(r.rpcs.waiting) == 0 {
 		return
 	}
-	waiting := r.calls.waiting
-	r.calls.waiting = nil
+	waiting := r.rpcs.waiting
+	r.rpcs.waiting = nil
 	var served []uint64
 	for _, u := range waiting {
 		if peer := u.peer(); !slices.Contains(served, peer) {
 			served = append(served, peer)
 			if u.Snapshot == nil {
 				r.stepUnary(u)
-			} else if !r.snapshotsIn.take(u) {
-				r.install(u)
+			} else if !r.snapshotsIn.receiveChunk(u) {
+				r.installSnapshot(u)
 			}
 			continue
 		}
-		r.calls.waiting = append(r.calls.waiting, u)
+		r.rpcs.waiting = append(r.rpcs.waiting, u)
 	}
-	if len(r.calls.waiting) > 0 {
-		r.turnAgain()
+	if len(r.rpcs.waiting) > 0 {
+		r.scheduleIteration()
 	}
 }
 
 func (r *Replica) stepUnary(u *Unary) {
-	err := r.calls.convert(u)
+	err := r.rpcs.convert(u)
 	if err != nil {
-		r.refused(err)
+		r.countRefusal(err)
 	} else {
 		if u.Trace.Valid() {
-			r.traces.arriveUnary(u)
+			r.traces.recordUnaryArrival(u)
 		}
 		err = r.core.Step(u.From, u.msg)
 		if r.debug {
@@ -102,23 +103,23 @@ func (r *Replica) stepUnary(u *Unary) {
 		u.Reply.Answered(UnaryAnswer{Err: err})
 		return
 	}
-	if !r.flush(u) { // Raft has nothing to say: {current term, false}
-		u.Reply.Answered(r.calls.answerTo(u, nil))
+	if !r.flush(u) { // Raft sent no response, so reply with the current term and false
+		u.Reply.Answered(r.rpcs.buildAnswer(u, nil))
 	}
 }
 
-// installSnapshots steps what has arrived, when everything before has been flushed.
+// installSnapshots steps the fully received snapshots. Earlier messages must have been flushed.
 func (r *Replica) installSnapshots() {
-	waiting := r.snapshotsIn.arrived
-	r.snapshotsIn.arrived = nil
+	waiting := r.snapshotsIn.complete
+	r.snapshotsIn.complete = nil
 	for _, u := range waiting {
-		r.install(u)
+		r.installSnapshot(u)
 	}
 }
 
-// install steps the message that stands for a whole snapshot. In force is what comes out of it in an append; when
-// Raft has no use for it, what was staged is dropped.
-func (r *Replica) install(u *Unary) {
+// installSnapshot steps the MsgSnap of a complete snapshot. The snapshot takes effect if Raft
+// returns it in an append. If Raft ignores it, the staged data is deleted.
+func (r *Replica) installSnapshot(u *Unary) {
 	err := r.core.Step(u.From, u.msg)
 	if r.debug {
 		r.logRPC(u.From, u.msg, err)
@@ -126,51 +127,53 @@ func (r *Replica) install(u *Unary) {
 	if err != nil {
 		u.Reply.Answered(UnaryAnswer{Err: err})
 	} else {
-		r.noteSpeaker(raftcore.ReplicaID(u.msg.GetFrom()), u.From)
-		if !r.flush(u) { // an older term than this replica's, and Raft has nothing to say
-			u.Reply.Answered(r.calls.answerTo(u, nil))
+		r.recordNonMemberPeer(raftcore.ReplicaID(u.msg.GetFrom()), u.From)
+		if !r.flush(u) { // Raft sends no response to a snapshot from an older term
+			u.Reply.Answered(r.rpcs.buildAnswer(u, nil))
 		}
 	}
 	in := r.snapshotsIn.incoming
-	if in != nil && (in.key == keyOf(u.From, u.Snapshot) || in.key.at.Index <= r.core.Status().Commit) {
+	if in != nil && (in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.at.Index <= r.core.Status().Commit) {
 		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs", "group", r.cfg.Group, "snapshot", in.key.id, "index", in.key.at.Index)
 		r.snapshotsIn.drop()
 	}
 }
 
-// snapshotEnded takes note that a snapshot was answered, or was not. A failure is told to Raft a little later:
-// it would announce the next at once.
-func (r *Replica) snapshotEnded(m *snapshotEnded) {
-	i := slices.IndexFunc(r.snapshotsOut.sending, func(s *sending) bool { return s.source == m.source })
+// onSnapshotEnded handles the result of a snapshot transfer. A failure is reported to Raft after a
+// delay, because Raft would retry immediately.
+func (r *Replica) onSnapshotEnded(m *snapshotEnded) {
+	i := slices.IndexFunc(r.snapshotsOut.sending, func(s *outgoingSnapshot) bool { return s.source == m.source })
 	if i < 0 || r.failure != nil {
-		return // given up before
+		return // the transfer was already abandoned
 	}
 	s := r.snapshotsOut.sending[i]
 	r.cfg.Logger.Debug("snapshot transfer to a follower ended", "group", r.cfg.Group, "to", s.source.to, "snapshot", s.source.id,
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
-	s.answered(m)
-	r.noteDamage(m.err)
+	s.endSpan(m)
+	r.recordCorruption(m.err)
 	if m.resp != nil {
 		r.stepOne(s.node, raftcore.FromInstalled(s.source.to, r.log.Replica(), m.resp))
 	}
 	if !m.resp.GetSuccess() {
-		s.retry = snapshotRetryTicks
+		s.retryTicks = snapshotRetryTicks
 		return
 	}
 	r.snapshotsOut.report(i, true)
 }
 
-// rpcNames are the canonical RPCs that Raft's messages are; what is missing is none.
+// rpcNames maps Raft message types to their RPC names in the Raft paper. Other types are not
+// logged.
 var rpcNames = map[raftpb.MessageType]string{
 	raftpb.MsgApp: "AppendEntries", raftpb.MsgHeartbeat: "AppendEntries", raftpb.MsgAppResp: "AppendEntriesResponse", raftpb.MsgHeartbeatResp: "AppendEntriesResponse",
 	raftpb.MsgVote: "RequestVote", raftpb.MsgPreVote: "RequestVote", raftpb.MsgVoteResp: "RequestVoteResponse", raftpb.MsgPreVoteResp: "RequestVoteResponse",
 	raftpb.MsgSnap: "InstallSnapshot",
 }
 
-// debugs says whether every RPC is logged; asked once, since a log that is off must cost nothing.
-func debugs(l *slog.Logger) bool { return l.Enabled(context.Background(), slog.LevelDebug) }
+// debugEnabled reports whether every RPC should be logged. The replica caches the result, so that
+// disabled logging costs nothing.
+func debugEnabled(l *slog.Logger) bool { return l.Enabled(context.Background(), slog.LevelDebug) }
 
-// logRPC logs a message that has arrived, in the Raft paper's words, and what came of it here.
+// logRPC logs a received message and its rejection, if any, in the terms of the Raft paper.
 func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	name, ok := rpcNames[m.GetType()]
 	if !ok {
@@ -193,32 +196,33 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	if err != nil {
 		args = append(args, "refused", err)
 	}
-	r.cfg.Logger.Debug(name, append(args, r.traces.ids(m)...)...)
+	r.cfg.Logger.Debug(name, append(args, r.traces.traceIDArgs(m)...)...)
 }
 
-// calls are the canonical RPCs of the Raft paper that wait for their turn.
-type calls struct {
-	*member
+// rpcQueue holds the unary RPCs (AppendEntries, RequestVote, InstallSnapshot) that wait to be
+// stepped.
+type rpcQueue struct {
+	*sharedState
 	waiting []*Unary
 }
 
-// age: they are answered in this turn or one of the next.
-func (c *calls) age(int) {}
+// advance does nothing, because queued RPCs are served within a few iterations and need no timeout.
+func (c *rpcQueue) advance(int) {}
 
-func (c *calls) underWay() bool { return len(c.waiting) > 0 }
+func (c *rpcQueue) busy() bool { return len(c.waiting) > 0 }
 
-func (c *calls) end() {
-	refuseCalls(c.waiting, ErrStopped)
+func (c *rpcQueue) shutdown() {
+	failRPCs(c.waiting, ErrStopped)
 	c.waiting = nil
 }
 
-func refuseCalls(all []*Unary, err error) {
+func failRPCs(all []*Unary, err error) {
 	for _, u := range all {
 		u.Reply.Answered(UnaryAnswer{Err: err})
 	}
 }
 
-func (c *calls) convert(u *Unary) (err error) {
+func (c *rpcQueue) convert(u *Unary) (err error) {
 	if u.Append != nil {
 		u.msg, err = c.core.FromAppendEntries(u.Append)
 	} else {
@@ -227,7 +231,7 @@ func (c *calls) convert(u *Unary) (err error) {
 	return err
 }
 
-func (c *calls) answerTo(u *Unary, resp *raftpb.Message) UnaryAnswer {
+func (c *rpcQueue) buildAnswer(u *Unary, resp *raftpb.Message) UnaryAnswer {
 	term := c.core.Status().Term
 	switch {
 	case u.Append != nil:
@@ -250,5 +254,5 @@ func (u *Unary) peer() uint64 {
 	}
 }
 
-// matches says whether m is Raft's answer to u.
-func (u *Unary) matches(m *raftpb.Message) bool { return u != nil && raftcore.IsAnswer(u.msg, m) }
+// isAnsweredBy reports whether m is Raft's response to u, which may be nil.
+func (u *Unary) isAnsweredBy(m *raftpb.Message) bool { return u != nil && raftcore.IsAnswer(u.msg, m) }

@@ -2,97 +2,105 @@ package actors
 
 import "github.com/multiraftd/multiraftd/raftcore"
 
-// The metadata group says for how long a topic's records are kept, and its news reaches nodes one after the other. A leader
-// that has not heard of a longer retention would drop, on all replicas, what a client was told is kept. So a leader asks, in
-// each term, before the first truncation that drops records, and drops none until it is answered:
+// Retention settings are stored in the metadata group, and nodes apply a change at different times.
+// A leader that has missed an increase would delete, on all replicas, records that a client was
+// promised. In each term, a leader therefore confirms its settings before the first truncation that
+// deletes records:
 //
-//	due --> AskSettings --> the Router asks the leader of the metadata group up to where it has committed, and waits until
-//	                        this node has applied that --> Settings --> truncations, by what is known from then on
+//  1. A truncation is due, and the leader calls AskSettings.
+//  2. The Router asks the metadata leader for its commit index, and waits until this node has
+//     applied it.
+//  3. The Router sends Settings, and the leader truncates by the settings that it has from then on.
 //
-// When a topic is altered, its leaders are told to ask again (RenewSettings). They need not know the new settings to answer:
-// it is enough that they drop nothing more by the old ones. So whoever leads has been told, or asks since it was elected,
-// and that is after the change was committed.
+// When a topic is altered, its leaders receive RenewSettings and must confirm again. They can reply
+// without knowing the new settings, as long as they stop deleting by the old ones. Every leader has
+// thus either received RenewSettings, or was elected after the change was committed and confirms
+// anyway.
 
-// settings is what a leader has done to know those of its topic.
-type settings struct {
-	*member
-	reads     *reads
-	retention *retention
+// settingsCheck tracks whether a leader has confirmed that its topic's settings are current.
+type settingsCheck struct {
+	*sharedState
+	reads     *readIndexQueue
+	retention *retentionEnforcer
 
-	latest   bool   // they were the latest at some moment since the question
-	asked    bool   // and the answer is on its way
-	question uint64 // the number of the latest question: answers to others are too old
-	renewals []ReadEndReply
+	current   bool   // the settings were confirmed since the last invalidate
+	requested bool   // a request is in flight
+	requestID uint64 // number of the latest request; responses to earlier ones are stale
+	renewals  []ReadEndReply
 }
 
-// Settings answers a question: what was committed of the metadata before it has reached this replica.
+// Settings is the response to AskSettings. It confirms that the replica has all metadata that was
+// committed before the request.
 type Settings struct{ Question uint64 }
 
-// RenewSettings makes a leader ask for its topic's settings anew before it drops another record. It is answered like a
-// ReadEnd, when no truncation by the old ones is under way, and the replica leads even so.
+// RenewSettings makes a leader confirm its topic's settings again before it deletes more records.
+// Reply is called as for a ReadEnd, once no truncation by the old settings is in flight and
+// leadership is confirmed.
 type RenewSettings struct{ Reply ReadEndReply }
 
-// Confirm asks a leader up to which entry it has applied its log, and at least all that was committed before the question.
+// Confirm asks a leader for its applied index, with a linearizable read. The result covers
+// everything that was committed before the request.
 type Confirm struct{ Reply ConfirmReply }
 
-// ConfirmReply takes the end of a Confirm. It must not block.
+// ConfirmReply receives the result of a Confirm. It must not block.
 type ConfirmReply interface {
 	Confirmed(applied raftcore.Index, err error)
 }
 
-// confirming is a Confirm that waits among the reads.
-type confirming struct {
-	m     *member
+// confirmAdapter lets a Confirm wait in a ReadIndex round.
+type confirmAdapter struct {
+	m     *sharedState
 	reply ConfirmReply
 }
 
-// ReadEnd is part of ReadEndReply.
-func (c confirming) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+// ReadEnd implements ReadEndReply.
+func (c confirmAdapter) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
 	c.reply.Confirmed(c.m.state.Applied, err)
 }
 
-// known says whether records may go by the retention that is known here. If not, it asks, once.
-func (s *settings) known() bool {
-	if s.latest || s.cfg.AskSettings == nil {
+// ensureCurrent reports whether the local retention settings are confirmed. If they are not, it
+// requests confirmation, unless a request is in flight.
+func (s *settingsCheck) ensureCurrent() bool {
+	if s.current || s.cfg.AskSettings == nil {
 		return true
 	}
-	if !s.asked {
-		s.asked = true
-		s.question++
-		s.cfg.AskSettings(s.question)
+	if !s.requested {
+		s.requested = true
+		s.requestID++
+		s.cfg.AskSettings(s.requestID)
 	}
 	return false
 }
 
-func (s *settings) forget() { s.latest, s.asked = false, false }
+func (s *settingsCheck) invalidate() { s.current, s.requested = false, false }
 
-// answered lets the truncation come at once that waits for it.
-func (s *settings) answered(question uint64) {
-	if s.asked && question == s.question {
-		s.latest, s.asked, s.retention.retainIn = true, false, 0
+// onResponse marks the settings as current and makes the waiting retention check run immediately.
+func (s *settingsCheck) onResponse(question uint64) {
+	if s.requested && question == s.requestID {
+		s.current, s.requested, s.retention.ticksToCheck = true, false, 0
 	}
 }
 
-func (s *settings) renew(reply ReadEndReply) {
-	s.forget()
+func (s *settingsCheck) renew(reply ReadEndReply) {
+	s.invalidate()
 	s.renewals = append(s.renewals, reply)
 }
 
-// confirm lets those be answered who wait for the end of a truncation: by a ReadIndex, since another replica may lead
-// that was not told.
-func (s *settings) confirm() {
+// confirmRenewals moves RenewSettings requests to a ReadIndex round once no truncation is in
+// flight. The round is needed because a newer leader may exist that did not receive the request.
+func (s *settingsCheck) confirmRenewals() {
 	if !s.retention.truncating {
-		s.reads.ends = append(s.reads.ends, s.renewals...)
+		s.reads.pending = append(s.reads.pending, s.renewals...)
 		s.renewals = nil
 	}
 }
 
-// age: a truncation ends, and with it the wait of those who renew.
-func (s *settings) age(int) {}
+// advance does nothing. Renewals wait only for a truncation, which always gets a result.
+func (s *settingsCheck) advance(int) {}
 
-func (s *settings) underWay() bool { return len(s.renewals) > 0 }
+func (s *settingsCheck) busy() bool { return len(s.renewals) > 0 }
 
-func (s *settings) end() {
-	endReads(s.renewals, ErrStopped)
+func (s *settingsCheck) shutdown() {
+	failReads(s.renewals, ErrStopped)
 	s.renewals = nil
 }

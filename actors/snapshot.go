@@ -12,79 +12,83 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// SnapshotSender takes snapshots for other nodes. It never blocks, and ends every one exactly once with Ended:
-// also those that it has no room for.
+// SnapshotSender sends snapshots to other nodes. It never blocks, and calls Ended exactly once for
+// every snapshot, including those that it has no capacity for.
 type SnapshotSender interface {
 	SendSnapshot(to raftcore.NodeID, s *SnapshotSource)
 }
 
-// SnapshotChunkBytesMax is the most data that is taken in one chunk, snapshotChunkBytes what is sent in one: so
-// much is lost with a stream that breaks, and so long do other groups' writes wait behind one.
+// SnapshotChunkBytesMax is the size of the largest chunk that is accepted, and snapshotChunkBytes
+// is the default size that is sent. The size determines how much is resent after a stream breaks,
+// and how long other groups' writes wait behind a chunk.
 const (
 	SnapshotChunkBytesMax = 1 << 20
 	snapshotChunkBytes    = 256 << 10
 )
 
-// How the sending of a snapshot may end without an answer.
+// Errors in sending a snapshot.
 var (
-	// ErrSnapshotCancelled: the leader that announced it does not want it sent any more.
+	// ErrSnapshotCancelled means that the leader no longer wants the snapshot to be sent.
 	ErrSnapshotCancelled = errors.New("the snapshot transfer was canceled")
-	// ErrNoSnapshots: this node sends none, or does not know where to.
+	// ErrNoSnapshots means that this node has no SnapshotSender or does not know the follower's
+	// node.
 	ErrNoSnapshots = errors.New("cannot send the snapshot: the leader does not know which node hosts the follower, or snapshot transfer is not configured")
-	// ErrSnapshotTooOld: what the store shows does not contain the member that it is for. A later one will.
+	// ErrSnapshotTooOld means that the stored membership does not include the follower yet. A later
+	// snapshot will.
 	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader must first store the membership change that adds the follower to the Raft group")
 )
 
-// How the receiving of one may end without an answer.
+// Errors in receiving a snapshot.
 var (
-	// ErrSnapshotChecksum: a chunk has changed on its way. It can be sent again.
+	// ErrSnapshotChecksum means that a chunk was corrupted in transit. It can be sent again.
 	ErrSnapshotChecksum = errors.New("snapshot chunk checksum mismatch")
-	// ErrSnapshotChunk: a chunk is larger than one may be.
+	// ErrSnapshotChunk means that a chunk exceeds SnapshotChunkBytesMax.
 	ErrSnapshotChunk = errors.New("snapshot chunk is too large")
-	// ErrNoSpace: the disk is nearly full, and a snapshot is more of it, or keeps what was deleted.
+	// ErrNoSpace means that the disk is nearly full, and the snapshot would use more space or keep
+	// deleted data from being freed.
 	ErrNoSpace = errors.New("cannot transfer the snapshot: the disk is nearly full")
 )
 
-// castagnoli is the polynomial of CRC32C.
+// castagnoli is the CRC32C table.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// SnapshotChecksum is the checksum of a chunk's data.
+// SnapshotChecksum returns the CRC32C of a chunk's data.
 func SnapshotChecksum(data []byte) uint32 { return crc32.Checksum(data, castagnoli) }
 
-// SnapshotSource is one snapshot that a leader has announced, as whoever carries it to the other node sees it: Open, then
-// Chunk by Chunk, then Ended. They are called by one goroutine at a time. The chunks are read from one view, which Open takes
-// and Ended closes: a chunk can be asked for again.
+// SnapshotSource provides one outgoing snapshot to a SnapshotSender. The sender calls Open, then
+// Chunk repeatedly, then Ended, from one goroutine at a time. All chunks come from one read view,
+// which Open creates and Ended closes, so a chunk can be read again.
 type SnapshotSource struct {
-	log      Log
-	space    *Space
-	group    raftcore.GroupID
-	from, to raftcore.ReplicaID
-	term     uint64
-	id       uint64
-	traced   trace.Context // what the leader traces of it
-	// chunkBytes is how much goes into a chunk.
-	chunkBytes int
-	tell       func(*snapshotEnded)
+	log          Log
+	space        *Space
+	group        raftcore.GroupID
+	from, to     raftcore.ReplicaID
+	term         uint64
+	id           uint64
+	traceContext trace.Context // the leader's span for this transfer
+	chunkBytes   int
+	notify       func(*snapshotEnded)
 
 	view    store.View
 	content *store.Snapshot
-	cursors []store.Cursor // where each chunk begins
+	cursors []store.Cursor // start of each chunk
 
-	floor     atomic.Uint64 // the log must not be truncated above it
-	chunks    atomic.Int64  // read so far: the leader's sign that it goes on
+	floor     atomic.Uint64 // the log must not be truncated beyond this index
+	chunks    atomic.Int64  // chunks read so far; the leader watches it for progress
 	cancelled atomic.Bool
 	ended     atomic.Bool
 }
 
-// snapshotEnded tells the leader's replica how the sending of a snapshot has ended.
+// snapshotEnded reports the result of a snapshot transfer to the sending replica.
 type snapshotEnded struct {
 	source *SnapshotSource
-	resp   *raftv1.InstallSnapshotResponse // nil = no answer
+	resp   *raftv1.InstallSnapshotResponse // nil if the follower did not respond
 	err    error
 }
 
-// Open takes the view and returns what all chunks say: everything but offset, data, done, checksum, and the header's
-// cluster and node. The position is that of the view, not the one which was announced.
+// Open creates the read view and returns the request fields that all chunks share. The caller sets
+// offset, data, done, checksum, and the header's cluster and node. The snapshot's position is that
+// of the view, which can differ from the one that Raft requested.
 func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	var err error
 	if s.view, err = s.log.View(); err != nil {
@@ -109,15 +113,16 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	}, nil
 }
 
-// Traceparent names the span of the sending, as W3C has it; empty = it is not sampled.
-func (s *SnapshotSource) Traceparent() string { return s.traced.Traceparent() }
+// Traceparent returns the W3C traceparent of the transfer's span, or "" if it is not sampled.
+func (s *SnapshotSource) Traceparent() string { return s.traceContext.Traceparent() }
 
-// Chunk returns chunk i and whether it is the last. Each is asked for after those before it; again, at any time.
+// Chunk returns chunk i and whether it is the last. Chunks must first be read in order, and can
+// then be read again at any time.
 func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if s.cancelled.Load() {
 		return nil, false, ErrSnapshotCancelled
 	}
-	if s.inTheWay() {
+	if s.pinsNeededSpace() {
 		return nil, false, ErrNoSpace
 	}
 	data, next, last, err := s.content.Chunk(s.cursors[i], s.chunkBytes)
@@ -131,15 +136,15 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	return data, last, nil
 }
 
-// inTheWay says that the disk is nearly full, and gets space back when the view is closed. The next snapshot has a view that keeps
-// none: a partition can still leave such a disk.
-func (s *SnapshotSource) inTheWay() bool {
+// pinsNeededSpace reports whether the disk is nearly full and closing the view would free space.
+// The next snapshot's view pins nothing, so a partition can still be moved off such a disk.
+func (s *SnapshotSource) pinsNeededSpace() bool {
 	v, ok := s.view.(store.SpaceKeeper)
 	return ok && s.space.Level() == SpaceShort && v.KeepsSpace()
 }
 
-// Ended closes the view and tells the replica, the first time that it is called. resp is the receiver's answer,
-// or nil; err says why there is none.
+// Ended closes the view and notifies the replica. Only the first call has an effect. resp is the
+// receiver's response. If it is nil, err gives the reason.
 func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) {
 	if !s.ended.CompareAndSwap(false, true) {
 		return
@@ -147,5 +152,5 @@ func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) 
 	if s.view != nil {
 		err = errors.Join(err, s.view.Close())
 	}
-	s.tell(&snapshotEnded{s, resp, err})
+	s.notify(&snapshotEnded{s, resp, err})
 }

@@ -7,19 +7,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// keepingView is one since which somebody may have deleted much.
-type keepingView struct {
+// spacePinningView is a read view that reports, if keeps is set, that it pins deleted data.
+type spacePinningView struct {
 	store.View
 	keeps bool
 }
 
-func (v *keepingView) KeepsSpace() bool { return v.keeps }
+func (v *spacePinningView) KeepsSpace() bool { return v.keeps }
 
-func TestASnapshotThatKeepsSpaceOnANearlyFullDiskBeginsAnew(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotRestartsToFreePinnedSpace(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
-	view := &keepingView{View: c.source.view}
+	view := &spacePinningView{View: c.source.view}
 	c.source.view, c.source.space = view, &Space{}
 	for _, step := range []struct {
 		level SpaceLevel

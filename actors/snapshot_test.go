@@ -14,10 +14,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// small makes a log that keeps so little that a follower which misses some entries needs a snapshot.
-var small = Keep{Entries: 8, Bytes: 1 << 20}
+// smallKeep retains so few entries that a follower which misses some needs a snapshot.
+var smallKeep = Keep{Entries: 8, Bytes: 1 << 20}
 
-func words(prefix string, n, bytes int) []string {
+func makePayloads(prefix string, n, bytes int) []string {
 	all := make([]string, n)
 	for i := range all {
 		all[i] = fmt.Sprintf("%s%d", prefix, i) + strings.Repeat(".", bytes)
@@ -25,25 +25,26 @@ func words(prefix string, n, bytes int) []string {
 	return all
 }
 
-// behind makes a group whose node 3 was away for so long that the log it needs is gone. Payloads are of some bytes.
-func behind(t *testing.T, bytes int) *group {
+// newGroupNeedingSnapshot returns a group whose node 3 was isolated until the entries that it needs
+// were truncated. bytes is the padding of each missed payload.
+func newGroupNeedingSnapshot(t *testing.T, bytes int) *testGroup {
 	t.Helper()
-	g := newGroup(t, small)
-	g.propose(words("before", 3, 0)...)
-	g.cut[3] = true
-	g.propose(words("after", 30, bytes)...)
-	g.tick(30) // node 1 sees that 3 is away, and probes
-	if n := len(g.carry); n != 0 {
+	g := newGroup(t, smallKeep)
+	g.propose(makePayloads("before", 3, 0)...)
+	g.isolated[3] = true
+	g.propose(makePayloads("after", 30, bytes)...)
+	g.tick(30) // node 1 notices that node 3 is down and starts probing
+	if n := len(g.snapshots); n != 0 {
 		t.Fatalf("%d snapshots were announced to a node that is away", n)
 	}
-	g.cut[3] = false
+	g.isolated[3] = false
 	return g
 }
 
-func (g *group) wantCaughtUp(id raftcore.NodeID) {
+func (g *testGroup) wantCaughtUp(id raftcore.NodeID) {
 	g.t.Helper()
 	g.propose("more")
-	g.until(fmt.Sprintf("node %d is caught up", id), func() bool {
+	g.tickUntil(fmt.Sprintf("node %d is caught up", id), func() bool {
 		a, b := g.nodes[1].status(), g.nodes[id].status()
 		return a.Applied == b.Applied && a.Hash == b.Hash && b.Leader == 1
 	})
@@ -56,18 +57,18 @@ func (g *group) wantCaughtUp(id raftcore.NodeID) {
 }
 
 // wantOneGeneration checks that the store holds keys of the current generation only.
-func (m *rigMember) wantOneGeneration(want uint64) {
+func (m *testNode) wantOneGeneration(want uint64) {
 	m.g.t.Helper()
 	v, err := m.kv.View()
 	if err != nil {
 		m.g.t.Fatal(err)
 	}
-	gen, err := store.CurrentGeneration(v, rigGroup)
+	gen, err := store.CurrentGeneration(v, testGroupID)
 	if err != nil || gen != want {
 		m.g.t.Fatalf("generation %d, want %d; %v", gen, want, err)
 	}
 	for _, other := range []uint64{gen - 1, gen + 1} {
-		lo, hi := store.MachinePrefix(rigGroup, other), store.MachinePrefix(rigGroup, other)
+		lo, hi := store.MachinePrefix(testGroupID, other), store.MachinePrefix(testGroupID, other)
 		lo[len(lo)-1], hi[len(hi)-1] = 0, 255
 		if err := v.Scan(lo, hi, false, func(key, _ []byte) bool {
 			m.g.t.Errorf("key %x of generation %d is left", key, other)
@@ -81,8 +82,8 @@ func (m *rigMember) wantOneGeneration(want uint64) {
 	}
 }
 
-func TestAFollowerThatTheLogHasLeftBehindComesBackByASnapshot(t *testing.T) {
-	g := behind(t, 100<<10)
+func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 100<<10)
 	if s := g.nodes[1].status(); g.nodes[1].counters.Discarded.Load() == 0 {
 		t.Fatalf("nothing was discarded: %+v", s)
 	}
@@ -97,24 +98,24 @@ func TestAFollowerThatTheLogHasLeftBehindComesBackByASnapshot(t *testing.T) {
 	}
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOneGeneration(2)
-	if n := len(g.carry); n != 1 {
+	if n := len(g.snapshots); n != 1 {
 		t.Fatalf("%d snapshots, want one", n)
 	}
 	g.nodes[3].crash()
 	g.wantCaughtUp(3)
 }
 
-func TestAReplicaBornEmptyIsFilledAndVotesForNobodyBefore(t *testing.T) {
-	g := newGroup(t, small)
-	g.propose(words("x", 5, 100<<10)...)
+func TestSnapshotInitializesEmptyReplica(t *testing.T) {
+	g := newGroup(t, smallKeep)
+	g.propose(makePayloads("x", 5, 100<<10)...)
 	b := new(store.Batch)
-	store.PutJoin(b, rigGroup, 4)
+	store.PutJoin(b, testGroupID, 4)
 	joiner := g.add(4, b)
 	g.tick(100)
 	if st := joiner.status(); st.Role != raftcore.Follower || st.Term != 0 {
 		t.Fatalf("before it was told anything: %+v", st)
 	}
-	g.nodes[1].tell(&SetTarget{Target: raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
+	g.nodes[1].post(&SetTarget{Target: raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
 	resp := g.awaitSnapshot().finish()
 	if !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
@@ -128,8 +129,8 @@ func TestAReplicaBornEmptyIsFilledAndVotesForNobodyBefore(t *testing.T) {
 	g.wantCaughtUp(4)
 }
 
-func TestAStreamThatBreaksGoesOnWhereItBroke(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotResumesAtNextOffset(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	for range 3 {
 		if a := c.next(); a.Err != nil || a.Snapshot != nil {
@@ -158,8 +159,8 @@ func TestAStreamThatBreaksGoesOnWhereItBroke(t *testing.T) {
 	}
 }
 
-func TestTheAnswerToALastChunkMayBeLostAndAskedForAgain(t *testing.T) {
-	g := behind(t, 10)
+func TestSnapshotFinalResponseCanBeRepeated(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	a := c.next()
 	for a.Err == nil && a.Snapshot == nil {
@@ -176,26 +177,26 @@ func TestTheAnswerToALastChunkMayBeLostAndAskedForAgain(t *testing.T) {
 	g.wantCaughtUp(3)
 }
 
-func TestAChunkThatHasChangedIsRefusedAndCanBeSentAgain(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotChunkResentAfterBadChecksum(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
-	g.spoil = func(_ *carried, req *raftv1.InstallSnapshotRequest) { req.Data[len(req.Data)/2] ^= 4 }
+	g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { req.Data[len(req.Data)/2] ^= 4 }
 	if a := c.next(); !errors.Is(a.Err, ErrSnapshotChecksum) {
 		t.Fatalf("%+v", a)
 	}
-	g.spoil = nil
+	g.tamper = nil
 	if resp := c.finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(3)
 }
 
-func TestContentThatIsNotTheSnapshotIsDropped(t *testing.T) {
-	g := behind(t, 10)
+func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	before := *g.nodes[3].status()
 	c := g.awaitSnapshot()
-	g.spoil = func(_ *carried, req *raftv1.InstallSnapshotRequest) {
+	g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) {
 		req.Data = req.Data[:len(req.Data)-1]
 		req.Checksum = SnapshotChecksum(req.Data)
 	}
@@ -206,15 +207,16 @@ func TestContentThatIsNotTheSnapshotIsDropped(t *testing.T) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
 	g.nodes[3].wantOneGeneration(1)
-	g.spoil = nil
-	if resp := g.awaitSnapshot().finish(); !resp.GetSuccess() { // Raft was told, and tries again
+	g.tamper = nil
+	// Raft learns of the failure and retries.
+	if resp := g.awaitSnapshot().finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(3)
 }
 
-func TestAnnouncementsThatRaftWouldNotTakeStageNothing(t *testing.T) {
-	g := behind(t, 10)
+func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	for name, row := range map[string]struct {
 		spoil func(*raftv1.InstallSnapshotRequest)
@@ -233,7 +235,7 @@ func TestAnnouncementsThatRaftWouldNotTakeStageNothing(t *testing.T) {
 		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} }, raftcore.ReasonConfState},
 	} {
 		c.open = nil
-		g.spoil = func(_ *carried, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
+		g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
 		open, err := c.source.Open()
 		if err != nil {
 			t.Fatal(err)
@@ -252,19 +254,19 @@ func TestAnnouncementsThatRaftWouldNotTakeStageNothing(t *testing.T) {
 	}
 }
 
-// outdated makes node 3 hear of a later term, and returns it.
-func (g *group) outdated() uint64 {
+// advanceTermOfNode3 sends node 3 an append from a later term, and returns that term.
+func (g *testGroup) advanceTermOfNode3() uint64 {
 	term := g.nodes[3].status().Term + 3
-	g.nodes[3].tell(&Inbound{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(rigGroup), FromReplica: 2, ToReplica: 3,
+	g.nodes[3].post(&Inbound{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 3,
 		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1}}})
 	return term
 }
 
-func TestAStaleLeadersSnapshotIsAnsweredWithTheTerm(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotFromStaleLeaderIsRejected(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
-	term := g.outdated()
+	term := g.advanceTermOfNode3()
 	g.run()
 	if a := c.next(); a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term {
 		t.Fatalf("%+v, want term %d", a, term)
@@ -274,14 +276,14 @@ func TestAStaleLeadersSnapshotIsAnsweredWithTheTerm(t *testing.T) {
 	}
 }
 
-// The last chunk is on its way to the disk when a later leader is heard: Raft ignores the snapshot.
-func TestASnapshotThatRaftIgnoresIsDropped(t *testing.T) {
-	g := behind(t, 10)
+// Raft ignores a snapshot if a later leader appears while the last chunk is being written.
+func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	term := uint64(0)
-	g.staged = func() { term = g.outdated() }
+	g.onChunkStaged = func() { term = g.advanceTermOfNode3() }
 	a := c.next()
-	g.staged = nil
+	g.onChunkStaged = nil
 	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.last {
 		t.Fatalf("%+v, want term %d", a, term)
 	}
@@ -296,8 +298,8 @@ func TestASnapshotThatRaftIgnoresIsDropped(t *testing.T) {
 	}
 }
 
-func TestARestartDeletesWhatWasStaged(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
 	c.next()
@@ -315,8 +317,8 @@ func TestARestartDeletesWhatWasStaged(t *testing.T) {
 	g.nodes[3].wantOneGeneration(2)
 }
 
-func TestASnapshotThatDoesNotGoOnIsGivenUpOnBothSides(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotIdleTimeoutOnBothSides(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
 	g.tick(snapshotIdleTimeouts*ElectionTicksDefault + 5)
@@ -331,15 +333,15 @@ func TestASnapshotThatDoesNotGoOnIsGivenUpOnBothSides(t *testing.T) {
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
 	}
-	c.end(a) // late, and reported already
+	c.end(a) // a late result, after the failure was already reported
 	if resp := g.awaitSnapshot().finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(3)
 }
 
-func TestASnapshotIsReportedOnceAlsoWhenItEndsTwice(t *testing.T) {
-	g := behind(t, 10)
+func TestSnapshotResultIsReportedOnce(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	c.end(UnaryAnswer{Err: errors.New("planted")})
 	c.source.Ended(nil, errors.New("planted again"))
@@ -356,28 +358,28 @@ func TestASnapshotIsReportedOnceAlsoWhenItEndsTwice(t *testing.T) {
 	g.wantCaughtUp(3)
 }
 
-func TestALeaderThatStepsDownCancelsWhatItSends(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotCanceledOnStepDown(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
-	g.cut[1] = true
-	g.until("node 1 has lost its leadership", func() bool { return g.nodes[1].status().Role != raftcore.Leader })
+	g.isolated[1] = true
+	g.tickUntil("node 1 has lost its leadership", func() bool { return g.nodes[1].status().Role != raftcore.Leader })
 	if a := c.next(); !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
 	}
 }
 
-func TestTheLogIsNotTruncatedPastASnapshotOnItsWay(t *testing.T) {
-	g := behind(t, 400<<10)
+func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.next()
 	at := c.open.GetLastIncludedIndex()
-	g.propose(words("meanwhile", 40, 0)...)
+	g.propose(makePayloads("meanwhile", 40, 0)...)
 	v, err := g.nodes[1].kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := store.OpenSnapshot(v, rigGroup)
+	s, err := store.OpenSnapshot(v, testGroupID)
 	if err != nil || uint64(s.State.Truncated.Index) > at {
 		t.Fatalf("truncated to %d, the snapshot is at %d; %v", s.State.Truncated.Index, at, err)
 	}
@@ -385,7 +387,7 @@ func TestTheLogIsNotTruncatedPastASnapshotOnItsWay(t *testing.T) {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(3)
-	if n := len(g.carry); n != 1 {
+	if n := len(g.snapshots); n != 1 {
 		t.Fatalf("%d snapshots, want one", n)
 	}
 	if err := v.Close(); err != nil {
@@ -393,7 +395,7 @@ func TestTheLogIsNotTruncatedPastASnapshotOnItsWay(t *testing.T) {
 	}
 }
 
-func TestASelfTruncatingLogKeepsWhatItIsToldTo(t *testing.T) {
+func TestTruncationHonorsKeepLimits(t *testing.T) {
 	for _, row := range []struct {
 		keep Keep
 		n    int
@@ -401,16 +403,17 @@ func TestASelfTruncatingLogKeepsWhatItIsToldTo(t *testing.T) {
 		want int
 	}{
 		{Keep{Entries: 8, Bytes: 1 << 20}, 100, 10, 8},
-		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9}, // an entry has some bytes more than its payload
+		// An entry is slightly larger than its payload.
+		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
 	} {
 		g := newGroup(t, row.keep)
-		g.propose(words("x", row.n, row.data)...)
+		g.propose(makePayloads("x", row.n, row.data)...)
 		for id, m := range g.nodes {
 			v, err := m.kv.View()
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, err := store.OpenSnapshot(v, rigGroup)
+			s, err := store.OpenSnapshot(v, testGroupID)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -422,29 +425,29 @@ func TestASelfTruncatingLogKeepsWhatItIsToldTo(t *testing.T) {
 			}
 		}
 		g.nodes[2].crash()
-		g.propose(words("y", row.n, row.data)...)
+		g.propose(makePayloads("y", row.n, row.data)...)
 	}
 }
 
-// A snapshot message whose data nobody has sent comes by the ordinary way.
-func TestASnapshotMessageOnTheExchangeIsRefused(t *testing.T) {
-	g := behind(t, 10)
+// A MsgSnap that arrives as an ordinary Raft message, without staged data, is rejected.
+func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	open, err := c.source.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	env := raftcore.ToEnvelope(rigGroup, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: new(open.GetTerm()),
+	env := raftcore.ToEnvelope(testGroupID, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: new(open.GetTerm()),
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(open.GetLastIncludedIndex()), Term: new(open.GetLastIncludedTerm()), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}})
-	g.nodes[3].tell(&Inbound{From: 1, Envelopes: []*raftv1.Envelope{env}})
+	g.nodes[3].post(&Inbound{From: 1, Envelopes: []*raftv1.Envelope{env}})
 	g.run()
 	if n := g.nodes[3].core.Refused(raftcore.ReasonSnapshotUnstaged); n != 1 {
 		t.Fatalf("%d refused", n)
 	}
 }
 
-func TestAReaderDuringTheReplacementSeesOneStateOrTheOther(t *testing.T) {
-	g := behind(t, 100<<10)
+func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 100<<10)
 	m := g.nodes[3]
 	before := len(m.machine.payloads)
 	seen := map[int]bool{}
@@ -453,15 +456,15 @@ func TestAReaderDuringTheReplacementSeesOneStateOrTheOther(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		gen, err := store.CurrentGeneration(v, rigGroup)
+		gen, err := store.CurrentGeneration(v, testGroupID)
 		if err != nil {
 			t.Fatal(err)
 		}
-		state, err := store.LoadState(v, rigGroup, gen)
+		state, err := store.LoadState(v, testGroupID, gen)
 		if err != nil {
 			t.Fatal(err)
 		}
-		opened, err := openStoredMachine(v, store.MachinePrefix(rigGroup, gen))
+		opened, err := openStoredMachine(v, store.MachinePrefix(testGroupID, gen))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -469,7 +472,7 @@ func TestAReaderDuringTheReplacementSeesOneStateOrTheOther(t *testing.T) {
 		if read.last > state.Applied || len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].machine.payloads) {
 			t.Fatalf("generation %d, applied %d: %d payloads to entry %d", gen, state.Applied, len(read.payloads), read.last)
 		}
-		if _, _, err := store.EntryData(v, rigGroup, gen, state.Applied); err != nil {
+		if _, _, err := store.EntryData(v, testGroupID, gen, state.Applied); err != nil {
 			t.Fatalf("generation %d: the entry applied last: %v", gen, err)
 		}
 		if err := v.Close(); err != nil {
@@ -478,10 +481,10 @@ func TestAReaderDuringTheReplacementSeesOneStateOrTheOther(t *testing.T) {
 		seen[len(read.payloads)] = true
 	}
 	c := g.awaitSnapshot()
-	g.staged = func() {
+	g.onChunkStaged = func() {
 		for len(g.disp.queue) > 0 {
 			read()
-			g.disp.one()
+			g.disp.runOne()
 		}
 		read()
 	}

@@ -11,36 +11,35 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// snapshotsIn is the snapshot that this replica receives from a leader.
+// snapshotsIn receives and stages a snapshot from the leader.
 type snapshotsIn struct {
-	*member
+	*sharedState
 	traces *traces
 
-	incoming *incoming // nil = none is being received
-	arrived  []*Unary  // whole, in this turn
+	incoming *incomingSnapshot // nil if no snapshot is being received
+	complete []*Unary          // snapshots whose last chunk was stored in this iteration
 }
 
-// incoming is the snapshot that is being received:
+// incomingSnapshot is a snapshot that is being received. The steps are:
 //
-//	chunk --checked--> LogWriter (next generation, unsynced) --> chunkStored --> the next chunk is asked for
-//	                                                                  | after the last
-//	                                                                  v
-//	      reload <-- synced: generation, hard state, old keys gone <-- MsgSnap stepped, in force in the append
-//	        |
-//	        v
-//	storage response stepped; the sender is answered
+//  1. Each chunk is validated and written to the store's next generation, without fsync. On
+//     chunkStored, the sender may send the next one.
+//  2. After the last chunk, MsgSnap is stepped, and Raft returns the snapshot in an append.
+//  3. One synced write switches the generation, stores the hard state and deletes the old keys.
+//  4. The state machine is reloaded, the storage response is stepped, and the sender gets its
+//     response.
 //
-// A chunk that does not follow the one before is answered with the position that does: the stream can go on there.
-type incoming struct {
-	staging *store.Staging
-	key     incomingKey
-	next    uint64 // position after what has been staged
-	idle    int    // ticks without a chunk
-	span    *trace.Span
+// The response to an out-of-order chunk carries the expected offset, so the stream can resume.
+type incomingSnapshot struct {
+	staging    *store.Staging
+	key        snapshotKey
+	nextOffset uint64 // offset after the staged data
+	idleTicks  int    // since the last chunk
+	span       *trace.Span
 }
 
-// incomingKey says which snapshot it is. All that have the same one are the same bytes.
-type incomingKey struct {
+// snapshotKey identifies a snapshot. Equal keys imply identical bytes.
+type snapshotKey struct {
 	node    raftcore.NodeID
 	replica uint64
 	start   uint64
@@ -49,25 +48,26 @@ type incomingKey struct {
 	at      raftcore.Position
 }
 
-// chunkStored says that a chunk is in the store.
+// chunkStored notifies the replica that the LogWriter has stored a chunk.
 type chunkStored struct {
 	incarnation uint64
 	u           *Unary
-	of          *incoming
+	snapshot    *incomingSnapshot
 	last        bool
 }
 
-func keyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) incomingKey {
+func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) snapshotKey {
 	h := req.GetHeader()
-	return incomingKey{
+	return snapshotKey{
 		node: from, replica: h.GetFromReplica(), start: h.GetStartNumber(), boot: string(h.GetBootId()), id: req.GetSnapshotId(),
 		at: raftcore.Position{Index: raftcore.Index(req.GetLastIncludedIndex()), Term: req.GetLastIncludedTerm()},
 	}
 }
 
-// take stages one chunk, or answers why not. It returns false when Raft does not need the snapshot: then the message that
-// stands for all of it is stepped.
-func (s *snapshotsIn) take(u *Unary) (needed bool) {
+// receiveChunk stages one chunk, or responds with the reason for rejecting it. It returns false if
+// Raft does not need the snapshot, in which case the caller steps the MsgSnap to get Raft's
+// response.
+func (s *snapshotsIn) receiveChunk(u *Unary) (needed bool) {
 	req := u.Snapshot
 	var err error
 	if u.msg, err = s.core.FromInstallSnapshot(u.From, req); err == nil {
@@ -90,8 +90,8 @@ func (s *snapshotsIn) take(u *Unary) (needed bool) {
 		s.begin(w.Batch, u)
 	}
 	in := s.incoming
-	if in == nil || in.key != keyOf(u.From, req) || in.next != req.GetOffset() {
-		u.Reply.Answered(UnaryAnswer{Snapshot: s.goOnAt(u)})
+	if in == nil || in.key != snapshotKeyOf(u.From, req) || in.nextOffset != req.GetOffset() {
+		u.Reply.Answered(UnaryAnswer{Snapshot: s.resumeResponse(u)})
 		return true
 	}
 	if err := in.add(w.Batch, req); err != nil {
@@ -103,7 +103,7 @@ func (s *snapshotsIn) take(u *Unary) (needed bool) {
 	}
 	s.cfg.Counters.SnapshotChunks.Add(1)
 	w.Done = &chunkStored{s.cfg.Incarnation, u, in, req.GetDone()}
-	s.store(w)
+	s.submitWrite(w)
 	return true
 }
 
@@ -117,92 +117,98 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 	return nil
 }
 
-// begin forgets any other: the sender that begins last is the one that Raft will hear of.
+// begin starts to stage a new snapshot and abandons any other. The latest transfer to start wins.
 func (s *snapshotsIn) begin(b *store.Batch, u *Unary) {
-	key := keyOf(u.From, u.Snapshot)
-	s.incoming.end(ErrSnapshotCancelled)
-	s.incoming = &incoming{key: key, staging: s.log.Stage(b, key.at, u.msg.GetSnapshot().GetMetadata().GetConfState())}
+	key := snapshotKeyOf(u.From, u.Snapshot)
+	s.incoming.failSpan(ErrSnapshotCancelled)
+	s.incoming = &incomingSnapshot{key: key, staging: s.log.Stage(b, key.at, u.msg.GetSnapshot().GetMetadata().GetConfState())}
 	if u.Trace.Valid() {
-		s.traces.receiving(s.incoming, u)
+		s.traces.startSnapshotReceive(s.incoming, u)
 	}
 	s.cfg.Counters.SnapshotsBegun.Add(1)
 	s.cfg.Logger.Debug("receiving a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", key.id,
 		"index", key.at.Index, "term", u.msg.GetTerm())
 }
 
-// add stages a chunk. After the last one nothing comes but the question whether it has arrived.
-func (in *incoming) add(b *store.Batch, req *raftv1.InstallSnapshotRequest) error {
-	in.idle = 0
+// add stages a chunk. After the last chunk, it accepts only empty ones, with which the sender asks
+// for the result again.
+func (in *incomingSnapshot) add(b *store.Batch, req *raftv1.InstallSnapshotRequest) error {
+	in.idleTicks = 0
 	if in.staging.Complete() && len(req.GetData()) == 0 {
 		return nil
 	}
 	if err := in.staging.Add(b, req.GetData(), req.GetDone()); err != nil {
 		return err
 	}
-	in.next += uint64(len(req.GetData()))
+	in.nextOffset += uint64(len(req.GetData()))
 	return nil
 }
 
-// goOnAt tells a sender where its snapshot goes on.
-func (s *snapshotsIn) goOnAt(u *Unary) *raftv1.InstallSnapshotResponse {
+// resumeResponse returns a response with the offset at which the sender must resume.
+func (s *snapshotsIn) resumeResponse(u *Unary) *raftv1.InstallSnapshotResponse {
 	resp := &raftv1.InstallSnapshotResponse{Term: s.core.Status().Term}
-	if in := s.incoming; in != nil && in.key == keyOf(u.From, u.Snapshot) {
-		resp.NextOffset = in.next
+	if in := s.incoming; in != nil && in.key == snapshotKeyOf(u.From, u.Snapshot) {
+		resp.NextOffset = in.nextOffset
 	}
 	return resp
 }
 
-// stored lets the next chunk come, or, after the last, puts the snapshot in force at the end of the turn.
-func (s *snapshotsIn) stored(m *chunkStored) {
+// onChunkStored acknowledges a chunk. After the last one, it queues the snapshot to be installed in
+// this iteration.
+func (s *snapshotsIn) onChunkStored(m *chunkStored) {
 	switch {
 	case m.incarnation != s.cfg.Incarnation || s.failure != nil:
 		m.u.Reply.Answered(UnaryAnswer{Err: ErrStopped})
 	case !m.last:
 		m.u.Reply.Answered(UnaryAnswer{})
-	case m.of != s.incoming && s.core.NeedsSnapshot(m.u.msg): // dropped, or another has begun
-		m.u.Reply.Answered(UnaryAnswer{Snapshot: s.goOnAt(m.u)})
+	// The snapshot was dropped or superseded meanwhile.
+	case m.snapshot != s.incoming && s.core.NeedsSnapshot(m.u.msg):
+		m.u.Reply.Answered(UnaryAnswer{Snapshot: s.resumeResponse(m.u)})
 	default:
-		s.arrived = append(s.arrived, m.u)
+		s.complete = append(s.complete, m.u)
 	}
 }
 
-// drop deletes what has been staged.
+// drop abandons the snapshot and deletes its staged data.
 func (s *snapshotsIn) drop() {
 	w := s.newWrite()
 	s.log.DropStaging(w.Batch)
-	s.incoming.end(ErrSnapshotCancelled)
+	s.incoming.failSpan(ErrSnapshotCancelled)
 	s.incoming = nil
 	s.cfg.Counters.SnapshotsDropped.Add(1)
-	s.store(w)
+	s.submitWrite(w)
 }
 
-// staged is what the core asks before it steps a snapshot.
-func (s *snapshotsIn) staged(at raftcore.Position) bool {
+// isStaged reports whether the snapshot at the given position is completely staged. The Core checks
+// this before it steps a MsgSnap.
+func (s *snapshotsIn) isStaged(at raftcore.Position) bool {
 	return s.incoming != nil && s.incoming.staging.Complete() && s.incoming.key.at == at
 }
 
-// age drops what does not go on: its sender may have gone, and the space would stay in use.
-func (s *snapshotsIn) age(ticks int) {
+// advance drops an idle snapshot. Its sender may be gone, and the staged data would keep using
+// space.
+func (s *snapshotsIn) advance(ticks int) {
 	if s.incoming == nil {
 		return
 	}
-	if s.incoming.idle += ticks; s.incoming.idle >= snapshotIdleTimeouts*s.cfg.ElectionTicks {
+	if s.incoming.idleTicks += ticks; s.incoming.idleTicks >= snapshotIdleTimeouts*s.cfg.ElectionTicks {
 		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.id)
 		s.drop()
 	}
 }
 
-func (s *snapshotsIn) underWay() bool { return s.incoming != nil || len(s.arrived) > 0 || s.reloading }
+func (s *snapshotsIn) busy() bool { return s.incoming != nil || len(s.complete) > 0 || s.reloading }
 
-func (s *snapshotsIn) end() {
-	refuseCalls(s.arrived, ErrStopped)
-	s.arrived = nil
+func (s *snapshotsIn) shutdown() {
+	failRPCs(s.complete, ErrStopped)
+	s.complete = nil
 }
 
-// activated takes note that the snapshot in an append is in force in the log. The store follows, and then reload.
-func (s *snapshotsIn) activated(m *raftpb.Message) {
+// onActivated records that the snapshot in a Raft append has replaced the log. The state machine is
+// reloaded once the write is durable.
+func (s *snapshotsIn) onActivated(m *raftpb.Message) {
 	at := m.GetSnapshot().GetMetadata()
-	s.traces.installing(s.incoming)
+	s.traces.startSnapshotInstall(s.incoming)
 	s.incoming, s.reloading = nil, true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.Generation())

@@ -2,17 +2,17 @@ package actors
 
 import "sync/atomic"
 
-// SpaceLevel says how much room a node's disk has left.
+// SpaceLevel classifies the free space on a node's disk.
 type SpaceLevel int32
 
-// The levels.
+// Levels of free disk space, from most to least.
 const (
 	SpaceEnough SpaceLevel = iota
-	// SpaceLow: what clients append is refused, so that room is left for what frees space: truncations,
-	// deletions, and the store's own work.
+	// SpaceLow means that client appends are rejected. That reserves space for the operations that
+	// free it: truncations, deletions and the store's background work.
 	SpaceLow
-	// SpaceShort: the next large write may be the store's last. Appends of peers are not taken either, but for
-	// small ones, and nothing holds back what a truncation frees.
+	// SpaceShort means that the disk is nearly full, and the next large write may fail. Only small
+	// appends from peers are accepted, and snapshots no longer delay truncation.
 	SpaceShort
 )
 
@@ -20,7 +20,8 @@ var spaceNames = [...]string{"enough", "low", "short"}
 
 func (l SpaceLevel) String() string { return spaceNames[l] }
 
-// Space is where whoever watches the disk says how it is, for all actors and services of the node to read.
+// Space holds the free space of the node's disk. The disk monitor writes it, and actors and
+// services read it.
 type Space struct {
 	level       atomic.Int32
 	free, total atomic.Uint64
@@ -29,13 +30,13 @@ type Space struct {
 // Set publishes the level.
 func (s *Space) Set(l SpaceLevel) { s.level.Store(int32(l)) }
 
-// SetBytes publishes how many bytes are free for the node, of how many; for people, nothing decides by them.
+// SetBytes publishes the free and total bytes. They are for display only.
 func (s *Space) SetBytes(free, total uint64) {
 	s.free.Store(free)
 	s.total.Store(total)
 }
 
-// Bytes returns what SetBytes published; 0, 0 where nobody watches.
+// Bytes returns the values from SetBytes, or 0, 0 for a nil Space.
 func (s *Space) Bytes() (free, total uint64) {
 	if s == nil {
 		return 0, 0
@@ -43,7 +44,7 @@ func (s *Space) Bytes() (free, total uint64) {
 	return s.free.Load(), s.total.Load()
 }
 
-// Level returns the latest level; SpaceEnough where nobody watches.
+// Level returns the latest level, or SpaceEnough for a nil Space.
 func (s *Space) Level() SpaceLevel {
 	if s == nil {
 		return SpaceEnough

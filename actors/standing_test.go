@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestABoardNotesAnotherStandingAndNothingElse(t *testing.T) {
+func TestChangesRecordsOnlySummaryChanges(t *testing.T) {
 	b := &Board{Changes: &Changes{}}
 	leader := Status{Group: 7, Role: raftcore.Leader, Term: 2}
 	moved, next, stalled := leader, leader, leader
@@ -17,11 +17,11 @@ func TestABoardNotesAnotherStandingAndNothingElse(t *testing.T) {
 		show  func()
 		noted bool
 	}{
-		{"a follower opens", func() { b.show(&Status{Group: 7}) }, false},
-		{"it leads", func() { b.show(&leader) }, true},
-		{"it commits", func() { b.show(&moved) }, false},
-		{"it leads in another term", func() { b.show(&next) }, true},
-		{"its disk stalls", func() { b.show(&stalled) }, true},
+		{"a follower opens", func() { b.publish(&Status{Group: 7}) }, false},
+		{"it leads", func() { b.publish(&leader) }, true},
+		{"it commits", func() { b.publish(&moved) }, false},
+		{"it leads in another term", func() { b.publish(&next) }, true},
+		{"its disk stalls", func() { b.publish(&stalled) }, true},
 		{"it fails", func() { b.Fail(7, 1, 1, "a reason") }, true},
 		{"it fails again", func() { b.Fail(7, 1, 1, "another") }, false},
 	} {

@@ -8,66 +8,72 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Status is what a replica shows of itself. Values are never changed once published.
+// Status is the state that a replica publishes. It is immutable once published.
 type Status struct {
 	Group         raftcore.GroupID
 	Node          raftcore.NodeID
 	Replica       raftcore.ReplicaID
 	Role          raftcore.Role
 	Term          uint64
-	Leader        raftcore.NodeID // 0 = none known
+	Leader        raftcore.NodeID // 0 if unknown
 	Last          raftcore.Index
 	Commit        raftcore.Index
 	Applied       raftcore.Index
-	AppliedTerm   uint64 // of the entry at Applied
+	AppliedTerm   uint64 // term of the entry at Applied
 	Hash          uint64
-	Version       raftcore.Version // by whose rules the machine goes; 0 = those from before Version3
-	MachineHash   uint64           // of what it has stored; store.State's
+	Version       raftcore.Version // cluster version of the state machine; 0 before Version3
+	MachineHash   uint64           // hash of the state machine's writes; see store.State
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
-	Bytes         int64             // of records stored, where the machine has such
-	FirstIndex    raftcore.Index    // of the Raft log
-	Stalled       bool              // a write has not been synced for an election timeout
-	Quiet         bool              // no ticks and no heartbeats, until something happens
+	Bytes         int64             // size of the stored records, if the machine has any
+	FirstIndex    raftcore.Index    // first index of the Raft log
+	Stalled       bool              // a pending write has made no progress for an election timeout
+	Quiet         bool              // quiesced: no ticks or heartbeats while the group is idle
 	Voters        []raftcore.NodeID // ascending
 	Learners      []raftcore.NodeID // ascending
 	Failure       string
-	// Damage is the file in which the replica has corrupt data; empty = none. See Retired.
+	// Damage names the file in which the replica has corrupt data, or is empty. See Retired.
 	Damage string
-	// Repair is the state of the repair in place. It is NoRepair if only a replacement can remove the corruption.
+	// Repair is the state of the in-place repair. It is NoRepair if only a replacement can remove
+	// the corruption.
 	Repair RepairState
 
-	// The membership by replica ids, ascending. While Joint, VoterIDs are those to be, OutgoingIDs those until then.
+	// Joint is set during a joint configuration. VoterIDs are then the incoming voters, and
+	// OutgoingIDs the outgoing ones. All three lists are in ascending order.
 	Joint                             bool
 	VoterIDs, LearnerIDs, OutgoingIDs []raftcore.ReplicaID
-	// FollowedTarget is the id of the latest target that a membership change was applied for. A target is settled
-	// when it is followed and the members are its own.
+	// FollowedTarget is the ID of the latest target for which a membership change was applied. A
+	// target is settled when it is followed and the membership matches it.
 	FollowedTarget uint64
-	// Told says that a majority of the members know that they are, as far as this replica, the leader, knows.
+	// Told is set on the leader once a majority of the members durably know that the current
+	// membership is in effect.
 	Told bool
-	// Progress is what the leader knew about the members at its last tick, itself included; nil elsewhere.
+	// Progress is the replication progress of all members, including the leader, at the leader's
+	// last tick. It is nil on followers.
 	Progress []raftcore.Progress
-	// Transfer is the node to which leadership is being handed; 0 = none.
+	// Transfer is the target node of a leadership transfer in progress, or 0.
 	Transfer raftcore.NodeID
-	// Target is the id of the latest target that the replica was told.
+	// Target is the ID of the latest membership target that the replica received.
 	Target uint64
-	// Waits says what the leader waits for on the way to its group's target; WaitsFor a replica it waits for.
+	// Waits is the condition that the leader needs before its next membership change, and WaitsFor
+	// is the replica concerned.
 	Waits    raftcore.Wait
 	WaitsFor raftcore.ReplicaID
-	// ConsumerGroups are those with members for which a coordinator speaks, and Consumers their members.
+	// ConsumerGroups counts the non-empty consumer groups that a coordinator serves, and Consumers
+	// counts their members.
 	ConsumerGroups, Consumers int
 }
 
-// Board is where a replica publishes its Status for others to read at any time.
+// Board holds a replica's published Status. Any goroutine can read it.
 type Board struct {
-	// Changes hear of the replica's Standing; nil = nobody asks.
+	// Changes, if set, records each change of the replica's Standing.
 	Changes *Changes
 
 	p       atomic.Pointer[Status]
 	mailbox atomic.Pointer[drainMailbox]
 }
 
-// Waiting returns how many messages wait in the replica's mailbox.
+// Waiting returns the number of messages in the replica's mailbox.
 func (b *Board) Waiting() int {
 	if m := b.mailbox.Load(); m != nil {
 		return m.UserMessageCount()
@@ -78,19 +84,21 @@ func (b *Board) Waiting() int {
 // Load returns the latest Status, or nil before the replica has opened.
 func (b *Board) Load() *Status { return b.p.Load() }
 
-func (b *Board) show(s *Status) { b.Changes.note(b.p.Swap(s), s) }
+func (b *Board) publish(s *Status) { b.Changes.record(b.p.Swap(s), s) }
 
-// Fail publishes that the replica has stopped with this reason; what it showed last stays readable.
+// Fail publishes that the replica has stopped, with the reason. The rest of its last status stays
+// readable.
 func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeID, reason string) {
 	s := Status{Group: g, Replica: id, Node: n}
 	if last := b.p.Load(); last != nil {
 		s = *last
 	}
-	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair // damage is shown again by Mark, when that is durable
-	b.show(&s)
+	// Mark publishes the corruption again once the mark is durable.
+	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
+	b.publish(&s)
 }
 
-// publish puts the replica's state on its board, at the end of a turn.
+// publish stores the replica's current Status in its Board, if it has changed.
 func (r *Replica) publish() {
 	st := r.core.Status()
 	last := r.cfg.Board.Load()
@@ -101,32 +109,33 @@ func (r *Replica) publish() {
 	}
 	s.Version, s.MachineHash = r.state.Version, r.state.MachineHash
 	s.LogStart, s.HighWatermark = r.machine.Bounds()
-	repair := r.ownRepair()
-	if s.Damage, s.Repair = repair.File, repair.State; r.unsound != nil {
-		s.Damage, s.Repair = r.unsound.File, NoRepair
+	repair := r.repairStatus()
+	if s.Damage, s.Repair = repair.File, repair.State; r.corruption != nil {
+		s.Damage, s.Repair = r.corruption.File, NoRepair
 	}
-	s.FirstIndex, s.Stalled = r.state.Truncated.Index+1, r.disk.standstill >= r.cfg.ElectionTicks
+	s.FirstIndex, s.Stalled = r.state.Truncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.machine.(Records); ok {
 		s.Bytes = records.Bytes()
 	}
 	if r.failure != nil {
 		s.Failure, s.Leader = r.failure.Error(), 0
 	}
-	s.FollowedTarget, s.Told, s.Quiet = r.state.FollowedTarget, r.core.Told(), r.quiescence.quiet
-	r.showMembers(&s, last)
-	s.Target = r.steering.target.ID
-	s.Progress, s.Waits, s.WaitsFor = r.steering.progress, r.steering.steered.Wait, r.steering.steered.For
-	if r.handover.underWay() {
-		s.Transfer = r.nodeOf(r.handover.transfer.to)
+	s.FollowedTarget, s.Told, s.Quiet = r.state.FollowedTarget, r.core.Told(), r.quiescence.quiesced
+	r.fillMembership(&s, last)
+	s.Target = r.reconfigurer.target.ID
+	s.Progress, s.Waits, s.WaitsFor = r.reconfigurer.progress, r.reconfigurer.lastStep.Wait, r.reconfigurer.lastStep.For
+	if r.leaderTransfer.busy() {
+		s.Transfer = r.nodeOf(r.leaderTransfer.transfer.to)
 	}
-	r.coordination.show(&s)
-	r.timings.noteLeader(last, &s)
-	if last == nil || !s.same(last) {
-		r.cfg.Board.show(new(s)) // a copy, so that a turn which changes nothing allocates nothing
+	r.groupCoordinator.fillStatus(&s)
+	r.metrics.recordLeader(last, &s)
+	if last == nil || !s.equal(last) {
+		r.cfg.Board.publish(new(s)) // copy here, so that an unchanged status allocates nothing
 	}
 }
 
-// Lag returns how many entries the member furthest behind lacks, as a leader knew at its last tick; 0 elsewhere.
+// Lag returns the number of entries that the slowest member lacked at the leader's last tick. It is
+// 0 on followers.
 func (s *Status) Lag() (most raftcore.Index) {
 	for _, p := range s.Progress {
 		if p.Match < s.Last {
@@ -136,13 +145,13 @@ func (s *Status) Lag() (most raftcore.Index) {
 	return most
 }
 
-// UnderReplicated says that a leader has a member that it has not heard of lately, or that lacks more than what is
-// on its way.
+// UnderReplicated reports whether a leader has a member that is inactive, or that lags by more than
+// the entries in flight.
 func (s *Status) UnderReplicated() bool {
 	return slices.ContainsFunc(s.Progress, func(p raftcore.Progress) bool { return !p.CaughtUp(s.Commit) })
 }
 
-func (s *Status) same(o *Status) bool {
+func (s *Status) equal(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
@@ -152,8 +161,9 @@ func (s *Status) same(o *Status) bool {
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }
 
-// showMembers works out the lists when the membership has changed, and says what became of this replica.
-func (r *Replica) showMembers(s, last *Status) {
+// fillMembership sets the member lists in s, recomputing them only after a membership change. It
+// logs a change of this replica's role.
+func (r *Replica) fillMembership(s, last *Status) {
 	if last != nil && !r.membersChanged {
 		s.Voters, s.Learners, s.Joint = last.Voters, last.Learners, last.Joint
 		s.VoterIDs, s.LearnerIDs, s.OutgoingIDs = last.VoterIDs, last.LearnerIDs, last.OutgoingIDs
@@ -167,13 +177,13 @@ func (r *Replica) showMembers(s, last *Status) {
 	if last == nil {
 		return
 	}
-	if before, now := last.standing(), s.standing(); before != now {
+	if before, now := last.membershipRole(), s.membershipRole(); before != now {
 		r.cfg.Logger.Info("replica's role in its Raft group changed to "+now, "group", s.Group, "replica", s.Replica, "was", before)
 	}
 }
 
-// standing says what the replica is in its group.
-func (s *Status) standing() string {
+// membershipRole returns the replica's role in its group's membership, for logging.
+func (s *Status) membershipRole() string {
 	switch {
 	case slices.Contains(s.VoterIDs, s.Replica):
 		return "voter"
@@ -194,7 +204,7 @@ func replicaIDs(ids []uint64) (all []raftcore.ReplicaID) {
 	return all
 }
 
-func (m *member) nodesOf(ids []uint64) []raftcore.NodeID {
+func (m *sharedState) nodesOf(ids []uint64) []raftcore.NodeID {
 	nodes := make([]raftcore.NodeID, 0, len(ids))
 	for _, id := range ids {
 		nodes = append(nodes, m.nodeOf(raftcore.ReplicaID(id)))
@@ -203,15 +213,16 @@ func (m *member) nodesOf(ids []uint64) []raftcore.NodeID {
 	return nodes
 }
 
-// Standing is the part of a Status that who looks after all replicas of a node asks for. It rarely changes.
+// Standing is a status summary: the Status fields that the router tracks for every replica. It
+// rarely changes.
 type Standing struct {
-	Leads   uint64 // the term in which the replica leads; 0 = it does not
+	Leads   uint64 // the term in which the replica is leader, or 0
 	Failed  bool
 	Stalled bool
 	Corrupt bool // the replica has corrupt data and is not retired
 }
 
-// Standing returns the replica's, which before it has opened is the zero value.
+// Standing returns the summary of s, or the zero value if the replica has not opened and s is nil.
 func (s *Status) Standing() Standing {
 	if s == nil {
 		return Standing{}
@@ -223,14 +234,16 @@ func (s *Status) Standing() Standing {
 	return st
 }
 
-// Changes are the groups whose replicas on a node have another Standing since Take: looking at the boards of thousands several times
-// a second would take as long as their records do. The zero value is ready; a nil one takes no notes.
+// Changes collects the groups whose Standing has changed since the last Take. It avoids polling
+// thousands of Boards several times per second, which would cost as much as handling their records.
+// The zero value is ready to use, and a nil Changes records nothing.
 type Changes struct {
 	mu     sync.Mutex
 	groups []raftcore.GroupID
 }
 
-// Take returns the groups, some perhaps twice. Their boards show the change, or a later one.
+// Take returns and clears the changed groups, possibly with duplicates. Each group's Board already
+// shows the change or a later one.
 func (c *Changes) Take() []raftcore.GroupID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,7 +252,7 @@ func (c *Changes) Take() []raftcore.GroupID {
 	return groups
 }
 
-func (c *Changes) note(before, after *Status) {
+func (c *Changes) record(before, after *Status) {
 	if c == nil || before.Standing() == after.Standing() {
 		return
 	}
@@ -248,37 +261,37 @@ func (c *Changes) note(before, after *Status) {
 	c.groups = append(c.groups, after.Group)
 }
 
-// An inspection shows so many entries of the log's end, read until they weigh so much.
+// Limits on the most recent log entries that an Inspection includes.
 const (
 	inspectEntriesMax = 16
 	inspectBytesMax   = 1 << 20
 )
 
-// Inspect asks a replica for its own account of itself, for people. Reply has one slot and is filled exactly
-// once, with nil by a replica that cannot answer any more.
+// Inspect requests a replica's internal state, for debugging. Reply needs capacity 1 and receives
+// exactly one value, which is nil if the replica has stopped.
 type Inspect struct{ Reply chan<- *Inspection }
 
-// Inspection is what a replica says of itself, between two messages of its mailbox.
+// Inspection is a consistent view of a replica's internal state, taken between two messages.
 type Inspection struct {
 	Status  Status
-	Waiting int // messages in its mailbox
+	Waiting int // messages in the mailbox
 	Vote    raftcore.ReplicaID
 	Members []raftcore.Member
-	Entries []raftcore.EntrySummary // the last ones, the newest last
+	Entries []raftcore.EntrySummary // the last log entries, oldest first
 
-	Proposals, Reads, Readers int // that wait
-	Unsynced                  int // writes given to the LogWriter
-	Sending                   int // snapshots
+	Proposals, Reads, Readers int // numbers of pending requests
+	Unsynced                  int // writes pending in the LogWriter
+	Sending                   int // outgoing snapshots
 	Receiving                 bool
 	Generation                uint64
 }
 
-// inspect answers. It reads only the replica's own fields, so that no lock is needed.
+// inspect responds to an Inspect. It reads only the replica's own fields, so it needs no lock.
 func (r *Replica) inspect(m *Inspect) {
 	in := &Inspection{
 		Status: *r.cfg.Board.Load(), Waiting: r.cfg.Board.Waiting(), Vote: raftcore.ReplicaID(r.core.Status().Vote), Members: r.core.Inspect(), Entries: r.lastEntries(),
-		Proposals: r.appends.waiters.len() + len(r.appends.proposals), Reads: len(r.reads.ends), Readers: len(r.readers.waits),
-		Unsynced: r.disk.unwritten, Sending: len(r.snapshotsOut.sending), Receiving: r.snapshotsIn.incoming != nil, Generation: r.log.Generation(),
+		Proposals: r.proposer.waiters.len() + len(r.proposer.proposals), Reads: len(r.reads.pending), Readers: len(r.readWaiters.waits),
+		Unsynced: r.disk.pendingWrites, Sending: len(r.snapshotsOut.sending), Receiving: r.snapshotsIn.incoming != nil, Generation: r.log.Generation(),
 	}
 	for _, round := range r.reads.rounds {
 		in.Reads += len(round.replies)
@@ -286,7 +299,7 @@ func (r *Replica) inspect(m *Inspect) {
 	m.Reply <- in
 }
 
-// lastEntries summarizes the end of the log, as far as it can be read.
+// lastEntries summarizes the last entries of the log, and stops at the first that is unreadable.
 func (r *Replica) lastEntries() (all []raftcore.EntrySummary) {
 	last, err := r.log.LastIndex()
 	for bytes := 0; err == nil && len(all) < inspectEntriesMax && bytes < inspectBytesMax && last > uint64(r.state.Truncated.Index); last-- {

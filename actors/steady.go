@@ -2,19 +2,20 @@ package actors
 
 import "time"
 
-// Clock is the node's own.
+// Clock is the node's wall clock.
 type Clock interface {
-	// NowMillis tells the time since 1970, as this node has it: it may be wrong, and jump.
+	// NowMillis returns the Unix time in milliseconds. It may be wrong, and may jump.
 	NowMillis() int64
 }
 
-// SteadyClock is a Clock that also tells the time since some moment in the life of the process, and there never jumps.
+// SteadyClock is a Clock that also provides monotonic time, measured from an arbitrary point in the
+// life of the process.
 type SteadyClock interface {
 	Clock
 	SteadyMillis() int64
 }
 
-// Steady returns c, with the process's own steady time if it has none.
+// Steady returns c if it is a SteadyClock, and otherwise adds the process's monotonic clock to it.
 func Steady(c Clock) SteadyClock {
 	if s, ok := c.(SteadyClock); ok {
 		return s
@@ -27,5 +28,5 @@ type processClock struct {
 	began time.Time
 }
 
-// SteadyMillis is part of SteadyClock.
+// SteadyMillis implements SteadyClock.
 func (c processClock) SteadyMillis() int64 { return time.Since(c.began).Milliseconds() }

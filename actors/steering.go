@@ -7,68 +7,71 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// steering leads the group to the members that metadata wants, one change after the other, and knows how far each is.
-type steering struct {
-	*member
-	handover *handover
-	traces   *traces
+// reconfigurer moves the group toward the membership in the cluster metadata, one change at a time,
+// and tracks the members' replication progress.
+type reconfigurer struct {
+	*sharedState
+	leaderTransfer *leaderTransfer
+	traces         *traces
 
-	steered  raftcore.Step       // what Steer said last
-	unasked  bool                // leadership was on its way elsewhere at the last tick: a target may have come since Steer was asked
-	progress []raftcore.Progress // as the board shows it; never changed
-	scratch  []raftcore.Progress
+	lastStep raftcore.Step // the latest result of Core.Steer
+	// A leadership transfer kept the last tick from checking the target.
+	stepSkipped bool
+	progress    []raftcore.Progress // shared with the published Status, so never modified in place
+	scratch     []raftcore.Progress
 }
 
-// age takes a step towards the group's target, at most once per turn in which time has passed, while this
-// replica leads and leadership is not on its way elsewhere. A joint configuration is left without a target too.
-func (s *steering) age(ticks int) {
+// advance takes one step toward the target in each iteration that has ticks, if this replica is
+// leader and no transfer is in progress. It leaves a joint configuration even without a target.
+func (s *reconfigurer) advance(ticks int) {
 	if ticks == 0 {
 		return
 	}
-	s.noteProgress()
-	s.unasked = s.leading != 0 && s.handover.underWay()
-	if s.leading == 0 || s.unasked {
-		s.steered = raftcore.Step{}
+	s.updateProgress()
+	s.stepSkipped = s.leaderTerm != 0 && s.leaderTransfer.busy()
+	if s.leaderTerm == 0 || s.stepSkipped {
+		s.lastStep = raftcore.Step{}
 		return
 	}
 	if len(s.target.Voters) == 0 && len(s.state.ConfState.GetVotersOutgoing()) == 0 {
-		s.steered = raftcore.Step{}
+		s.lastStep = raftcore.Step{}
 		return
 	}
 	var err error
-	s.steered, err = s.core.Steer(s.target)
+	s.lastStep, err = s.core.Steer(s.target)
 	if s.traces.move != nil {
-		s.traces.reached()
+		s.traces.endMoveIfReached()
 	}
 	switch {
-	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped): // another turn, another try
+	// Retry on the next tick.
+	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped):
 	case err != nil:
 		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.target.ID, "err", err)
-	case s.steered.Change != nil:
+	case s.lastStep.Change != nil:
 		s.cfg.Counters.Changes.Add(1)
-		s.traces.changing(s.steered.Change)
-		s.cfg.Logger.Debug("membership change proposed", withTrace(s.traces.change, "group", s.cfg.Group, "target", s.target.ID, "change", s.steered.Change.String())...)
-	case s.steered.Handover != 0:
-		s.handover.begin(&Transfer{Replica: s.steered.Handover})
+		s.traces.startConfChange(s.lastStep.Change)
+		s.cfg.Logger.Debug("membership change proposed", withTrace(s.traces.change, "group", s.cfg.Group, "target", s.target.ID, "change", s.lastStep.Change.String())...)
+	case s.lastStep.Handover != 0:
+		s.leaderTransfer.begin(&Transfer{Replica: s.lastStep.Handover})
 	}
 }
 
-func (s *steering) underWay() bool { return s.unasked || s.steered != raftcore.Step{} }
+func (s *reconfigurer) busy() bool { return s.stepSkipped || s.lastStep != raftcore.Step{} }
 
-func (s *steering) end() {}
+func (s *reconfigurer) shutdown() {}
 
-// promotes says that a learner is to be a voter, and is not gone. Perhaps it has had everything since the last tick, so that nothing
-// is under way, and the next one makes it a voter.
-func (s *steering) promotes() bool {
+// promotionPending reports whether a learner on a live node should become a voter. It may have
+// caught up since the last tick, in which case nothing else is busy but the next tick promotes it.
+func (s *reconfigurer) promotionPending() bool {
 	return slices.ContainsFunc(s.progress, func(p raftcore.Progress) bool {
 		_, wanted := s.target.Voters[p.Replica]
-		return wanted && !p.Voter && !s.gone(&p)
+		return wanted && !p.Voter && !s.isGone(&p)
 	})
 }
 
-// noteProgress keeps what the board shows of the members; a new list only when something is another.
-func (s *steering) noteProgress() {
-	if s.leading == 0 {
+// updateProgress refreshes the members' progress for the Status. It allocates only on a change.
+func (s *reconfigurer) updateProgress() {
+	if s.leaderTerm == 0 {
 		s.progress = nil
 		return
 	}
@@ -79,19 +82,20 @@ func (s *steering) noteProgress() {
 	}
 }
 
-// held returns up to which entry nobody will ask this replica for its log: it is applied here, and if this one leads, all members that
-// are not gone have it.
-func (s *steering) held() raftcore.Index {
+// replicatedIndex returns the index up to which cached entries are no longer needed. They are
+// applied locally and, on a leader, stored by every member on a live node.
+func (s *reconfigurer) replicatedIndex() raftcore.Index {
 	held := s.state.Applied
 	for i := range s.progress {
-		if p := &s.progress[i]; !s.gone(p) {
+		if p := &s.progress[i]; !s.isGone(p) {
 			held = min(held, p.Match)
 		}
 	}
 	return held
 }
 
-// gone says that a member is not waited for.
-func (s *steering) gone(p *raftcore.Progress) bool {
+// isGone reports whether a member is inactive and its node is down, so the leader need not wait for
+// it.
+func (s *reconfigurer) isGone(p *raftcore.Progress) bool {
 	return !p.Active && s.cfg.Gone != nil && s.cfg.Gone(p.Node)
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// doubtfulRig is a leader of real records whose time is what the test says. It keeps them for a second.
-func doubtfulRig(t *testing.T, now *Time) *rig {
-	r := recordsRig(t, func(c *ReplicaConfig) {
+// newVoterTimeFixture returns a partition leader with a retention of one second, whose voters
+// report *now as the time.
+func newVoterTimeFixture(t *testing.T, now *Time) *fixture {
+	r := newPartitionFixture(t, func(c *ReplicaConfig) {
 		c.Retention = partition.Retention{Millis: 1000}
 		c.Time = func(voters []raftcore.NodeID) Time {
 			if len(voters) != 3 {
@@ -23,19 +24,19 @@ func doubtfulRig(t *testing.T, now *Time) *rig {
 	return r
 }
 
-// propose sends a batch, and returns where its end will be.
-func (r *rig) propose() *result {
-	res := &result{t: r.t}
-	r.tell(&Propose{Payload: batchOf(1), Reply: res})
-	r.settle(r.run())
+// propose proposes a batch and returns its result, which may still be pending.
+func (r *fixture) propose() *proposalResult {
+	res := &proposalResult{t: r.t}
+	r.post(&Propose{Payload: batchOf(1), Reply: res})
+	r.ackUntilIdle(r.run())
 	return res
 }
 
-func TestAppendsWaitForTheClocksOfMostVoters(t *testing.T) {
+func TestAppendWaitsForVoterClocks(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		doubt, then Time
-		ticks       int // until then
+		ticks       int // ticks until the time changes from doubt to then
 		waits       bool
 		err         error
 	}{
@@ -47,16 +48,16 @@ func TestAppendsWaitForTheClocksOfMostVoters(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			now := c.doubt
-			r := doubtfulRig(t, &now)
+			r := newVoterTimeFixture(t, &now)
 			res := r.propose()
 			if res.ended == c.waits {
 				t.Fatalf("%+v", res)
 			}
-			if r.pass(c.ticks - 1); res.ended == c.waits {
+			if r.tick(c.ticks - 1); res.ended == c.waits {
 				t.Fatalf("after %d ticks: %+v", c.ticks-1, res)
 			}
 			now = c.then
-			if r.pass(min(c.ticks, 1)); !res.ended || !errors.Is(res.Err, c.err) {
+			if r.tick(min(c.ticks, 1)); !res.ended || !errors.Is(res.Err, c.err) {
 				t.Fatalf("after %d ticks: %+v", c.ticks, res)
 			}
 			if again := r.propose(); c.waits && (!again.ended || !errors.Is(again.Err, c.err)) {
@@ -66,17 +67,17 @@ func TestAppendsWaitForTheClocksOfMostVoters(t *testing.T) {
 	}
 }
 
-func TestNoRecordGoesForItsAgeWhileTheClocksDisagree(t *testing.T) {
+func TestRetentionByAgeNeedsClockAgreement(t *testing.T) {
 	now := Time{Millis: 1, Known: true, Agreed: true, Final: true}
-	r := doubtfulRig(t, &now)
+	r := newVoterTimeFixture(t, &now)
 	r.append(batchOf(1))
 	for _, now = range []Time{{}, {Millis: 1 << 40, Known: true}, {Millis: 1 << 40, Known: true, Final: true}} {
-		if r.pass(3 * rigRetentionTicks); r.status().LogStart != 0 {
+		if r.tick(3 * testRetentionTicks); r.status().LogStart != 0 {
 			t.Errorf("log start %d when the time is %+v", r.status().LogStart, now)
 		}
 	}
 	now.Agreed = true
-	if r.pass(3 * rigRetentionTicks); r.status().LogStart != 1 {
+	if r.tick(3 * testRetentionTicks); r.status().LogStart != 1 {
 		t.Errorf("log start %d when the clocks agree", r.status().LogStart)
 	}
 }

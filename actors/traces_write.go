@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Limits of what one replica traces at once. Above them the oldest goes on untraced.
+// Limits on one replica's tracing state. Writes beyond them proceed untraced.
 const (
-	tracedEntriesMax = 256 // proposed and not acknowledged by all members
-	tracedWritesMax  = 64  // sampled writes of one entry, and of what one turn receives
-	tracedTimeouts   = 2   // election timeouts after which a committed entry is not waited for any more
+	tracedEntriesMax    = 256 // entries that not all members have acknowledged
+	tracedWritesMax     = 64  // sampled writes per entry, and sampled arrivals per iteration
+	traceExpiryTimeouts = 2   // election timeouts to wait for acknowledgments of a committed entry
 )
 
 var (
@@ -24,76 +24,77 @@ var (
 	errTooManyTraced   = errors.New("trace abandoned: too many sampled writes in flight")
 )
 
-// writeTraces are the sampled writes that go through a replica:
+// writeTraces traces the sampled writes that pass through a replica. The call sequences are:
 //
-//	leader:   takeTraced -> proposed -> place (now the index is known) -> carried, write -> noteAck -> apply
-//	follower: arrive -> write -> endTurn
+//	leader:    startProposeSpan -> addPending -> assignIndexes
+//	           -> startWriteSpans, startReplicateSpans -> recordAck -> apply
+//	follower:  recordArrivals -> startWriteSpans -> endIteration
 //
-// All of it is empty, and no method is called, while nothing is sampled.
+// While nothing is sampled, all fields are empty and callers skip the tracing work.
 type writeTraces struct {
-	*member
-	pending []pendingTrace // proposed in this turn
-	entries []*tracedEntry // ascending by index; nil = none
-	arrived []arrivedTrace // in this turn, from the leader
-	handing []*trace.Span  // proposals whose entry this flush hands out
+	*sharedState
+	pending  []pendingTrace // proposed in this iteration, index not yet known
+	entries  []*tracedEntry // ascending by index; nil if empty
+	arrived  []arrivedTrace // received from the leader in this iteration
+	flushing []*trace.Span  // propose spans that end with the current flush
 }
 
 type pendingTrace struct {
-	seq       uint64
-	proposing *trace.Span
+	seq         uint64
+	proposeSpan *trace.Span
 }
 
 type arrivedTrace struct {
-	index raftcore.Index
-	at    trace.Context // what the leader traces, below which all stands that happens here
+	index  raftcore.Index
+	parent trace.Context // the leader's span, parent of all spans on this replica
 }
 
-// tracedEntry is an entry of this leader with sampled writes in it.
+// tracedEntry is an entry of this leader that contains sampled writes.
 type tracedEntry struct {
 	at     raftcore.Position
 	writes []tracedAppend
-	// acked are the replicas that have it durably, in the order in which this leader heard of it.
-	acked     []raftcore.ReplicaID
-	committed bool
-	age       int // ticks since it was committed
+	// acked lists the replicas that have stored the entry, in acknowledgment order.
+	acked            []raftcore.ReplicaID
+	committed        bool
+	ticksSinceCommit int
 }
 
-// tracedAppend is one of those writes. Everything below it stands in its own trace.
+// tracedAppend is one sampled write in an entry. Each has its own trace.
 type tracedAppend struct {
-	of      trace.Context
+	parent  trace.Context
 	commit  *trace.Span
-	members []replicating
+	members []followerSpan
 }
 
-type replicating struct {
+type followerSpan struct {
 	to   raftcore.ReplicaID
 	span *trace.Span
 }
 
-// takeTraced ends a proposal's time in the mailbox.
-func (t *writeTraces) takeTraced(m *Propose) {
+// startProposeSpan ends a proposal's mailbox span and starts its propose span.
+func (t *writeTraces) startProposeSpan(m *Propose) {
 	m.Wait.End()
-	m.proposing = t.cfg.Tracing.start(trace.SpanPropose, m.Wait.Above())
+	m.proposeSpan = t.cfg.Tracing.start(trace.SpanPropose, m.Wait.Above())
 }
 
-func (t *writeTraces) proposed(seq uint64, proposing *trace.Span) {
+func (t *writeTraces) addPending(seq uint64, proposing *trace.Span) {
 	t.pending = append(t.pending, pendingTrace{seq, proposing})
 }
 
-// followOne traces an entry that is one operation's.
-func (t *writeTraces) followOne(e *raftpb.Entry, of trace.Context) {
+// traceEntry traces an entry that belongs to a single operation, such as a membership change.
+func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 	placed := &tracedEntry{at: raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}}
 	if t.entry(placed.at.Index) == nil {
-		t.follow(placed, of)
+		t.traceAppend(placed, parent)
 		t.add(placed)
 	}
 }
 
-// follow traces one write of an entry from here on.
-func (t *writeTraces) follow(e *tracedEntry, of trace.Context) {
+// traceAppend adds a sampled write to an entry and starts its commit span.
+func (t *writeTraces) traceAppend(e *tracedEntry, parent trace.Context) {
 	if len(e.writes) < tracedWritesMax {
-		commit := t.cfg.Tracing.start(trace.SpanCommit, of)
-		e.writes = append(e.writes, tracedAppend{of: of, commit: commit.Set(t.groupAttrs(e.at)...)})
+		commit := t.cfg.Tracing.start(trace.SpanCommit, parent)
+		e.writes = append(e.writes, tracedAppend{parent: parent, commit: commit.Set(t.groupAttrs(e.at)...)})
 	}
 }
 
@@ -108,15 +109,16 @@ func (t *writeTraces) add(e *tracedEntry) {
 	t.entries = append(t.entries, e)
 }
 
-// handedOut ends the proposing of what the flush has given to the peers and to the disk.
-func (t *writeTraces) handedOut() {
-	if t.handing == nil {
+// endProposeSpans ends the propose spans of the entries that the flush has sent to the disk and the
+// peers.
+func (t *writeTraces) endProposeSpans() {
+	if t.flushing == nil {
 		return
 	}
-	for _, s := range t.handing {
+	for _, s := range t.flushing {
 		s.End()
 	}
-	t.handing = nil
+	t.flushing = nil
 }
 
 func (t *writeTraces) entry(i raftcore.Index) *tracedEntry {
@@ -128,10 +130,10 @@ func (t *writeTraces) entry(i raftcore.Index) *tracedEntry {
 	return nil
 }
 
-// carried returns what goes beside an append: for each sampled write in it the span under which the member's stand.
-// An entry that is sent again stays in the span that it had.
-func (t *writeTraces) carried(m *raftpb.Message) []trace.Carried {
-	var beside []trace.Carried
+// startReplicateSpans returns the trace contexts to send with an append, one per sampled write. The
+// follower's spans become their children. A resent entry keeps its original span.
+func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
+	var contexts []trace.Carried
 	to := raftcore.ReplicaID(m.GetTo())
 	for _, sent := range m.GetEntries() {
 		e := t.entry(raftcore.Index(sent.GetIndex()))
@@ -140,18 +142,18 @@ func (t *writeTraces) carried(m *raftpb.Message) []trace.Carried {
 		}
 		for i := range e.writes {
 			w := &e.writes[i]
-			s := w.member(to)
+			s := w.replicateSpan(to)
 			if s == nil {
-				s = t.cfg.Tracing.start(trace.SpanReplicate, w.of).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupAttrs(e.at)...)
-				w.members = append(w.members, replicating{to, s})
+				s = t.cfg.Tracing.start(trace.SpanReplicate, w.parent).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupAttrs(e.at)...)
+				w.members = append(w.members, followerSpan{to, s})
 			}
-			beside = append(beside, trace.Carried{Index: sent.GetIndex(), Context: s.At(), Sending: t.cfg.Tracing.start(trace.SpanSend, s.At())})
+			contexts = append(contexts, trace.Carried{Index: sent.GetIndex(), Context: s.At(), Sending: t.cfg.Tracing.start(trace.SpanSend, s.At())})
 		}
 	}
-	return beside
+	return contexts
 }
 
-func (w *tracedAppend) member(to raftcore.ReplicaID) *trace.Span {
+func (w *tracedAppend) replicateSpan(to raftcore.ReplicaID) *trace.Span {
 	for _, m := range w.members {
 		if m.to == to {
 			return m.span
@@ -160,8 +162,9 @@ func (w *tracedAppend) member(to raftcore.ReplicaID) *trace.Span {
 	return nil
 }
 
-// arrive ends the time in the mailbox of what the leader traces.
-func (t *writeTraces) arrive(all []Arrived) {
+// recordArrivals ends the mailbox spans of sampled writes from the leader, and remembers their
+// parents for this iteration.
+func (t *writeTraces) recordArrivals(all []Arrived) {
 	for _, a := range all {
 		a.Wait.End()
 		if len(t.arrived) < tracedWritesMax {
@@ -170,10 +173,11 @@ func (t *writeTraces) arrive(all []Arrived) {
 	}
 }
 
-// arriveUnary does so for the request of a canonical RPC: its entries, or with index 0 its vote.
-func (t *writeTraces) arriveUnary(u *Unary) {
+// recordUnaryArrival remembers the trace of a unary RPC for each of its entries, or under index 0
+// for a vote request.
+func (t *writeTraces) recordUnaryArrival(u *Unary) {
 	if u.Append == nil {
-		t.arrived = append(t.arrived, arrivedTrace{at: u.Trace})
+		t.arrived = append(t.arrived, arrivedTrace{parent: u.Trace})
 		return
 	}
 	for i := range u.Append.GetEntries() {
@@ -183,15 +187,15 @@ func (t *writeTraces) arriveUnary(u *Unary) {
 	}
 }
 
-func (t *writeTraces) endTurn() {
+func (t *writeTraces) endIteration() {
 	if t.arrived != nil {
 		t.arrived = nil
 	}
 }
 
-// noteAck takes note of who has which entries, in the order in which the leader hears of it.
-func (t *writeTraces) noteAck(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTerm() != t.leading {
+// recordAck records which traced entries a member has acknowledged, and ends their replicate spans.
+func (t *writeTraces) recordAck(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTerm() != t.leaderTerm {
 		return
 	}
 	from := raftcore.ReplicaID(m.GetFrom())
@@ -201,15 +205,15 @@ func (t *writeTraces) noteAck(m *raftpb.Message) {
 		}
 		e.acked = append(e.acked, from)
 		for i := range e.writes {
-			e.writes[i].member(from).End()
+			e.writes[i].replicateSpan(from).End()
 		}
 	}
-	t.prune(t.settled)
+	t.prune(t.isComplete)
 }
 
-// settled says that nothing more is to come of an entry: it is committed, and all members have it.
-func (t *writeTraces) settled(e *tracedEntry) bool {
-	for id := range t.state.Members { // all or not all: the order does not matter
+// isComplete reports whether an entry is committed and all members have acknowledged it.
+func (t *writeTraces) isComplete(e *tracedEntry) bool {
+	for id := range t.state.Members { // checks all members: the order does not matter
 		if !slices.Contains(e.acked, id) {
 			return false
 		}
@@ -217,30 +221,30 @@ func (t *writeTraces) settled(e *tracedEntry) bool {
 	return e.committed
 }
 
-// apply ends the wait for the quorum, and begins the applying of an entry's sampled writes.
+// apply ends the commit spans of an entry's sampled writes, and returns their new apply spans.
 func (t *writeTraces) apply(at raftcore.Position) (applying []*trace.Span) {
 	e := t.entry(at.Index)
 	if e == nil || e.committed {
 		return nil
 	}
-	if e.at.Term != at.Term { // another leader's came to stand there
+	if e.at.Term != at.Term { // another leader's entry replaced it
 		t.prune(func(other *tracedEntry) bool { return other == e })
 		return nil
 	}
 	e.committed = true
-	quorum := trace.Text(trace.AttrQuorum, t.quorum(e.acked))
+	quorum := trace.Text(trace.AttrQuorum, t.quorumNodes(e.acked))
 	for i := range e.writes {
 		w := &e.writes[i]
 		w.commit.Set(quorum).End()
-		applying = append(applying, t.cfg.Tracing.start(trace.SpanApply, w.of))
+		applying = append(applying, t.cfg.Tracing.start(trace.SpanApply, w.parent))
 	}
-	t.prune(t.settled)
+	t.prune(t.isComplete)
 	return applying
 }
 
-// quorum names the nodes of the first voters that had an entry, as many as make a majority. In a joint membership
-// they are of the one to be.
-func (t *writeTraces) quorum(acked []raftcore.ReplicaID) string {
+// quorumNodes lists the nodes of the first majority of voters that acknowledged an entry. In a
+// joint configuration, it considers the incoming voters.
+func (t *writeTraces) quorumNodes(acked []raftcore.ReplicaID) string {
 	voters := t.state.ConfState.GetVoters()
 	var nodes []string
 	for _, id := range acked {
@@ -251,23 +255,23 @@ func (t *writeTraces) quorum(acked []raftcore.ReplicaID) string {
 	return strings.Join(nodes, ",")
 }
 
-// age gives up waiting for members that do not acknowledge what is long committed.
-func (t *writeTraces) age(ticks int) {
+// advance stops waiting for acknowledgments of entries that were committed long ago.
+func (t *writeTraces) advance(ticks int) {
 	if t.entries == nil {
 		return
 	}
 	for _, e := range t.entries {
 		if e.committed {
-			e.age += ticks
+			e.ticksSinceCommit += ticks
 		}
 	}
-	t.prune(func(e *tracedEntry) bool { return e.age >= tracedTimeouts*t.cfg.ElectionTicks })
+	t.prune(func(e *tracedEntry) bool { return e.ticksSinceCommit >= traceExpiryTimeouts*t.cfg.ElectionTicks })
 }
 
-// rest ends what is traced when the group goes quiet: no tick comes any more, and who is away is not waited for.
-func (t *writeTraces) rest() { t.prune(func(*tracedEntry) bool { return true }) }
+// endOnQuiesce ends all traced entries, because a quiesced group has no ticks to expire them.
+func (t *writeTraces) endOnQuiesce() { t.prune(func(*tracedEntry) bool { return true }) }
 
-// prune ends the entries that match.
+// prune ends and removes the entries that match.
 func (t *writeTraces) prune(match func(*tracedEntry) bool) {
 	t.entries = slices.DeleteFunc(t.entries, func(e *tracedEntry) bool {
 		if !match(e) {
@@ -281,7 +285,7 @@ func (t *writeTraces) prune(match func(*tracedEntry) bool) {
 	}
 }
 
-// end ends what has not ended.
+// end ends the entry's open spans. Those of unfinished steps fail with why.
 func (e *tracedEntry) end(why error) {
 	for i := range e.writes {
 		w := &e.writes[i]
@@ -298,12 +302,12 @@ func (e *tracedEntry) end(why error) {
 	}
 }
 
-// ids are the traces of what a message holds.
-func (t *writeTraces) ids(m *raftpb.Message) (args []any) {
+// traceIDArgs returns log arguments with the trace IDs of the sampled writes in m.
+func (t *writeTraces) traceIDArgs(m *raftpb.Message) (args []any) {
 	first, last := m.GetIndex()+1, m.GetIndex()+uint64(len(m.GetEntries()))
 	for _, a := range t.arrived {
 		if i := uint64(a.index); i >= first && i <= last || i == 0 && len(m.GetEntries()) == 0 {
-			args = append(args, "trace_id", a.at.ID())
+			args = append(args, "trace_id", a.parent.ID())
 		}
 	}
 	return args

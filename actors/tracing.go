@@ -10,23 +10,24 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Tracer begins spans. It observes and never decides: what it returns changes nothing but what is told of it.
+// Tracer starts spans. It only observes, and never affects behavior.
 type Tracer interface {
-	// Start begins a span below parent. Without a parent a trace begins, if the tracer samples it. nil = not sampled.
+	// Start starts a child span of parent, or a new trace if parent is zero. It returns nil if the
+	// span is not sampled.
 	Start(name string, parent trace.Context) *trace.Span
 }
 
-// Carrier is a Sender that takes the contexts of sampled writes along beside a message.
+// Carrier sends a message like Sender, together with the trace contexts of its sampled writes.
 type Carrier interface {
-	Carry(to raftcore.NodeID, env *raftv1.Envelope, beside []trace.Carried)
+	Carry(to raftcore.NodeID, env *raftv1.Envelope, contexts []trace.Carried)
 }
 
-// Tracing is what the actors trace with: both, or neither. Where nothing is sampled it costs one comparison per
-// message, entry or write.
+// Tracing holds the actors' tracing dependencies. Set both Tracer and Carrier, or neither. Without
+// sampling, it costs one comparison per message, entry or write.
 type Tracing struct {
 	Tracer  Tracer
 	Carrier Carrier
-	// Seed tells this cluster's traces of moves from another's: their ids follow from it.
+	// Seed is mixed into the trace IDs of replica moves, so that they differ between clusters.
 	Seed string
 }
 
@@ -37,15 +38,15 @@ func (t Tracing) start(name string, parent trace.Context) *trace.Span {
 	return t.Tracer.Start(name, parent)
 }
 
-// tracedWrite is what is sampled in a Write: the spans that end when it is durable, and what its acknowledgement to
-// the leader stands below, ascending by index.
+// tracedWrite is the tracing state of a Write. spans end when the write is durable. responses holds
+// the parents for the acknowledgment's spans, ascending by index.
 type tracedWrite struct {
-	spans   []*trace.Span
-	answers []arrivedTrace
+	spans     []*trace.Span
+	responses []arrivedTrace
 }
 
-// beginFsync begins the one span of a commit, beside the first sampled write in it. Not below: Jaeger takes a span
-// that links to its own parent for one without.
+// beginFsync starts a commit's single fsync span, as a sibling of its first sampled write. It is
+// not a child, because Jaeger treats a span that links to its own parent as having no parent.
 func (l *LogWriter) beginFsync(fsync *trace.Span, w *tracedWrite) *trace.Span {
 	if fsync == nil {
 		fsync = l.cfg.Tracing.start(trace.SpanFsync, w.spans[0].Above())
@@ -53,8 +54,8 @@ func (l *LogWriter) beginFsync(fsync *trace.Span, w *tracedWrite) *trace.Span {
 	return fsync
 }
 
-// endFsync ends the span, and ties it and every sampled write in it together: those of other traces find it by the
-// link.
+// endFsync links the fsync span with every sampled write in the commit, so that other traces can
+// find it, and ends all of these spans.
 func endFsync(fsync *trace.Span, ws []*Write, appends uint64) {
 	for _, w := range ws {
 		if w.traced == nil {
@@ -69,14 +70,15 @@ func endFsync(fsync *trace.Span, ws []*Write, appends uint64) {
 	fsync.End()
 	for _, w := range ws {
 		if w.traced != nil {
-			endAll(w.traced.spans)
+			endSpans(w.traced.spans)
 		}
 	}
 }
 
-// answers begins the spans of an answer to a leader or candidate: of what it is the first to acknowledge.
-func (t Tracing) answers(w *tracedWrite, env *raftv1.Envelope) (beside []trace.Carried) {
-	upTo := uint64(0) // a vote's
+// startResponseSpans starts a span for each sampled write or vote that env is the first to
+// acknowledge.
+func (t Tracing) startResponseSpans(w *tracedWrite, env *raftv1.Envelope) (contexts []trace.Carried) {
+	upTo := uint64(0) // votes are recorded under index 0
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		if upTo = env.GetIndex(); env.GetReject() {
@@ -86,36 +88,37 @@ func (t Tracing) answers(w *tracedWrite, env *raftv1.Envelope) (beside []trace.C
 	default:
 		return nil
 	}
-	for len(w.answers) > 0 && uint64(w.answers[0].index) <= upTo {
-		beside = append(beside, trace.Carried{Sending: t.start(trace.SpanAnswer, w.answers[0].at)})
-		w.answers = w.answers[1:]
+	for len(w.responses) > 0 && uint64(w.responses[0].index) <= upTo {
+		contexts = append(contexts, trace.Carried{Sending: t.start(trace.SpanAnswer, w.responses[0].parent)})
+		w.responses = w.responses[1:]
 	}
-	return beside
+	return contexts
 }
 
-// traces are what is sampled of all that goes through a replica: writes, and what is rare.
+// traces holds all of a replica's tracing state, for writes and for infrequent events.
 type traces struct {
-	*member
+	*sharedState
 	writeTraces
-	rareTraces
+	eventTraces
 }
 
-// connect gives the parts what they need.
-func (t *traces) connect(m *member, s *steering) {
-	t.member, t.writeTraces.member = m, m
-	t.rareTraces = rareTraces{member: m, writes: &t.writeTraces, steering: s}
+// wire sets the dependencies of the embedded tracers.
+func (t *traces) wire(m *sharedState, s *reconfigurer) {
+	t.sharedState, t.writeTraces.sharedState = m, m
+	t.eventTraces = eventTraces{sharedState: m, writes: &t.writeTraces, reconfigurer: s}
 }
 
-// active says whether messages must be looked at.
+// active reports whether Raft messages must be inspected for tracing.
 func (t *traces) active() bool {
 	return t.entries != nil || t.election != nil || t.transfer != nil
 }
 
-// place finds the entries that the pending proposals were merged into: only a Ready tells their index.
-func (t *traces) place(m *raftpb.Message) {
+// assignIndexes matches pending proposals to the entries that they were merged into. Their indexes
+// are first known from the Ready.
+func (t *traces) assignIndexes(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
 		if e.GetType() != raftpb.EntryNormal && t.change != nil {
-			t.followOne(e, t.change.At())
+			t.traceEntry(e, t.change.At())
 		}
 		if len(t.pending) == 0 || e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
@@ -129,27 +132,27 @@ func (t *traces) place(m *raftpb.Message) {
 			if p.seq < entry.FirstSeq || p.seq-entry.FirstSeq >= uint64(len(entry.Payloads)) {
 				return false
 			}
-			p.proposing.Set(t.groupAttrs(placed.at)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
-			t.handing = append(t.handing, p.proposing)
-			t.follow(placed, p.proposing.Above())
+			p.proposeSpan.Set(t.groupAttrs(placed.at)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
+			t.flushing = append(t.flushing, p.proposeSpan)
+			t.traceAppend(placed, p.proposeSpan.Above())
 			return true
 		})
 		t.add(placed)
 	}
-	for _, p := range t.pending { // the log did not take them
-		p.proposing.Fail(ErrOutcomeUnknown)
-		p.proposing.End()
+	for _, p := range t.pending { // these did not enter the log
+		p.proposeSpan.Fail(ErrOutcomeUnknown)
+		p.proposeSpan.End()
 	}
 	t.pending = nil
 }
 
-// beside returns what goes to a peer beside a message; nil = nothing.
-func (t *traces) beside(m *raftpb.Message) []trace.Carried {
+// contextsFor returns the trace contexts to send with m, or nil.
+func (t *traces) contextsFor(m *raftpb.Message) []trace.Carried {
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		return t.carried(m)
+		return t.startReplicateSpans(m)
 	case raftpb.MsgPreVote:
-		return t.asked(m)
+		return t.startVoteSpan(m)
 	case raftpb.MsgTimeoutNow:
 		if t.transfer != nil {
 			return []trace.Carried{{Context: t.transfer.At()}}
@@ -158,8 +161,9 @@ func (t *traces) beside(m *raftpb.Message) []trace.Carried {
 	return nil
 }
 
-// write begins the writes of what is sampled in an append to the log; nil = nothing is.
-func (t *traces) write(m *raftpb.Message) *tracedWrite {
+// startWriteSpans starts a write span for each sampled write or vote in a log append. It returns
+// nil if there is none.
+func (t *traces) startWriteSpans(m *raftpb.Message) *tracedWrite {
 	var w tracedWrite
 	write := func(at trace.Context, e *raftpb.Entry) {
 		pos := raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}
@@ -170,34 +174,34 @@ func (t *traces) write(m *raftpb.Message) *tracedWrite {
 	for _, e := range m.GetEntries() {
 		if own := t.entry(raftcore.Index(e.GetIndex())); own != nil && own.at.Term == e.GetTerm() {
 			for i := range own.writes {
-				write(own.writes[i].of, e)
+				write(own.writes[i].parent, e)
 			}
 		}
 		for _, a := range t.arrived {
 			if a.index == raftcore.Index(e.GetIndex()) {
-				write(a.at, e)
-				w.answers = append(w.answers, a)
+				write(a.parent, e)
+				w.responses = append(w.responses, a)
 			}
 		}
 	}
-	t.vote(m, &w)
+	t.addVoteSpans(m, &w)
 	if len(w.spans) == 0 {
 		return nil
 	}
 	return &w
 }
 
-// noteAnswer takes note of what a peer says to what is traced.
-func (t *traces) noteAnswer(m *raftpb.Message) {
+// recordResponse updates the traces with a peer's append or vote response.
+func (t *traces) recordResponse(m *raftpb.Message) {
 	if t.entries != nil {
-		t.noteAck(m)
+		t.recordAck(m)
 	}
 	e := t.election
 	kind := m.GetType()
 	if e == nil || kind != raftpb.MsgVoteResp && kind != raftpb.MsgPreVoteResp {
 		return
 	}
-	for _, a := range e.asked {
+	for _, a := range e.votes {
 		if uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp) {
 			result := "granted"
 			if m.GetReject() {
@@ -206,18 +210,18 @@ func (t *traces) noteAnswer(m *raftpb.Message) {
 			a.span.Set(trace.Text(trace.AttrResult, result)).End()
 		}
 	}
-	e.asked = slices.DeleteFunc(e.asked, func(a asking) bool {
+	e.votes = slices.DeleteFunc(e.votes, func(a voteSpan) bool {
 		return uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp)
 	})
 }
 
-// lost ends all that is traced: the leader's term is over.
-func (t *traces) lost(why error) {
+// failAll fails all open spans at the end of the leader's term.
+func (t *traces) failAll(why error) {
 	for _, p := range t.pending {
-		p.proposing.Fail(why)
-		p.proposing.End()
+		p.proposeSpan.Fail(why)
+		p.proposeSpan.End()
 	}
-	t.handedOut()
+	t.endProposeSpans()
 	for _, e := range t.entries {
 		e.end(why)
 	}
@@ -228,13 +232,13 @@ func (t *traces) lost(why error) {
 	t.endMove(errLeaderGone)
 }
 
-func endAll(spans []*trace.Span) {
+func endSpans(spans []*trace.Span) {
 	for _, s := range spans {
 		s.End()
 	}
 }
 
-// withTrace adds the trace that a line of the log is about, if there is one.
+// withTrace appends the span's trace ID to log arguments, if the span is not nil.
 func withTrace(s *trace.Span, args ...any) []any {
 	if s == nil {
 		return args

@@ -6,91 +6,96 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// turn flushes what the messages since the last one asked for. Its order:
+// runIteration flushes the work that messages have queued since the last iteration. The order
+// matters:
 //
-//	time       after Raft's messages, which were stepped as they came: a heartbeat that waited in the mailbox must count before
-//	           the timeout that it prevents
-//	handover   before the proposals, which wait for its end
-//	proposals  and reads, so that one flush has them all
-//	flush      what Raft makes of it, to the disk, to the peers and to the state machine
-//	snapshots  and canonical calls: each is stepped alone, and flushed, so that Raft's answer can be told from others
-//	quiet      when all that came before it is stored or under way
-//	publish    what others may know
-func (r *Replica) turn() {
+//  1. Ticks run after Raft messages, which were stepped on arrival. A heartbeat that waited in the
+//     mailbox must count before the timeout that it prevents.
+//  2. A leadership transfer is driven before proposals, which wait for it to end.
+//  3. Proposals and reads are submitted, so that one flush covers them all.
+//  4. The flush passes Raft's output to the disk, the peers and the state machine.
+//  5. Snapshots and unary RPCs are stepped and flushed one at a time, so that Raft's response can
+//     be identified.
+//  6. A follower may quiesce, now that all earlier work is stored or in progress.
+//  7. The status is published.
+func (r *Replica) runIteration() {
 	if r.failure != nil {
-		r.end()
+		r.shutdown()
 		return
 	}
 	r.tick()
-	r.handover.pursue()
-	r.coordination.begin()
-	r.appends.propose()
-	r.settings.confirm()
-	r.reads.askIndex()
+	r.leaderTransfer.drive()
+	r.groupCoordinator.activate()
+	r.proposer.propose()
+	r.settings.confirmRenewals()
+	r.reads.startRound()
 	r.flush(nil)
-	r.coordination.hear()
+	r.groupCoordinator.deliverResults()
 	r.installSnapshots()
 	r.stepUnaries()
-	r.applier.discardLate()
-	r.handover.hurry()
-	r.quiescence.heed(r.underWay)
-	r.traces.endTurn()
+	r.applier.truncateDeferred()
+	r.leaderTransfer.scheduleIfDrained()
+	r.quiescence.tryQuiesceFollower(r.busy)
+	r.traces.endIteration()
 	r.publish()
 }
 
-// tick passes on the ticks since the last turn, at most ElectionTicks-1: a backlog would fire CheckQuorum
-// twice and depose a healthy leader.
+// tick passes the accumulated ticks to the components, but at most ElectionTicks-1. More could fire
+// CheckQuorum twice and depose a healthy leader.
 func (r *Replica) tick() {
 	n := r.cfg.Ticks.take()
-	if r.quiescence.quiet {
-		r.nap(n)
+	if r.quiescence.quiesced {
+		r.tickQuiesced(n)
 		return
 	}
-	r.quiescence.late += n
-	r.sleepOn(r.quiescence.takeSlept())
-	if n > 0 && r.quiescence.rest(r.underWay) {
-		r.quiescence.slept = n
-		r.traces.rest()
+	r.quiescence.requestTicks += n
+	r.advanceExpiry(r.quiescence.takeSkippedTicks())
+	if n > 0 && r.quiescence.tryQuiesceLeader(r.busy) {
+		r.quiescence.skippedTicks = n
+		r.traces.endOnQuiesce()
 		return
 	}
 	n = min(n, r.cfg.ElectionTicks-1)
-	for _, p := range r.parts() {
-		p.age(n)
+	for _, p := range r.components() {
+		p.advance(n)
 	}
-	r.traces.age(n)
+	r.traces.advance(n)
 	if n > 0 {
-		r.quiescence.shown()
-		r.log.LetGo(r.steering.held())
+		r.quiescence.clearChanged()
+		r.log.LetGo(r.reconfigurer.replicatedIndex())
 	}
 }
 
-// nap is what a quiet leader does every RetentionTicks.
-func (r *Replica) nap(ticks int) {
-	if r.sleepOn(ticks); len(r.appends.proposals) > 0 {
+// tickQuiesced runs the expiry checks of a quiesced leader, every RetentionTicks, and wakes it if
+// they propose anything.
+func (r *Replica) tickQuiesced(ticks int) {
+	if r.advanceExpiry(ticks); len(r.proposer.proposals) > 0 {
 		r.quiescence.wake()
 	}
 }
 
-// sleepOn lets time pass for what comes by itself, however quiet a group is: records grow too old, and producers are silent.
-func (r *Replica) sleepOn(ticks int) {
+// advanceExpiry advances the timers that run even while a group is quiesced: retention and the
+// expiry of producers and consumer groups.
+func (r *Replica) advanceExpiry(ticks int) {
 	if ticks > 0 {
-		r.retention.age(ticks)
-		r.producers.age(ticks)
-		r.coordination.age(ticks)
+		r.retention.advance(ticks)
+		r.producerExpiry.advance(ticks)
+		r.groupCoordinator.advance(ticks)
 	}
 }
 
-// underWay says that a part of this replica has something under way.
-func (r *Replica) underWay() bool {
-	for _, p := range r.parts() {
-		if p.underWay() {
+// busy reports whether any component has work in progress.
+func (r *Replica) busy() bool {
+	for _, p := range r.components() {
+		if p.busy() {
 			return true
 		}
 	}
 	return false
 }
 
-// flush takes Readys until there is none. Answers that Raft has for u go to u instead of to its peer.
+// flush processes Readys until there are none. Raft's response to u, if u is set, goes to u.Reply
+// instead of the network.
 func (r *Replica) flush(u *Unary) (answered bool) {
 	for {
 		eff, ok := r.core.Effects()
@@ -99,37 +104,38 @@ func (r *Replica) flush(u *Unary) (answered bool) {
 		}
 		r.cfg.Counters.Readies.Add(1)
 		if eff.LeaderChanged && r.cfg.Tracing.Tracer != nil {
-			r.traces.elect(&eff)
+			r.traces.updateElection(&eff)
 		}
 		if r.traces.pending != nil || r.traces.change != nil {
-			r.traces.place(eff.Append)
+			r.traces.assignIndexes(eff.Append)
 		}
-		// The disk before the peers: Go runs whom it woke last first, and the way to a follower's disk and back is longer.
+		// Submit to the disk before sending to peers. Go runs the most recently woken goroutine
+		// first, and the round trip to a follower's disk is the longer path.
 		if eff.Append != nil {
 			if r.disk.write(&eff, u) {
 				u, answered = nil, true
 			}
 		}
 		for _, m := range eff.Messages {
-			if u.matches(m) {
-				u.Reply.Answered(r.calls.answerTo(u, m))
+			if u.isAnsweredBy(m) {
+				u.Reply.Answered(r.rpcs.buildAnswer(u, m))
 				u, answered = nil, true
 				continue
 			}
 			r.send(m)
 		}
-		r.traces.handedOut()
+		r.traces.endProposeSpans()
 		if eff.Apply != nil {
 			r.applier.apply(eff.Apply)
 		}
 		r.reads.confirm(eff.ReadStates)
-		r.noteLeadership()
+		r.updateLeadership()
 	}
 }
 
-// send holds back all that a leader whose disk has stalled says as a leader: heartbeats would hide from its
-// followers that it can store nothing any more, and so would appends, each of which resets their timeouts. The
-// followers elect another one. Raft finds out what was held back by itself, should the disk come back first.
+// send sends a Raft message. A leader with a stalled disk drops its heartbeats and appends, which
+// would reset the followers' election timeouts, so that they elect another leader. If the disk
+// recovers first, Raft resends what was dropped.
 func (r *Replica) send(m *raftpb.Message) {
 	if t := m.GetType(); (t == raftpb.MsgHeartbeat || t == raftpb.MsgApp) && r.disk.stalled() {
 		r.cfg.Counters.LeaderMessagesHeld.Add(1)
@@ -144,18 +150,19 @@ func (r *Replica) send(m *raftpb.Message) {
 		r.cfg.Counters.UnknownMember.Add(1)
 		return
 	}
-	r.timings.noteSent(m)
+	r.metrics.recordSent(m)
 	if r.traces.active() {
-		if beside := r.traces.beside(m); beside != nil {
-			r.cfg.Tracing.Carrier.Carry(node, raftcore.ToEnvelope(r.cfg.Group, m), beside)
+		if contexts := r.traces.contextsFor(m); contexts != nil {
+			r.cfg.Tracing.Carrier.Carry(node, raftcore.ToEnvelope(r.cfg.Group, m), contexts)
 			return
 		}
 	}
 	r.cfg.Sender.Send(node, raftcore.ToEnvelope(r.cfg.Group, m))
 }
 
-// persisted steps the responses of a write. Those of another incarnation never reach this Core.
-func (r *Replica) persisted(m *Persisted) {
+// onPersisted steps the storage responses of a completed write. It ignores writes of an earlier
+// incarnation of the replica.
+func (r *Replica) onPersisted(m *Persisted) {
 	if m.Incarnation != r.cfg.Incarnation || r.failure != nil {
 		return
 	}
@@ -167,46 +174,46 @@ func (r *Replica) persisted(m *Persisted) {
 			panic(err)
 		}
 		if r.traces.entries != nil {
-			r.traces.noteAck(resp)
+			r.traces.recordAck(resp)
 		}
 	}
-	r.disk.unwritten--
-	if m.unstored {
+	r.disk.pendingWrites--
+	if m.nothingStored {
 		return
 	}
-	r.disk.standstill, r.disk.leaveAt = 0, r.cfg.ElectionTicks
+	r.disk.stallTicks, r.disk.transferAtTicks = 0, r.cfg.ElectionTicks
 	if m.Applied {
-		r.readers.serve(m.Readable)
+		r.readWaiters.setReadable(m.Readable)
 		return
 	}
-	r.timings.noteWritten(m)
+	r.metrics.recordWritten(m)
 }
 
-// noteLeadership ends what belonged to a term of ours that is over. Everything of it that the same Ready
-// committed has been answered before.
-func (r *Replica) noteLeadership() {
+// updateLeadership detects a gain or loss of leadership, and fails the work of a term that has
+// ended. Proposals that the same Ready committed have already been completed.
+func (r *Replica) updateLeadership() {
 	leading, st := uint64(0), r.core.Status()
 	if st.Role == raftcore.Leader {
 		leading = st.Term
 	}
-	r.timings.noteRole(st)
-	if leading == r.leading {
+	r.metrics.recordRole(st)
+	if leading == r.leaderTerm {
 		return
 	}
-	r.appends.waiters.endAll(ErrOutcomeUnknown)
-	if r.leading != 0 {
-		r.traces.lost(ErrOutcomeUnknown)
+	r.proposer.waiters.failAll(ErrOutcomeUnknown)
+	if r.leaderTerm != 0 {
+		r.traces.failAll(ErrOutcomeUnknown)
 	}
-	r.reads.endRounds(r.notLeader())
-	r.snapshotsOut.dropAllBut(leading)
-	r.timings.timed, r.timings.proposed = r.timings.timed[:0], 0
-	r.leading, r.appends.timeless, r.appends.timelessTicks = leading, false, 0
-	r.quiescence.unseen = true
-	r.settings.forget()
-	r.coordination.forget(ErrOutcomeUnknown)
+	r.reads.failRounds(r.notLeaderError())
+	r.snapshotsOut.cancelOtherTerms(leading)
+	r.metrics.timed, r.metrics.unwrittenAppends = r.metrics.timed[:0], 0
+	r.leaderTerm, r.proposer.awaitingTime, r.proposer.awaitingTimeTicks = leading, false, 0
+	r.quiescence.changed = true
+	r.settings.invalidate()
+	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
 	if leading != 0 {
-		r.candidacy.campaigns = 0
+		r.campaigner.campaignsLeft = 0
 		r.cfg.Counters.LeaderStarts.Add(1)
-		r.cfg.Logger.Info("became leader", r.traces.asWinner("group", r.cfg.Group, "term", leading)...)
+		r.cfg.Logger.Info("became leader", r.traces.withElectionTrace("group", r.cfg.Group, "term", leading)...)
 	}
 }

@@ -25,20 +25,20 @@ func (u *unaryResult) Answered(a UnaryAnswer) {
 }
 
 func header(from uint64) *raftv1.Header {
-	return &raftv1.Header{GroupId: uint64(rigGroup), FromReplica: from, ToReplica: 1, FromNode: from}
+	return &raftv1.Header{GroupId: uint64(testGroupID), FromReplica: from, ToReplica: 1, FromNode: from}
 }
 
-func (r *rig) vote(from, term uint64) *unaryResult {
+func (r *fixture) vote(from, term uint64) *unaryResult {
 	res := &unaryResult{t: r.t}
-	r.tell(&Unary{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
+	r.post(&Unary{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
 		Header: header(from), Term: term, CandidateId: from, LastLogIndex: 9, LastLogTerm: term - 1,
 	}})
 	return res
 }
 
-func TestAVoteByRPCIsAnsweredWhenItIsDurable(t *testing.T) {
+func TestUnaryVoteResponseWaitsForFsync(t *testing.T) {
 	synced := false
-	r := newRig(t, func(kv store.KV) store.KV { return spyKV{kv, func() { synced = true }} })
+	r := newFixture(t, func(kv store.KV) store.KV { return spyKV{kv, func() { synced = true }} })
 	r.disp.run()
 	synced = false
 	res := r.vote(2, 7)
@@ -60,7 +60,7 @@ func TestAVoteByRPCIsAnsweredWhenItIsDurable(t *testing.T) {
 	}
 }
 
-// spyKV tells when a commit was synced.
+// spyKV calls synced after each successful synced commit.
 type spyKV struct {
 	store.KV
 	synced func()
@@ -74,8 +74,8 @@ func (k spyKV) Commit(b *store.Batch, sync bool) error {
 	return err
 }
 
-func TestEntriesByRPCOfOnePeerAreAnsweredEachByItself(t *testing.T) {
-	r := newRig(t, nil)
+func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
 	var results []*unaryResult
 	for i := range uint64(3) {
@@ -85,7 +85,7 @@ func TestEntriesByRPCOfOnePeerAreAnsweredEachByItself(t *testing.T) {
 		if i == 0 {
 			prevTerm = 1
 		}
-		r.tell(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+		r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 			Header: header(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
@@ -100,12 +100,12 @@ func TestEntriesByRPCOfOnePeerAreAnsweredEachByItself(t *testing.T) {
 	}
 }
 
-func TestAMalformedRPCIsRefusedAndChangesNothing(t *testing.T) {
-	r := newRig(t, nil)
+func TestUnaryMalformedRequestIsRejected(t *testing.T) {
+	r := newFixture(t, nil)
 	r.disp.run()
 	before := *r.status()
 	res := &unaryResult{t: t}
-	r.tell(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+	r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 		Header: header(2), Term: 7, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1,
 	}})
 	r.run()
@@ -113,37 +113,37 @@ func TestAMalformedRPCIsRefusedAndChangesNothing(t *testing.T) {
 	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonLeaderID {
 		t.Fatalf("%+v", res.UnaryAnswer)
 	}
-	if after := *r.status(); !after.same(&before) {
+	if after := *r.status(); !after.equal(&before) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
 }
 
-func TestABacklogOfTicksStartsNoElectionAndDeposesNoLeader(t *testing.T) {
-	r := newRig(t, nil)
+func TestTickBacklogDoesNotDeposeLeader(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	term := r.status().Term
 	for range 1000 {
 		r.ticks.add()
 	}
-	r.tell(tick{})
+	r.post(tick{})
 	r.run()
 	if s := r.status(); s.Role != raftcore.Leader || s.Term != term {
 		t.Fatalf("deposed by its own backlog: %+v", s)
 	}
 }
 
-func TestRequestsThatAFailedReplicaNeverSawEndAsNotStored(t *testing.T) {
-	r := newRig(t, nil)
+func TestPanicFailsQueuedRequestsAsStopped(t *testing.T) {
+	r := newFixture(t, nil)
 	r.elect()
 	ms, held := proposals(t, "in the log")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
 	ms, queued := proposals(t, "queued behind the panic")
 	foreign := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1))}
-	r.tell(&Persisted{Incarnation: 1, Responses: []*raftpb.Message{foreign}}, ms[0])
+	r.post(&Persisted{Incarnation: 1, Responses: []*raftpb.Message{foreign}}, ms[0])
 	r.run()
 	ms, later := proposals(t, "sent afterwards")
-	r.tell(ms...)
+	r.post(ms...)
 	r.run()
 	if len(r.panics) != 1 {
 		t.Fatalf("panics: %v", r.panics)
@@ -154,7 +154,7 @@ func TestRequestsThatAFailedReplicaNeverSawEndAsNotStored(t *testing.T) {
 	if !queued[0].ended || !errors.Is(queued[0].Err, ErrStopped) {
 		t.Fatalf("never in the log: %+v", queued[0])
 	}
-	if later[0].ended { // it went to an actor that is gone: the system's dead letters end it, see router
+	if later[0].ended { // the actor is gone; the router's dead-letter handler fails such requests
 		t.Fatalf("answered by nobody: %+v", later[0])
 	}
 }

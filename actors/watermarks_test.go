@@ -6,30 +6,30 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestAWatermarkOfThePastIsNeverAheadAndFewMarksLastForAYear(t *testing.T) {
-	var w watermarks
+func TestWatermarkHistoryIsConservativeAndSmall(t *testing.T) {
+	var w watermarkHistory
 	const minute, year = 600, 365 * 24 * 60
 	for m := range raftcore.Offset(year) { // offset m is written in minute m
 		w.now = int64(m) * minute
-		w.note(m)
+		w.record(m)
 		if m%9973 != 0 {
 			continue
 		}
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
 			got, want := w.ago(int64(ago)*minute), max(0, m-ago)
-			if got > want || got < want-ago/markGapShare-1 {
+			if got > want || got < want-ago/sampleGapDivisor-1 {
 				t.Fatalf("minute %d: %d minutes ago it was %d, not %d", m, ago, want, got)
 			}
 		}
 	}
-	if n := len(w.marks); n > 150 {
+	if n := len(w.samples); n > 150 {
 		t.Fatalf("%d marks", n)
 	}
 }
 
-func TestNobodyKnowsWhereTheWatermarkWasBeforeTheReplicaStarted(t *testing.T) {
-	var w watermarks
-	w.note(100)
+func TestWatermarkHistoryUnknownBeforeStart(t *testing.T) {
+	var w watermarkHistory
+	w.record(100)
 	w.now = 50
 	if got := w.ago(50); got != 100 {
 		t.Fatalf("at the start it was %d", got)
