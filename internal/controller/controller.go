@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Limits of the Controller, those of plans unless PlanLimits say otherwise.
+// Limits of the Controller. PlanLimits overrides those that apply to plans.
 const (
 	plansPerElectionTimeout = 2
 	targetsOpenMax          = 8
@@ -24,13 +24,13 @@ const (
 	transfersPerPlanMax     = 32
 	balancePerPlanMax       = 4
 	findingsMax             = 50
-	// Times in election timeouts.
-	watchBeforeActing = 2    // a new Controller looks around first
-	reportFreshness   = 3    // a report that is older says nothing any more
-	proposalPatience  = 10   // a proposal without an end for this long is taken for lost
-	drainPatience     = 3    // a leader that does not go in this time moves with its replica
-	lagPatience       = 5    // behind for this long is worth a word
-	ledPerReportMax   = 1000 // groups
+	// Durations, in election timeouts.
+	warmupTimeouts         = 2  // a new Controller collects reports for this long before it acts
+	reportExpiryTimeouts   = 3  // older node reports are ignored
+	proposalExpiryTimeouts = 10 // a proposal without a result is then considered lost
+	drainTransferTimeouts  = 3  // wait for a draining leader's transfer before moving its replica
+	lagWarningTimeouts     = 5  // lag that lasts this long becomes a finding
+	groupsPerReportMax     = 1000
 )
 
 func withDefaults(l actors.PlanLimits) actors.PlanLimits {
@@ -41,32 +41,34 @@ func withDefaults(l actors.PlanLimits) actors.PlanLimits {
 	}
 }
 
-// controller is the Controller actor. It acts while its node leads the metadata group, from what metadata say
-// and nodes report, through committed commands alone:
+// controller is the Controller actor. It acts only while its node leads the metadata group. Its
+// inputs are a Watch on every tick and a Reported from each node a few times per election timeout.
+// It periodically builds a plan, proposes the plan's commands to the metadata replica, and sends
+// AskTransfer to the Router.
 //
-//	Watch (each tick) --> plan, now and then --> Propose to the metadata replica, AskTransfer to the Router
-//	Reported (each node, a few times per election timeout)
-//
-// It remembers nothing that counts: a new one on another node plans the same from the same state, and two at
-// once do no harm, since the machine refuses what does not fit any more.
+// It holds no essential state, so a new controller on another node makes the same plan from the
+// same inputs. Two concurrent controllers are harmless, because the state machine rejects outdated
+// commands.
 type controller struct {
-	cfg actors.ControllerConfig
-	now int // ticks
-	w   *Watch
-	// term is the metadata term in which it acts, since when; 0 = it does not.
-	term  uint64
-	since int
-	// pending counts proposals without an end; pendingSince is when the first of them was made.
+	cfg  actors.ControllerConfig
+	now  int // current time, in ticks
+	view *Watch
+	// term is the metadata term in which the controller is active, or 0. termStart is the tick at
+	// which it became active.
+	term      uint64
+	termStart int
+	// pending counts the proposals without a result. pendingSince is the tick of the first one.
 	pending, pendingSince int
 
-	reports map[raftcore.NodeID]*nodeNews
-	led     map[raftcore.GroupID]*groupNews
-	failed  map[replicaKey]failure
-	corrupt map[replicaKey]corruption
-	moved   map[raftcore.GroupID]int // when leadership was last moved, or asked to
-	asked   map[raftcore.GroupID]int // since when a draining node has been asked to give up its leadership
-	// roomMade is when deleted topics last made room on a disk; 0 = they have not.
-	roomMade int
+	reports       map[raftcore.NodeID]*nodeReport
+	leaderReports map[raftcore.GroupID]*groupReport
+	failed        map[replicaKey]failure
+	corrupt       map[replicaKey]corruption
+	lastTransfer  map[raftcore.GroupID]int // tick of the last observed or requested leader change
+	// Tick of the first transfer request to a draining leader.
+	drainAskedAt map[raftcore.GroupID]int
+	// lastSpacePurge is the tick at which deleted topics were last purged to free disk space, or 0.
+	lastSpacePurge int
 }
 
 type replicaKey struct {
@@ -74,108 +76,110 @@ type replicaKey struct {
 	replica raftcore.ReplicaID
 }
 
-// nodeNews is a node's latest report.
-type nodeNews struct {
+// nodeReport is a node's latest report and the tick at which it arrived.
+type nodeReport struct {
 	at     int
 	report *raftv1.NodeReport
 }
 
-// groupNews is what a group's leader said last.
-type groupNews struct {
+// groupReport is the latest report from a group's leader.
+type groupReport struct {
 	at             int
 	node           raftcore.NodeID
-	promised       raftcore.NodeID // to whom it was asked to hand leadership over, for balance
-	laggingSince   map[uint64]int  // by replica
-	transfersAsked int             // away from this leader, because it is corrupt
+	transferTo     raftcore.NodeID // target of a requested balancing transfer, or 0
+	laggingSince   map[uint64]int  // by replica ID, the tick at which the lag was first reported
+	transfersAsked int             // transfers requested because this leader is corrupt
 	*raftv1.LedGroup
 }
 
-// decided is the end of one of its proposals.
-type decided struct {
+// commandResult is the result of a command that the controller proposed.
+type commandResult struct {
 	term    uint64
 	command *metav1.Command
 	result  actors.ProposeResult
 }
 
-// verdict sends the end of a proposal to the Controller.
-type verdict struct {
+// commandReply forwards the result of a proposal to the controller's mailbox.
+type commandReply struct {
 	root    *actor.RootContext
 	to      *actor.PID
 	term    uint64
 	command *metav1.Command
 }
 
-// Proposed is part of ProposeReply.
-func (v *verdict) Proposed(r actors.ProposeResult) { v.root.Send(v.to, &decided{v.term, v.command, r}) }
+// Proposed implements actors.ProposeReply.
+func (v *commandReply) Proposed(r actors.ProposeResult) {
+	v.root.Send(v.to, &commandResult{v.term, v.command, r})
+}
 
-// Props returns the Props with which the Controller is spawned, by the Router.
+// Props returns the Props with which the Router spawns the Controller.
 func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props {
 	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.MinuteTicksDefault)
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, actors.ElectionTicksDefault)
-	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, ledPerReportMax)
+	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, groupsPerReportMax)
 	cfg.Plan = withDefaults(cfg.Plan)
 	return actor.PropsFromProducer(func() actor.Actor {
 		c := &controller{cfg: cfg}
-		c.forget(0)
+		c.reset(0)
 		return c
 	}, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (c *controller) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *Watch:
-		c.watch(ctx, m)
+		c.onTick(ctx, m)
 	case *Reported:
-		c.reported(m.From, m.Report)
-	case *decided:
-		c.decided(m)
+		c.onReport(m.From, m.Report)
+	case *commandResult:
+		c.onResult(m)
 	}
 }
 
-func (c *controller) watch(ctx actor.Context, w *Watch) {
+func (c *controller) onTick(ctx actor.Context, w *Watch) {
 	c.now++
-	c.w = w
-	if term := w.leads(); term != c.term {
-		c.forget(term)
+	c.view = w
+	if term := w.leaderTerm(); term != c.term {
+		c.reset(term)
 	}
-	if c.pending > 0 && c.now-c.pendingSince > proposalPatience*c.cfg.ElectionTicks {
+	if c.pending > 0 && c.now-c.pendingSince > proposalExpiryTimeouts*c.cfg.ElectionTicks {
 		c.pending = 0
 	}
-	if c.term == 0 || c.pending > 0 || c.now-c.since < watchBeforeActing*c.cfg.ElectionTicks || c.now%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
+	if c.term == 0 || c.pending > 0 || c.now-c.termStart < warmupTimeouts*c.cfg.ElectionTicks || c.now%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}
 	p := newPlan(c)
-	p.make()
-	c.act(ctx, p)
+	p.build()
+	c.execute(ctx, p)
 }
 
-// leads returns the term in which the node leads the metadata group; 0 = it does not.
-func (w *Watch) leads() uint64 {
+// leaderTerm returns the term in which this node leads the metadata group, or 0 if it does not.
+func (w *Watch) leaderTerm() uint64 {
 	if w.Metadata == nil || w.Metadata.Failure != "" || w.Metadata.Role != raftcore.Leader {
 		return 0
 	}
 	return w.Metadata.Term
 }
 
-// forget begins a term, or ends one.
-func (c *controller) forget(term uint64) {
-	c.term, c.since, c.pending, c.roomMade = term, c.now, 0, 0
-	c.reports, c.led = map[raftcore.NodeID]*nodeNews{}, map[raftcore.GroupID]*groupNews{}
-	c.failed, c.moved, c.asked = map[replicaKey]failure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
+// reset clears all state and starts the given term. Term 0 deactivates the controller.
+func (c *controller) reset(term uint64) {
+	c.term, c.termStart, c.pending, c.lastSpacePurge = term, c.now, 0, 0
+	c.reports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupReport{}
+	c.failed, c.lastTransfer, c.drainAskedAt = map[replicaKey]failure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
 	c.corrupt = map[replicaKey]corruption{}
 	c.publish(nil)
 }
 
-// forgetDeleted drops what was heard of groups and replicas that metadata do not have any more.
-func (c *controller) forgetDeleted() {
+// pruneDeleted drops the state of groups and replicas that are no longer in the metadata.
+func (c *controller) pruneDeleted() {
 	deleted := func(g raftcore.GroupID) bool {
-		_, _, ok := c.w.Meta.Partition(g)
+		_, _, ok := c.view.Meta.Partition(g)
 		return !ok && g != raftcore.MetadataGroup
 	}
-	maps.DeleteFunc(c.led, func(g raftcore.GroupID, _ *groupNews) bool { return deleted(g) })
-	maps.DeleteFunc(c.moved, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
-	maps.DeleteFunc(c.asked, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
+	maps.DeleteFunc(c.leaderReports, func(g raftcore.GroupID, _ *groupReport) bool { return deleted(g) })
+	maps.DeleteFunc(c.lastTransfer, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
+	maps.DeleteFunc(c.drainAskedAt, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
 	maps.DeleteFunc(c.failed, func(k replicaKey, _ failure) bool { return k.group != raftcore.MetadataGroup && c.nodeOf(k) == 0 })
 	maps.DeleteFunc(c.corrupt, func(k replicaKey, _ corruption) bool { return deleted(k.group) })
 }
@@ -186,32 +190,33 @@ func (c *controller) publish(f []actors.Finding) {
 	}
 }
 
-// reported takes in what a node says. Of two leaders the one with the higher term counts.
-func (c *controller) reported(from raftcore.NodeID, rep *raftv1.NodeReport) {
+// onReport records a node's report. If two nodes claim to lead a group, the higher term wins.
+func (c *controller) onReport(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if c.term == 0 {
 		return
 	}
-	c.reports[from] = &nodeNews{c.now, rep}
+	c.reports[from] = &nodeReport{c.now, rep}
 	for _, g := range rep.GetLed() {
 		id := raftcore.GroupID(g.GetGroupId())
-		before := c.led[id]
+		before := c.leaderReports[id]
 		if before != nil && before.GetTerm() > g.GetTerm() {
 			continue
 		}
-		news := &groupNews{at: c.now, node: from, LedGroup: g, laggingSince: before.stillLagging(g, c.now)}
+		report := &groupReport{at: c.now, node: from, LedGroup: g, laggingSince: before.updateLaggingSince(g, c.now)}
 		if before != nil && before.node == from {
-			news.promised, news.transfersAsked = before.promised, before.transfersAsked
+			report.transferTo, report.transfersAsked = before.transferTo, before.transfersAsked
 		} else if before != nil {
-			c.moved[id] = c.now
+			c.lastTransfer[id] = c.now
 		}
-		c.led[id] = news
+		c.leaderReports[id] = report
 	}
-	c.noteFailed(from, rep)
-	c.noteCorrupt(from, rep)
+	c.recordFailed(from, rep)
+	c.recordCorrupt(from, rep)
 }
 
-// stillLagging returns since when each member that lags now has done so.
-func (n *groupNews) stillLagging(g *raftv1.LedGroup, now int) map[uint64]int {
+// updateLaggingSince returns, for each member that lags in g, the tick at which its lag was first
+// reported. n is the previous report, and may be nil.
+func (n *groupReport) updateLaggingSince(g *raftv1.LedGroup, now int) map[uint64]int {
 	if len(g.GetLagging()) == 0 {
 		return nil
 	}
@@ -228,20 +233,20 @@ func (n *groupNews) stillLagging(g *raftv1.LedGroup, now int) map[uint64]int {
 }
 
 func (c *controller) nodeOf(k replicaKey) raftcore.NodeID {
-	if c.w == nil {
+	if c.view == nil {
 		return 0
 	}
-	g, _ := c.w.Meta.Group(k.group)
+	g, _ := c.view.Meta.Group(k.group)
 	n, _ := g.Node(k.replica)
 	return n
 }
 
-// act carries a plan out.
-func (c *controller) act(ctx actor.Context, p *plan) {
+// execute publishes a plan's findings and sends its commands and requests.
+func (c *controller) execute(ctx actor.Context, p *plan) {
 	c.publish(p.findings)
 	for _, command := range p.commands {
 		payload, err := proto.Marshal(command)
-		if err != nil { // only for strings that are not UTF-8, and there are none in it
+		if err != nil { // Marshal fails only on invalid UTF-8, which these commands never contain
 			panic(fmt.Errorf("encode controller command: %w", err))
 		}
 		if c.pending == 0 {
@@ -250,20 +255,20 @@ func (c *controller) act(ctx actor.Context, p *plan) {
 		c.pending++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
-		ctx.Send(c.w.Replica, &actors.Propose{Payload: payload, Reply: &verdict{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
+		ctx.Send(c.view.Replica, &actors.Propose{Payload: payload, Reply: &commandReply{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
 	}
-	if p.raise > 0 {
-		ctx.Send(ctx.Parent(), &AskRaise{Version: p.raise})
+	if p.finalizeVersion > 0 {
+		ctx.Send(ctx.Parent(), &AskRaise{Version: p.finalizeVersion})
 	}
-	for _, ask := range p.asks {
-		c.moved[ask.Group] = c.now
+	for _, ask := range p.transfers {
+		c.lastTransfer[ask.Group] = c.now
 		c.cfg.Counters.ControllerTransfers.Add(1)
 		c.cfg.Logger.Info("controller is requesting a leadership transfer", "group", ask.Group, "node", ask.Node, "to", ask.To)
 		ctx.Send(ctx.Parent(), &ask)
 	}
 }
 
-func (c *controller) decided(m *decided) {
+func (c *controller) onResult(m *commandResult) {
 	if m.term != c.term {
 		return
 	}
@@ -276,36 +281,37 @@ func (c *controller) decided(m *decided) {
 	}
 }
 
-// alive says whether a node was heard of lately.
+// alive reports whether a node has sent a message recently.
 func (c *controller) alive(n raftcore.NodeID) bool {
-	return n == c.cfg.Node || c.w.Silence[n] < c.w.SilenceMax
+	return n == c.cfg.Node || c.view.Silence[n] < c.view.SilenceMax
 }
 
-// fresh returns a node's report if it still says something.
-func (c *controller) fresh(n raftcore.NodeID) *raftv1.NodeReport {
-	news := c.reports[n]
-	if news == nil || c.now-news.at > reportFreshness*c.cfg.ElectionTicks {
+// freshReport returns a node's latest report, or nil if there is none or it has expired.
+func (c *controller) freshReport(n raftcore.NodeID) *raftv1.NodeReport {
+	report := c.reports[n]
+	if report == nil || c.now-report.at > reportExpiryTimeouts*c.cfg.ElectionTicks {
 		return nil
 	}
-	return news.report
+	return report.report
 }
 
-// leader returns what a group's leader said lately; nil = nobody did.
-func (c *controller) leader(g raftcore.GroupID) *groupNews {
-	news := c.led[g]
-	if news == nil {
+// leaderReport returns the latest report of a group's leader, or nil if there is none or it has
+// expired.
+func (c *controller) leaderReport(g raftcore.GroupID) *groupReport {
+	report := c.leaderReports[g]
+	if report == nil {
 		return nil
 	}
-	rep := c.fresh(news.node)
-	if rep == nil || c.now-news.at > reportFreshness*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
+	rep := c.freshReport(report.node)
+	if rep == nil || c.now-report.at > reportExpiryTimeouts*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
 		return nil
 	}
-	return news
+	return report
 }
 
-// unwanted says why a replica should not be where it is; empty = it may stay.
-func (c *controller) unwanted(g raftcore.GroupID, m metadata.Member) string {
-	n, member := c.w.Meta.Node(m.Node)
+// evictionReason returns why a replica must move off its node, or "" if it can stay.
+func (c *controller) evictionReason(g raftcore.GroupID, m metadata.Member) string {
+	n, member := c.view.Meta.Node(m.Node)
 	replace := c.cfg.ReplaceAfterTicks
 	f, failed := c.failed[replicaKey{g, m.ID}]
 	switch {
@@ -313,7 +319,7 @@ func (c *controller) unwanted(g raftcore.GroupID, m metadata.Member) string {
 		return "the node was removed from the cluster"
 	case n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 		return "the node is being drained"
-	case replace > 0 && m.Node != c.cfg.Node && c.w.Silence[m.Node] >= replace:
+	case replace > 0 && m.Node != c.cfg.Node && c.view.Silence[m.Node] >= replace:
 		return "the node has been unreachable for too long"
 	case replace > 0 && failed && c.now-f.since >= replace:
 		return "a replica on the node failed and did not recover in time"

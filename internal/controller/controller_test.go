@@ -12,22 +12,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestANewControllerLooksAroundBeforeItActsAndActsOnlyWhileItLeads(t *testing.T) {
-	r := newClusterRig(t, 50, "", "", "", "")
+func TestControllerActsOnlyAsWarmedUpLeader(t *testing.T) {
+	r := newTestCluster(t, 50, "", "", "", "")
 	r.leads = false
-	r.topic("t", 1, 3)
+	r.createTopic("t", 1, 3)
 	r.drain(1)
 	r.tick(100)
 	if len(r.log) != 0 {
 		t.Fatalf("a follower's controller acts: %v", r.log)
 	}
 	r.leads = true
-	r.tick(watchBeforeActing*rigElectionTicks - 1)
+	r.tick(warmupTimeouts*testElectionTicks - 1)
 	if len(r.log) != 0 {
 		t.Fatalf("it acts before it has looked around: %v", r.log)
 	}
 	r.tick(20)
-	if r.logged("target 1 [1 2 3]") != 1 {
+	if r.countLogged("target 1 [1 2 3]") != 1 {
 		t.Fatalf("the voters of the metadata group are not recorded: %v", r.log)
 	}
 	r.tick(200)
@@ -42,14 +42,14 @@ func TestANewControllerLooksAroundBeforeItActsAndActsOnlyWhileItLeads(t *testing
 	}
 }
 
-func TestADrainMovesLeadersThenReplicasThenVoters(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	groups := r.topic("t", 20, 3)
+func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	groups := r.createTopic("t", 20, 3)
 	r.tick(40)
 	r.drain(1)
 	r.tick(400)
 	for _, g := range groups {
-		if on, atRest := r.on(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
+		if on, atRest := r.nodesOf(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
 			t.Errorf("group %d is on %v, at rest: %v, led by %d", g, on, atRest, r.groups[g].leader)
 		}
 	}
@@ -69,9 +69,9 @@ func TestADrainMovesLeadersThenReplicasThenVoters(t *testing.T) {
 	}
 }
 
-func TestNoMoreTargetsAreOpenAtOnceThanAllowed(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 30, 3)
+func TestPlanLimitsOpenTargets(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 30, 3)
 	r.tick(40)
 	r.frozen = true
 	r.drain(1)
@@ -88,9 +88,9 @@ func TestNoMoreTargetsAreOpenAtOnceThanAllowed(t *testing.T) {
 	}
 }
 
-func TestADrainThatHasNowhereToGoSaysWhyAndWhatToType(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 2, 3)
+func TestDrainWithoutSpareNodeReportsFinding(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 2, 3)
 	r.tick(40)
 	r.drain(3)
 	r.tick(100)
@@ -108,22 +108,22 @@ func TestADrainThatHasNowhereToGoSaysWhyAndWhatToType(t *testing.T) {
 	}
 }
 
-func TestALeaderThatDoesNotHandOverMovesWithItsReplica(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 1, 3)
-	r.deaf = true
+func TestDrainProceedsIfTransferIsIgnored(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.ignoreTransfers = true
 	r.tick(40)
 	r.drain(1)
 	r.tick(200)
 	r.wantOn(2, 2, 3, 4)
-	if r.logged("transfer 2 from 1") < 2 {
+	if r.countLogged("transfer 2 from 1") < 2 {
 		t.Fatalf("%v", r.log)
 	}
 }
 
-func TestADeadNodesReplicasAreReplacedAfterTheTimeAndNotBefore(t *testing.T) {
-	r := newClusterRig(t, 80, "", "", "", "")
-	r.topic("t", 2, 3)
+func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "")
+	r.createTopic("t", 2, 3)
 	r.tick(40)
 	r.silence[2] = 1
 	for _, g := range r.groups {
@@ -135,46 +135,46 @@ func TestADeadNodesReplicasAreReplacedAfterTheTimeAndNotBefore(t *testing.T) {
 	r.wantOn(2, 1, 2, 3)
 	r.tick(100)
 	for g := range r.groups {
-		if on, atRest := r.on(g); slices.Contains(on, 2) || !atRest {
+		if on, atRest := r.nodesOf(g); slices.Contains(on, 2) || !atRest {
 			t.Errorf("group %d is on %v", g, on)
 		}
 	}
 	if slices.Contains(r.voters, 2) || len(r.voters) != 3 {
 		t.Errorf("voters %v", r.voters)
 	}
-	// What it had is ordered deleted: it may come back.
+	// The dead node is ordered to delete its replicas, in case it returns.
 	if got := len(r.machine.State().Removals(2)); got != 2 {
 		t.Errorf("%d removals", got)
 	}
 }
 
-func TestNeverMeansNever(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 1, 3)
+func TestReplaceDisabledByZeroTimeout(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
 	r.silence[2] = 1
 	r.tick(5000)
 	r.wantOn(2, 1, 2, 3)
 }
 
-func TestATargetWhoseNodeDiesOnTheWayGoesElsewhere(t *testing.T) {
-	r := newClusterRig(t, 80, "", "", "", "", "")
-	r.topic("t", 1, 3)
+func TestTargetSupersededWhenNodeDies(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "", "")
+	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.frozen = true
-	r.command(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}}})
 	r.tick(40)
 	r.silence[4] = 1
 	r.tick(120)
 	r.frozen = false
 	r.tick(40)
-	r.wantOn(2, 1, 2, 3) // node 1 has it already; its load is the least
+	r.wantOn(2, 1, 2, 3) // node 1 has the lowest load and still has its replica
 }
 
-func TestARemovedNodesReplicasAreReplacedAtOnce(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 1, 3)
+func TestReplaceRemovedNodeImmediately(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
 	r.tick(40)
-	r.command(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}}})
 	r.tick(40)
 	r.wantOn(2, 1, 2, 4)
 	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 4}) {
@@ -182,10 +182,10 @@ func TestARemovedNodesReplicasAreReplacedAtOnce(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatHasFailedForLongIsReplaced(t *testing.T) {
-	r := newClusterRig(t, 80, "", "", "", "")
-	r.topic("t", 1, 3)
-	r.reports[3] = func(rep *raftv1.NodeReport) {
+func TestReplaceFailedReplicaAfterTimeout(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.editReport[3] = func(rep *raftv1.NodeReport) {
 		rep.Failed = append(rep.Failed, &raftv1.FailedReplica{GroupId: 2, ReplicaId: 3, Reason: "planted"})
 	}
 	r.tick(70)
@@ -194,29 +194,29 @@ func TestAReplicaThatHasFailedForLongIsReplaced(t *testing.T) {
 	r.wantOn(2, 1, 2, 4)
 }
 
-func TestAReplacementGoesToTheRackThatLacksOneAndNotToAFullDisk(t *testing.T) {
-	r := newClusterRig(t, 0, "a", "b", "c", "a", "c", "c")
-	r.topic("t", 1, 3)
-	r.reports[5] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
+func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
+	r := newTestCluster(t, 0, "a", "b", "c", "a", "c", "c")
+	r.createTopic("t", 1, 3)
+	r.editReport[5] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(40)
 	r.wantOn(2, 1, 2, 3)
 	r.drain(3)
 	r.tick(100)
-	r.wantOn(2, 1, 2, 6) // 4 is in rack a, 5 is full
+	r.wantOn(2, 1, 2, 6) // node 4 is in rack a, and node 5's disk is full
 }
 
-func TestATargetIsSettledOnlyByALeaderThatKnowsItAndHasExactlyItsMembers(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 1, 3)
+func TestTargetSettlesOnlyOnExactMembership(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
 	r.frozen = true
 	r.tick(40)
-	out := r.command(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
 	g := r.groups[2]
 	wantOpen := func(why string) {
 		t.Helper()
 		r.tick(40)
-		if r.logged("settled") != 0 {
+		if r.countLogged("settled") != 0 {
 			t.Fatalf("settled %s", why)
 		}
 	}
@@ -224,40 +224,40 @@ func TestATargetIsSettledOnlyByALeaderThatKnowsItAndHasExactlyItsMembers(t *test
 	g.members = target.Voters
 	wantOpen("by a leader that was not told")
 	g.target = target.ID
-	r.reports[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
+	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
 	wantOpen("in a joint configuration")
-	r.reports[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
+	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
 	wantOpen("with a learner too many")
-	delete(r.reports, g.leader)
+	delete(r.editReport, g.leader)
 	r.tick(10)
 	r.wantOn(2, 1, 2, 4)
 }
 
-func TestAnOlderLeadersWordDoesNotCountAgainstANewersOne(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 1, 3)
+func TestTargetIgnoresStaleLeaderReport(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
 	r.frozen = true
 	r.tick(40)
-	out := r.command(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
 	r.groups[2].leader, r.groups[2].term = 2, 9
-	r.reports[3] = func(rep *raftv1.NodeReport) { // of a leader that was deposed and does not know
+	r.editReport[3] = func(rep *raftv1.NodeReport) { // a deposed leader that still claims the group
 		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: 2, Term: 2, TargetId: target.ID, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}}})
 	}
 	r.tick(60)
-	if r.logged("settled") != 0 {
+	if r.countLogged("settled") != 0 {
 		t.Fatal("settled by a deposed leader")
 	}
 }
 
-func TestLeadersAreBalancedAndNoGroupMovesTwiceInAMinute(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	groups := r.topic("t", 12, 3)
+func TestBalanceEvensLeadersWithCooldown(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	groups := r.createTopic("t", 12, 3)
 	for _, g := range groups {
 		r.groups[g].leader = 3
 	}
 	r.tick(95)
-	if r.logged("transfer") != 0 {
+	if r.countLogged("transfer") != 0 {
 		t.Fatalf("it moves leaders before it has listened for a minute: %v", r.log)
 	}
 	r.tick(60)
@@ -273,7 +273,7 @@ func TestLeadersAreBalancedAndNoGroupMovesTwiceInAMinute(t *testing.T) {
 	if len(r.log) != moves {
 		t.Fatalf("it goes on when all is even: %v", r.log[moves:])
 	}
-	// Node 2 hands all over, and is about to stop: nothing goes back.
+	// Node 2 gives up its leaderships and is about to stop, so none may move back.
 	r.leaving = []raftcore.NodeID{2}
 	for _, g := range groups {
 		if r.groups[g].leader == 2 {
@@ -290,99 +290,100 @@ func TestLeadersAreBalancedAndNoGroupMovesTwiceInAMinute(t *testing.T) {
 		t.Fatalf("leadership is given to a node that may be down, or is just back: %v", r.log[moves:])
 	}
 	r.absent = nil
-	r.reports[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
+	r.editReport[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(150)
 	if len(r.log) != moves {
 		t.Fatalf("leadership is given back to a node whose disk is full: %v", r.log[moves:])
 	}
-	delete(r.reports, 2)
-	// All back to node 3: what has just moved stays for a minute.
+	delete(r.editReport, 2)
+	// Move all leaders back to node 3. A group that has just moved must stay for a minute.
 	for _, g := range groups {
 		r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
 	}
 	r.log = nil
 	r.tick(60)
 	for _, g := range groups {
-		if r.logged(fmt.Sprintf("transfer %d ", g)) > 0 && slices.Contains(groups[:8], g) {
+		if r.countLogged(fmt.Sprintf("transfer %d ", g)) > 0 && slices.Contains(groups[:8], g) {
 			continue
 		}
-		if n := r.logged(fmt.Sprintf("transfer %d ", g)); n > 1 {
+		if n := r.countLogged(fmt.Sprintf("transfer %d ", g)); n > 1 {
 			t.Fatalf("group %d moved %d times", g, n)
 		}
 	}
 }
 
-func TestLeadersThatHandOverAfterTheNextPlanAreMovedOnce(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	for _, g := range r.topic("t", 24, 3) {
+func TestBalanceCountsPendingTransfers(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	for _, g := range r.createTopic("t", 24, 3) {
 		r.groups[g].leader = 1
 	}
-	r.slow = true
+	r.delayTransfers = true
 	for range 100 {
-		before := r.asked
-		r.asked = nil
-		r.tick(rigElectionTicks / plansPerElectionTimeout)
+		before := r.delayedTransfers
+		r.delayedTransfers = nil
+		r.tick(testElectionTicks / plansPerElectionTimeout)
 		for _, m := range before {
-			r.handOver(m)
+			r.applyTransfer(m)
 		}
 	}
 	count := map[raftcore.NodeID]int{}
 	for _, g := range r.groups {
 		count[g.leader]++
 	}
-	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.logged("transfer") != 16 {
-		t.Errorf("leaders: %v after %d moves, and 16 make them even", count, r.logged("transfer"))
+	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.countLogged("transfer") != 16 {
+		t.Errorf("leaders: %v after %d moves, and 16 make them even", count, r.countLogged("transfer"))
 	}
 }
 
-func TestAFollowerThatLagsForLongIsNamed(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 1, 3)
+func TestFindingReportsPersistentLag(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
 	r.groups[2].lagging = []uint64{2}
 	r.tick(30)
 	if f := r.board.Load(); len(f) != 0 {
 		t.Fatalf("too early: %v", f)
 	}
 	r.tick(55)
-	r.groups[2].lagging = []uint64{2, 3} // another one, for a moment
+	r.groups[2].lagging = []uint64{2, 3} // replica 3 lags only briefly
 	r.tick(5)
 	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
 		t.Fatalf("%v", f)
 	}
-	r.reports[2] = func(rep *raftv1.NodeReport) { // nor is that of a failed replica, which has a reason of its own
+	// The lag of a failed replica is not reported, because its failure is reported separately.
+	r.editReport[2] = func(rep *raftv1.NodeReport) {
 		rep.Failed = []*raftv1.FailedReplica{{GroupId: 2, ReplicaId: 2, Reason: "planted"}}
 	}
 	r.tick(10)
 	if f := r.board.Load(); len(f) != 0 {
 		t.Fatalf("%v", f)
 	}
-	delete(r.reports, 2)
-	r.silence[2] = 20 // a dead node's lag is no news
+	delete(r.editReport, 2)
+	r.silence[2] = 20 // the lag of a dead node is not reported
 	r.tick(10)
 	if f := r.board.Load(); len(f) != 0 {
 		t.Fatalf("%v", f)
 	}
 }
 
-func TestARemovedNodeIsNotSaidToCatchUp(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 1, 3)
+func TestFindingOmitsLagOfRemovedNode(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.groups[2].lagging = []uint64{2}
-	r.command(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
 	r.tick(100)
 	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
 		t.Fatalf("%v", f)
 	}
 }
 
-func TestADrainedVoterStaysForAWhileWhenWhoCouldReplaceItIsSilent(t *testing.T) {
+func TestVotersWaitForRestartingSpare(t *testing.T) {
 	for name, c := range map[string]struct {
 		comes bool
 		want  []raftcore.NodeID
 	}{"it comes back": {true, []raftcore.NodeID{1, 3, 4}}, "it is dead": {false, []raftcore.NodeID{1, 3}}} {
 		t.Run(name, func(t *testing.T) {
-			r := newClusterRig(t, 0, make([]string, 4)...)
+			r := newTestCluster(t, 0, make([]string, 4)...)
 			r.drain(2)
 			r.silence[4] = 1
 			r.tick(50)
@@ -400,7 +401,7 @@ func TestADrainedVoterStaysForAWhileWhenWhoCouldReplaceItIsSilent(t *testing.T) 
 	}
 }
 
-func TestWhoVotesInTheMetadataGroup(t *testing.T) {
+func TestVotersOfMetadataGroup(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		nodes          int
@@ -425,7 +426,7 @@ func TestWhoVotesInTheMetadataGroup(t *testing.T) {
 		{"all draining", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{1, 2, 3}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newClusterRig(t, 80, make([]string, c.nodes)...)
+			r := newTestCluster(t, 80, make([]string, c.nodes)...)
 			r.voters = c.now
 			r.leads = false
 			r.tick(1)
@@ -446,11 +447,11 @@ func TestWhoVotesInTheMetadataGroup(t *testing.T) {
 	}
 }
 
-func TestWhereSomeNodesServeKafkasClientsTheseLead(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	groups := r.topic("t", 12, 3)
+func TestBalancePrefersKafkaNodes(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	groups := r.createTopic("t", 12, 3)
 	for _, id := range []uint64{1, 2} {
-		r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+		r.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
 			NodeId: id, StoreId: fmt.Sprint("s", id-1), StartNumber: 2, ClientAddr: fmt.Sprintf("node%d:1", id), KafkaAddrs: []string{fmt.Sprintf("node%d:9092", id)}}}}})
 	}
 	for i, g := range groups {

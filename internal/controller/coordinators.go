@@ -7,13 +7,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// coordinatorsMade is how many groups coordinate the consumer groups of a cluster: enough to spread them over its nodes, and few
-// enough to be awake all the time.
-const coordinatorsMade = 16
+// coordinatorsDefault is the default number of coordinator groups. It is enough to spread consumer
+// groups over the nodes, and few enough that they need not quiesce.
+const coordinatorsDefault = 16
 
-// coordinators makes the groups that coordinate consumer groups. It waits for the nodes that found the cluster: else the first one
-// would get all of them.
-func (p *plan) coordinators() {
+// planCoordinators creates the coordinator groups. It waits until all bootstrap nodes have
+// registered, because the first node would otherwise host all of them.
+func (p *plan) planCoordinators() {
 	if p.c.cfg.Coordinators < 0 || !p.meta.Version().Has(raftcore.FeatureCoordinators) || p.meta.Coordinators() != nil || len(p.commands) > 0 {
 		return
 	}
@@ -23,10 +23,10 @@ func (p *plan) coordinators() {
 	}
 	var away []uint64
 	for _, n := range p.meta.Nodes() {
-		if !p.takes(n) {
+		if !p.acceptsReplicas(n) {
 			away = append(away, n.GetNodeId())
 		}
 	}
 	p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
-		CreateCoordinators: &metav1.CreateCoordinators{Groups: uint32(cmp.Or(p.c.cfg.Coordinators, coordinatorsMade)), Away: away}}})
+		CreateCoordinators: &metav1.CreateCoordinators{Groups: uint32(cmp.Or(p.c.cfg.Coordinators, coordinatorsDefault)), Away: away}}})
 }

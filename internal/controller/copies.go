@@ -8,17 +8,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// copiesPlan gives partitions as many replicas as their topics should have.
-type copiesPlan struct {
-	*survey
+// replicaCountPlanner brings partitions to their topic's replication factor.
+type replicaCountPlanner struct {
+	*planState
 }
 
-// resize returns nodes with as many more, or fewer, as the group should have replicas, and whether that are others. Of what is
-// missing it places as much as there are nodes for. Health says what is left.
-func (c *copiesPlan) resize(g metadata.Group, nodes []raftcore.NodeID) (next []raftcore.NodeID, changed bool) {
+// resize grows or shrinks nodes to the group's replication factor, and reports whether it changed
+// the list. It adds only as many replicas as there are eligible nodes. The health check reports any
+// shortfall.
+func (c *replicaCountPlanner) resize(g metadata.Group, nodes []raftcore.NodeID) (next []raftcore.NodeID, changed bool) {
 	want := g.Copies()
 	if len(nodes) > want {
-		return c.fewer(g, nodes, want)
+		return c.shrink(g, nodes, want)
 	}
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range g.Current {
@@ -30,7 +31,7 @@ func (c *copiesPlan) resize(g metadata.Group, nodes []raftcore.NodeID) (next []r
 	}
 	next = nodes
 	for len(next) < want {
-		n := c.best(g, taken, racks)
+		n := c.bestNode(g, taken, racks)
 		if n == 0 {
 			break
 		}
@@ -42,23 +43,23 @@ func (c *copiesPlan) resize(g metadata.Group, nodes []raftcore.NodeID) (next []r
 	return next, len(next) > len(nodes)
 }
 
-// fewer returns the nodes that keep a replica. Those go first that have the least to offer: on nodes that are not there, then
-// that lag, then in racks with several, then on nodes with many. Nobody goes while one of those that would stay is not sound:
-// the copies that are left have to be whole ones.
-func (c *copiesPlan) fewer(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
-	news := c.c.leader(g.ID)
-	if news == nil {
+// shrink returns the nodes that keep their replicas. It first removes replicas on unavailable
+// nodes, then lagging ones, then those in shared racks, then those on the most loaded nodes. It
+// removes none unless all remaining replicas are healthy, because they must hold complete copies.
+func (c *replicaCountPlanner) shrink(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
+	report := c.c.leaderReport(g.ID)
+	if report == nil {
 		return nodes, false
 	}
 	next = slices.Clone(nodes)
 	for len(next) > want {
 		worst := slices.MaxFunc(next, func(a, b raftcore.NodeID) int {
-			return cmp.Or(cmp.Compare(c.weakness(g, news, a), c.weakness(g, news, b)), cmp.Compare(c.sharing(next, a), c.sharing(next, b)),
+			return cmp.Or(cmp.Compare(c.removalPriority(g, report, a), c.removalPriority(g, report, b)), cmp.Compare(c.countInSameRack(next, a), c.countInSameRack(next, b)),
 				cmp.Compare(c.load[a], c.load[b]), cmp.Compare(slices.Index(next, a), slices.Index(next, b)))
 		})
 		next = slices.DeleteFunc(next, func(n raftcore.NodeID) bool { return n == worst })
 	}
-	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool { return c.weakness(g, news, n) > isSound }) {
+	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool { return c.removalPriority(g, report, n) > priorityHealthy }) {
 		return nodes, false
 	}
 	for _, n := range nodes {
@@ -69,31 +70,31 @@ func (c *copiesPlan) fewer(g metadata.Group, nodes []raftcore.NodeID, want int) 
 	return next, true
 }
 
-// Reasons against keeping a replica where there are too many, the worst last.
+// Priorities for removing a surplus replica. The highest is removed first.
 const (
-	leads = iota
-	isSound
-	lags
-	isAway
+	priorityLeader = iota
+	priorityHealthy
+	priorityLagging
+	priorityUnavailable
 )
 
-func (c *copiesPlan) weakness(g metadata.Group, news *groupNews, n raftcore.NodeID) int {
+func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupReport, n raftcore.NodeID) int {
 	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == n })
-	if i < 0 || !c.c.alive(n) || c.c.unwanted(g.ID, g.Current[i]) != "" {
-		return isAway
+	if i < 0 || !c.c.alive(n) || c.c.evictionReason(g.ID, g.Current[i]) != "" {
+		return priorityUnavailable
 	}
 	_, failed := c.c.failed[replicaKey{g.ID, g.Current[i].ID}]
 	switch {
-	case failed || slices.Contains(news.GetLagging(), uint64(g.Current[i].ID)):
-		return lags
-	case n == news.node:
-		return leads
+	case failed || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)):
+		return priorityLagging
+	case n == report.node:
+		return priorityLeader
 	}
-	return isSound
+	return priorityHealthy
 }
 
-// sharing counts the nodes that are in one rack with n.
-func (c *copiesPlan) sharing(nodes []raftcore.NodeID, n raftcore.NodeID) (shared int) {
+// countInSameRack counts the nodes that are in n's rack.
+func (c *replicaCountPlanner) countInSameRack(nodes []raftcore.NodeID, n raftcore.NodeID) (shared int) {
 	for _, other := range nodes {
 		if c.rack(other) == c.rack(n) {
 			shared++

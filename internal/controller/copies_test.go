@@ -7,14 +7,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestPartitionsGetTheReplicasThatTheirTopicIsToHave(t *testing.T) {
-	r := newClusterRig(t, 0, "a", "b", "a", "c")
-	groups := r.topic("t", 20, 2)
+func TestResizeFollowsReplicationFactor(t *testing.T) {
+	r := newTestCluster(t, 0, "a", "b", "a", "c")
+	groups := r.createTopic("t", 20, 2)
 	r.tick(40)
 	r.resize(1, 3)
 	r.tick(400)
 	for _, g := range groups {
-		on, atRest := r.on(g)
+		on, atRest := r.nodesOf(g)
 		racks := map[string]int{}
 		for _, n := range on {
 			node, _ := r.machine.State().Node(n)
@@ -31,7 +31,7 @@ func TestPartitionsGetTheReplicasThatTheirTopicIsToHave(t *testing.T) {
 	}
 	r.tick(400)
 	for _, g := range groups {
-		if on, atRest := r.on(g); !slices.Equal(on, []raftcore.NodeID{leaders[g]}) || !atRest {
+		if on, atRest := r.nodesOf(g); !slices.Equal(on, []raftcore.NodeID{leaders[g]}) || !atRest {
 			t.Errorf("group %d is on %v, at rest: %v, and was led by node %d", g, on, atRest, leaders[g])
 		}
 	}
@@ -42,14 +42,14 @@ func TestPartitionsGetTheReplicasThatTheirTopicIsToHave(t *testing.T) {
 	}
 }
 
-func TestAPartitionThatWasMovedToFewerNodesStaysThereUntilTheTopicSaysOtherwise(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 1, 3)
+func TestResizeKeepsManualPlacement(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.move(2, 2)
 	r.tick(200)
 	r.wantOn(2, 2)
-	r.deleted()
+	r.confirmRemovals()
 	r.tick(100)
 	r.wantOn(2, 2)
 	r.resize(1, 3)
@@ -57,9 +57,9 @@ func TestAPartitionThatWasMovedToFewerNodesStaysThereUntilTheTopicSaysOtherwise(
 	r.wantOn(2, 1, 2, 3)
 }
 
-func TestNoReplicaIsTakenAwayWhileOneThatWouldStayIsNotWhole(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 1, 3)
+func TestResizeShrinksOnlyToHealthyReplicas(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.groups[2].leader = 1
 	r.groups[2].lagging = []uint64{2, 3}
@@ -71,9 +71,9 @@ func TestNoReplicaIsTakenAwayWhileOneThatWouldStayIsNotWhole(t *testing.T) {
 	r.wantOn(2, 1, 3)
 }
 
-func TestOnlyAsManyReplicasArePlacedAsThereAreNodesFor(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "")
-	r.topic("t", 1, 1)
+func TestResizeGrowsOnlyOntoAvailableNodes(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 1)
 	r.tick(40)
 	r.groups[2].leader = 1
 	r.resize(1, 3)

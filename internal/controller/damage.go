@@ -11,14 +11,15 @@ import (
 
 // corruption is what the Controller knows about a replica with corrupt data.
 type corruption struct {
-	node         raftcore.NodeID
-	since, heard int // ticks of the first and the latest report
-	file         string
-	repairing    bool // in place: the replica needs no replacement yet
+	node                raftcore.NodeID
+	since, lastReported int // ticks of the first and the latest report
+	file                string
+	repairing           bool // an in-place repair is running, so no replacement is needed yet
 }
 
-// noteCorrupt records the corrupt replicas in a node's report that are not retired, as noteFailed does.
-func (c *controller) noteCorrupt(from raftcore.NodeID, rep *raftv1.NodeReport) {
+// recordCorrupt records the corrupt but unretired replicas in a node's report. It clears earlier
+// ones by the same rule as recordFailed.
+func (c *controller) recordCorrupt(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, r := range rep.GetCorrupt() {
 		k := replicaKey{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}
@@ -28,9 +29,9 @@ func (c *controller) noteCorrupt(from raftcore.NodeID, rep *raftv1.NodeReport) {
 		}
 		c.corrupt[k], named[k] = corruption{from, known.since, c.now, r.GetDamage(), r.GetRepairing()}, true
 	}
-	round := c.reportRound(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
+	round := c.reportCycleTicks(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
 	for k, r := range c.corrupt { // entries are independent: the order does not matter
-		if r.node == from && !named[k] && c.now-r.heard >= round {
+		if r.node == from && !named[k] && c.now-r.lastReported >= round {
 			delete(c.corrupt, k)
 		}
 	}
@@ -45,28 +46,29 @@ func (c *controller) corruptionOf(k replicaKey) (corruption, bool) {
 	return r, ok
 }
 
-// healPlan replaces corrupt replicas that cannot be repaired in place. The replacement is a new
+// healPlanner replaces corrupt replicas that cannot be repaired in place. The replacement is a new
 // replica on the same node, so no spare node is needed.
-type healPlan struct{ *survey }
+type healPlanner struct{ *planState }
 
 // heal replaces at most one corrupt replica among members, and reports whether it did. The old
-// replica stops voting immediately, so a majority of sound, caught-up voters must remain.
-func (h *healPlan) heal(g metadata.Group, members []metadata.Member) bool {
-	news := h.c.leader(g.ID)
-	if !h.meta.Version().Has(raftcore.FeatureReplaceCorrupt) || news == nil {
+// replica stops voting immediately, so a majority of healthy, caught-up voters must remain.
+func (h *healPlanner) heal(g metadata.Group, members []metadata.Member) bool {
+	report := h.c.leaderReport(g.ID)
+	if !h.meta.Version().Has(raftcore.FeatureReplaceCorrupt) || report == nil {
 		return false
 	}
-	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(news.GetLeaderId()), news); needed {
-		h.moveLeader(news, h.soundVoters(g, members, news)) // a corrupt leader cannot fill a new replica
+	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(report.GetLeaderId()), report); needed {
+		// A corrupt leader cannot send a snapshot to a new replica.
+		h.moveLeader(report, h.healthyVoters(g, members, report))
 		return false
 	}
 	for _, m := range members {
-		damage, needed := h.needsReplacement(g.ID, m.ID, news)
+		damage, needed := h.needsReplacement(g.ID, m.ID, report)
 		if !needed || !h.mayReplaceOn(m.Node, g.ID) {
 			continue
 		}
 		// Until a majority knows a new membership, it may still need the vote of the old replica.
-		if !hasMajority(news.GetConfState(), h.soundVoters(g, members, news)) || g.Moving && reached(news, g.Open) {
+		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) || g.Moving && targetReached(report, g.Open) {
 			continue
 		}
 		h.commands = append(h.commands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
@@ -78,33 +80,34 @@ func (h *healPlan) heal(g metadata.Group, members []metadata.Member) bool {
 
 // needsReplacement reports whether a replica has corruption that is not being repaired, and was
 // known before the leader's latest report.
-func (h *healPlan) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, news *groupNews) (corruption, bool) {
+func (h *healPlanner) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, report *groupReport) (corruption, bool) {
 	damage, corrupt := h.c.corruptionOf(replicaKey{g, r})
-	return damage, corrupt && !damage.repairing && news.at > damage.since
+	return damage, corrupt && !damage.repairing && report.at > damage.since
 }
 
-func (h *healPlan) mayReplaceOn(n raftcore.NodeID, g raftcore.GroupID) bool {
+func (h *healPlanner) mayReplaceOn(n raftcore.NodeID, g raftcore.GroupID) bool {
 	_, member := h.meta.Node(n)
-	return member && h.c.alive(n) && !h.draining(n) && !h.deletes(n, g)
+	return member && h.c.alive(n) && !h.draining(n) && !h.hasPendingRemoval(n, g)
 }
 
-// soundVoters returns the voters that are caught up, are not being replaced, and whose nodes have
-// recently reported neither corruption nor a failure.
-func (h *healPlan) soundVoters(g metadata.Group, members []metadata.Member, news *groupNews) (sound []uint64) {
-	for _, id := range slices.Concat(news.GetConfState().GetVoters(), news.GetConfState().GetVotersOutgoing()) {
+// healthyVoters returns the voters that are caught up, are not being replaced, and whose nodes have
+// a recent report with neither corruption nor a failure for them.
+func (h *healPlanner) healthyVoters(g metadata.Group, members []metadata.Member, report *groupReport) (healthy []uint64) {
+	for _, id := range slices.Concat(report.GetConfState().GetVoters(), report.GetConfState().GetVotersOutgoing()) {
 		k := replicaKey{g.ID, raftcore.ReplicaID(id)}
 		node, _ := g.Node(k.replica)
 		_, corrupt := h.c.corrupt[k]
 		_, failed := h.c.failed[k]
 		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool { return m.Node == node && m.ID != k.replica })
-		if !corrupt && !failed && !replaced && !slices.Contains(news.GetLagging(), id) && h.c.fresh(node) != nil {
-			sound = append(sound, id)
+		if !corrupt && !failed && !replaced && !slices.Contains(report.GetLagging(), id) && h.c.freshReport(node) != nil {
+			healthy = append(healthy, id)
 		}
 	}
-	return sound
+	return healthy
 }
 
-// hasMajority reports whether ids are a majority of the voters, in both halves of a joint configuration.
+// hasMajority reports whether ids are a majority of the voters, in both halves of a joint
+// configuration.
 func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 	majority := func(voters []uint64) bool {
 		others := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return slices.Contains(ids, id) })
@@ -113,12 +116,13 @@ func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 	return majority(conf.GetVoters()) && (len(conf.GetVotersOutgoing()) == 0 || majority(conf.GetVotersOutgoing()))
 }
 
-// moveLeader asks a group's leader to transfer leadership to a sound voter, at most once per election
-// timeout. It tries them in turn, since one that is nearly caught up may need a corrupt entry.
-func (h *healPlan) moveLeader(news *groupNews, sound []uint64) {
-	last, moved := h.c.moved[raftcore.GroupID(news.GetGroupId())]
-	if len(sound) > 0 && (!moved || h.c.now-last >= h.c.cfg.ElectionTicks) {
-		h.ask(news, raftcore.ReplicaID(sound[news.transfersAsked%len(sound)]))
-		news.transfersAsked++
+// moveLeader asks a group's leader to transfer leadership to a healthy voter, at most once per
+// election timeout. It rotates through them, because a nearly caught-up voter may need a corrupt
+// entry.
+func (h *healPlanner) moveLeader(report *groupReport, healthy []uint64) {
+	last, moved := h.c.lastTransfer[raftcore.GroupID(report.GetGroupId())]
+	if len(healthy) > 0 && (!moved || h.c.now-last >= h.c.cfg.ElectionTicks) {
+		h.requestTransfer(report, raftcore.ReplicaID(healthy[report.transfersAsked%len(healthy)]))
+		report.transfersAsked++
 	}
 }

@@ -9,33 +9,34 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A deleted topic can be taken back until its time is over, by the clocks of most nodes, or a disk that holds it is nearly full. Then its
-// replicas are ordered deleted. Without clocks that agree nothing is too old.
 const (
-	dropsPerPlanMax = 8
-	// Where room is needed the oldest go first, one after the other until they had so many bytes, and more of them when that has not helped
-	// in half a minute: what a node deletes takes some time to leave its disk.
-	roomBytes = 1 << 30
+	purgesPerPlanMax = 8
+	// spacePurgeBytes is how much data one plan purges when a disk is nearly full. Another purge
+	// follows only after half a minute, because deleted data takes time to leave the disk.
+	spacePurgeBytes = 1 << 30
 )
 
-// deletedPlan gives up deleted topics.
-type deletedPlan struct{ *survey }
+// purgePlanner permanently deletes soft-deleted topics. A topic can be undeleted until its undelete
+// period expires, by the clocks of a majority of nodes, or until a disk that holds it is nearly
+// full. Nothing expires while the clocks disagree.
+type purgePlanner struct{ *planState }
 
-func (p *deletedPlan) deletions() {
+func (p *purgePlanner) planPurges() {
 	oldest := slices.SortedFunc(slices.Values(p.meta.Deleted()), metadata.EarlierDeleted)
-	p.outdated(oldest)
-	if p.c.now-p.c.roomMade >= p.c.cfg.MinuteTicks/2 || p.c.roomMade == 0 {
-		p.makeRoom(oldest)
+	p.purgeExpired(oldest)
+	if p.c.now-p.c.lastSpacePurge >= p.c.cfg.MinuteTicks/2 || p.c.lastSpacePurge == 0 {
+		p.purgeForSpace(oldest)
 	}
 }
 
-// outdated gives up those whose time is over. Of those that were deleted when the clocks did not agree, it begins now.
-func (p *deletedPlan) outdated(oldest []*metav1.DeletedTopic) {
-	now := p.c.w.Time
+// purgeExpired purges the topics whose undelete period has expired. For a topic that was deleted
+// while the clocks disagreed, it starts the period now.
+func (p *purgePlanner) purgeExpired(oldest []*metav1.DeletedTopic) {
+	now := p.c.view.Time
 	if !now.Agreed {
 		return
 	}
-	most := len(p.commands) + dropsPerPlanMax
+	most := len(p.commands) + purgesPerPlanMax
 	for _, d := range oldest {
 		id := d.GetTopic().GetTopicId()
 		switch {
@@ -44,38 +45,38 @@ func (p *deletedPlan) outdated(oldest []*metav1.DeletedTopic) {
 		case d.GetTimeMs() == 0:
 			p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: now.Millis}}})
 		case now.Millis-d.GetTimeMs() >= p.meta.KeepDeletedMillis():
-			p.drop(d)
-			p.c.cfg.Logger.Info("undelete period expired; deleting topic permanently", "topic", d.GetTopic().GetName(), "id", id, "deleted", dateOf(d))
+			p.purge(d)
+			p.c.cfg.Logger.Info("undelete period expired; deleting topic permanently", "topic", d.GetTopic().GetName(), "id", id, "deleted", formatDeletionTime(d))
 		}
 	}
 }
 
-func (p *deletedPlan) drop(d *metav1.DeletedTopic) {
+func (p *purgePlanner) purge(d *metav1.DeletedTopic) {
 	p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_DropDeleted{
 		DropDeleted: &metav1.DropDeleted{TopicId: d.GetTopic().GetTopicId(), TimeMs: new(d.GetTimeMs())}}})
 }
 
-// makeRoom gives up the oldest of those that lie on a disk which is nearly full.
-func (p *deletedPlan) makeRoom(oldest []*metav1.DeletedTopic) {
-	full := func(r *metav1.Replica) bool { return p.c.fresh(raftcore.NodeID(r.GetNodeId())).GetDiskFull() }
+// purgeForSpace purges the oldest deleted topics that have a replica on a nearly full disk.
+func (p *purgePlanner) purgeForSpace(oldest []*metav1.DeletedTopic) {
+	full := func(r *metav1.Replica) bool { return p.c.freshReport(raftcore.NodeID(r.GetNodeId())).GetDiskFull() }
 	var bytes uint64
 	for _, d := range oldest {
-		if bytes >= roomBytes {
+		if bytes >= spacePurgeBytes {
 			return
 		}
 		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.Placed(g), full) })
 		if !there {
 			continue
 		}
-		p.drop(d)
+		p.purge(d)
 		bytes += d.GetRecordBytes()
-		p.c.roomMade = p.c.now
+		p.c.lastSpacePurge = p.c.now
 		p.c.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
-			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", dateOf(d), "bytes", d.GetRecordBytes())
+			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d), "bytes", d.GetRecordBytes())
 	}
 }
 
-func dateOf(d *metav1.DeletedTopic) string {
+func formatDeletionTime(d *metav1.DeletedTopic) string {
 	if d.GetTimeMs() == 0 {
 		return "unknown"
 	}

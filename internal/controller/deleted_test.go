@@ -12,9 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestADeletionIsConfirmedWhenItsNodeReportsItAndNotBefore(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	r.topic("t", 4, 3)
+func TestRemovalConfirmedOnlyWhenReported(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 4, 3)
 	r.tick(40)
 	r.drain(3)
 	r.tick(200)
@@ -22,10 +22,11 @@ func TestADeletionIsConfirmedWhenItsNodeReportsItAndNotBefore(t *testing.T) {
 	if len(orders) != 3 {
 		t.Fatalf("%d orders", len(orders))
 	}
-	r.reports[3] = func(rep *raftv1.NodeReport) {
+	r.editReport[3] = func(rep *raftv1.NodeReport) {
 		rep.Deleted = []*raftv1.DeletedReplica{
 			{GroupId: uint64(orders[0].Group), ReplicaId: uint64(orders[0].Replica)},
-			{GroupId: uint64(orders[1].Group), ReplicaId: uint64(orders[1].Replica) + 7}, // another one than ordered
+			// Not the replica whose removal was ordered.
+			{GroupId: uint64(orders[1].Group), ReplicaId: uint64(orders[1].Replica) + 7},
 		}
 	}
 	r.tick(30)
@@ -34,18 +35,18 @@ func TestADeletionIsConfirmedWhenItsNodeReportsItAndNotBefore(t *testing.T) {
 	}
 }
 
-func TestGroupsMoveWhileManyDeletionsAreConfirmed(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
-	groups := r.topic("t", 4, 3)
+func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	groups := r.createTopic("t", 4, 3)
 	r.tick(40)
-	old := r.topic("old", 1000, 3)
+	old := r.createTopic("old", 1000, 3)
 	topic, _ := r.machine.State().TopicByName("old")
-	r.command(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: topic.GetTopicId()}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: topic.GetTopicId()}}})
 	for _, g := range old {
 		delete(r.groups, g)
 	}
 	for n := range raftcore.NodeID(4) {
-		r.reports[n+1] = func(rep *raftv1.NodeReport) {
+		r.editReport[n+1] = func(rep *raftv1.NodeReport) {
 			for _, o := range r.machine.State().Removals(n + 1) {
 				rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(o.Group), ReplicaId: uint64(o.Replica)})
 			}
@@ -54,7 +55,7 @@ func TestGroupsMoveWhileManyDeletionsAreConfirmed(t *testing.T) {
 	r.drain(3)
 	r.tick(50)
 	for _, g := range groups {
-		if on, atRest := r.on(g); slices.Contains(on, 3) || !atRest {
+		if on, atRest := r.nodesOf(g); slices.Contains(on, 3) || !atRest {
 			t.Errorf("group %d is on %v, at rest: %v", g, on, atRest)
 		}
 	}
@@ -69,20 +70,21 @@ func TestGroupsMoveWhileManyDeletionsAreConfirmed(t *testing.T) {
 	}
 }
 
-func TestTheControllerForgetsGroupsThatWereDeleted(t *testing.T) {
-	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: rigElectionTicks, LedPerReportMax: ledPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
-	c.watch(nil, &Watch{Meta: metadata.Empty(), Metadata: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
-	for n := range raftcore.NodeID(2) { // its leadership has moved once
-		c.reported(n+1, &raftv1.NodeReport{
+func TestControllerPrunesDeletedGroups(t *testing.T) {
+	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: groupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
+	c.onTick(nil, &Watch{Meta: metadata.Empty(), Metadata: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
+	for n := range raftcore.NodeID(2) { // two nodes report as leader, which counts as a move
+		c.onReport(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},
 			Failed: []*raftv1.FailedReplica{{GroupId: 7, ReplicaId: 3, Reason: "planted"}},
 		})
 	}
-	if len(c.led) != 2 || len(c.moved) != 2 || len(c.failed) != 1 {
-		t.Fatalf("%v, %v, %v", c.led, c.moved, c.failed)
+	if len(c.leaderReports) != 2 || len(c.lastTransfer) != 2 || len(c.failed) != 1 {
+		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastTransfer, c.failed)
 	}
-	newPlan(c).make()
-	if len(c.led) != 1 || len(c.moved) != 1 || len(c.failed) != 0 { // the metadata group stays
-		t.Errorf("remembered are %v, %v, %v", c.led, c.moved, c.failed)
+	newPlan(c).build()
+	// Only the metadata group remains.
+	if len(c.leaderReports) != 1 || len(c.lastTransfer) != 1 || len(c.failed) != 0 {
+		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastTransfer, c.failed)
 	}
 }

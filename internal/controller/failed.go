@@ -7,15 +7,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// failure is what the Controller knows of a failed replica.
+// failure is what the Controller knows about a failed replica.
 type failure struct {
-	since, heard int
-	damage       string // what of it is damaged: it never runs again; empty = nothing is
+	since, lastReported int
+	damage              string // the corrupt file if the replica is retired, otherwise empty
 }
 
-// noteFailed takes in which replicas of a node have failed. The others are sound again: at once where the report names all that have
-// failed, and else when it has had the time to name each of them.
-func (c *controller) noteFailed(from raftcore.NodeID, rep *raftv1.NodeReport) {
+// recordFailed records the failed replicas in a node's report. An unlisted replica counts as
+// recovered immediately if the report is complete, and otherwise once the node has had time to list
+// all its failed replicas.
+func (c *controller) recordFailed(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, f := range rep.GetFailed() {
 		k := replicaKey{raftcore.GroupID(f.GetGroupId()), raftcore.ReplicaID(f.GetReplicaId())}
@@ -25,19 +26,19 @@ func (c *controller) noteFailed(from raftcore.NodeID, rep *raftv1.NodeReport) {
 		}
 		c.failed[k], named[k] = failure{known.since, c.now, cmp.Or(f.GetDamage(), known.damage)}, true
 	}
-	round := c.reportRound(len(rep.GetFailed()), int(rep.GetFailedCount()))
-	for k, f := range c.failed { // each by itself: the order does not matter
-		if c.nodeOf(k) == from && !named[k] && c.now-f.heard >= round {
+	round := c.reportCycleTicks(len(rep.GetFailed()), int(rep.GetFailedCount()))
+	for k, f := range c.failed { // entries are independent: the order does not matter
+		if c.nodeOf(k) == from && !named[k] && c.now-f.lastReported >= round {
 			delete(c.failed, k)
 		}
 	}
 }
 
-// reportRound returns how many ticks a node needs to list all replicas if each report names only
-// some of them; 0 if one report names all.
-func (c *controller) reportRound(named, all int) int {
+// reportCycleTicks returns how many ticks a node needs to list all replicas if each report names
+// only some of them. It returns 0 if one report names all.
+func (c *controller) reportCycleTicks(named, all int) int {
 	if named == 0 || named >= all {
 		return 0
 	}
-	return reportFreshness * c.cfg.ElectionTicks * (1 + all/named)
+	return reportExpiryTimeouts * c.cfg.ElectionTicks * (1 + all/named)
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Partitions whose only replica was on a dead node have no leader any more, and never reach a target.
-func TestLostPartitionsDoNotHoldUpTheOthers(t *testing.T) {
-	r := newClusterRig(t, 80, "", "", "", "")
-	r.topic("one", 4*(targetsOpenMax+1), 1)
-	groups := r.topic("three", 4, 3)
+// Partitions whose only replica was on a dead node have no leader and can never move. They must not
+// use up the limit on open targets.
+func TestLostPartitionsDoNotBlockMoves(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "")
+	r.createTopic("one", 4*(targetsOpenMax+1), 1)
+	groups := r.createTopic("three", 4, 3)
 	r.tick(40)
 	r.silence[4] = 1
 	for id, g := range r.groups {

@@ -9,35 +9,39 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// ---- to the Controller ----
+// Messages to the Controller.
 
-// Watch is one tick of the node's clock for the Controller, with what the node knows.
+// Watch is one clock tick for the Controller, with the node's current view of the cluster.
 type Watch struct {
 	Meta     *metadata.State
-	Metadata *actors.Status // of this node's replica of the metadata group; nil = there is none yet
-	Replica  *actor.PID     // that replica
-	// Silence is how many ticks ago each other node was last heard; from SilenceMax on it counts as dead.
+	Metadata *actors.Status // status of the local metadata replica; nil if there is none yet
+	Replica  *actor.PID     // the local metadata replica
+	// Silence holds the ticks since the last message from each other node. A node counts as dead
+	// from SilenceMax on.
 	Silence    map[raftcore.NodeID]int
 	SilenceMax int
-	// Leaving are nodes that are about to stop, and hand over what they lead.
+	// Leaving lists the nodes that are about to stop and are transferring their leaderships.
 	Leaving []raftcore.NodeID
-	// Absent are nodes that may be down, or have only just come back. Other than Silence, it is about moments.
+	// Absent lists the nodes that may be down or have only just come back. It reacts to much
+	// shorter outages than SilenceMax.
 	Absent []raftcore.NodeID
-	// Version is what the node's store has been raised to.
+	// Version is the cluster version of the node's store.
 	Version raftcore.Version
-	// Time is how late it is by the clocks of most nodes; told while there are deleted topics that can be taken back.
+	// Time is the time according to a majority of nodes. It is set only while there are deleted
+	// topics that can be undeleted.
 	Time actors.Time
 }
 
-// Reported is what a node says about itself.
+// Reported carries a node's periodic status report.
 type Reported struct {
 	From   raftcore.NodeID
 	Report *raftv1.NodeReport
 }
 
-// ---- from the Controller to the Router ----
+// Messages from the Controller to the Router.
 
-// AskTransfer asks the node that leads a group in a term to hand over to a replica; 0 = the best.
+// AskTransfer asks Node, the leader of Group in Term, to transfer leadership to replica To. If To
+// is 0, the leader chooses the best voter.
 type AskTransfer struct {
 	Node  raftcore.NodeID
 	Group raftcore.GroupID
@@ -45,5 +49,5 @@ type AskTransfer struct {
 	To    raftcore.ReplicaID
 }
 
-// AskRaise asks for the node's store to be raised to a version that all nodes know.
+// AskRaise asks the Router to raise the node's store to a cluster version that all nodes support.
 type AskRaise struct{ Version raftcore.Version }

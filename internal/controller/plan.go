@@ -10,40 +10,42 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// plan is what the Controller wants done at one moment: a function of what it knows.
+// plan holds the actions that the Controller takes at one moment, computed from the metadata and
+// the node reports.
 type plan struct {
-	survey
-	votersPlan
-	copiesPlan
-	healPlan
-	leadersPlan
-	deletedPlan
+	planState
+	voterPlanner
+	replicaCountPlanner
+	healPlanner
+	leaderPlanner
+	purgePlanner
 
-	raise raftcore.Version // the node's store, to this version; 0 = not
+	finalizeVersion raftcore.Version // version to raise this node's store to, or 0
 }
 
-// survey is what a plan is made of: what is known of the cluster, and what is to be done.
-type survey struct {
-	c        *controller
-	meta     *metadata.State
-	load     map[raftcore.NodeID]int // replicas that a node has or should soon have
-	open     int                     // targets of groups that have a leader: others fill nothing, perhaps never again
-	stuck    map[raftcore.NodeID]*stuckNode
-	commands []*metav1.Command
-	asks     []AskTransfer
+// planState holds the inputs and outputs that all planners share.
+type planState struct {
+	c    *controller
+	meta *metadata.State
+	load map[raftcore.NodeID]int // replicas per node, once open targets are reached
+	// Moves in progress; leaderless groups transfer no data and do not count.
+	openTargets int
+	stuck       map[raftcore.NodeID]*stuckNode
+	commands    []*metav1.Command
+	transfers   []AskTransfer
 }
 
-// connect gives each part what it works with.
-func (p *plan) connect() {
-	b := &p.survey
-	p.votersPlan.survey = b
-	p.copiesPlan.survey = b
-	p.healPlan.survey = b
-	p.leadersPlan.survey = b
-	p.deletedPlan.survey = b
+// wire gives each planner the shared planState.
+func (p *plan) wire() {
+	b := &p.planState
+	p.voterPlanner.planState = b
+	p.replicaCountPlanner.planState = b
+	p.healPlanner.planState = b
+	p.leaderPlanner.planState = b
+	p.purgePlanner.planState = b
 }
 
-// stuckNode counts the replicas that no other node can take over from a node.
+// stuckNode counts the replicas that must leave a node but have nowhere to go.
 type stuckNode struct {
 	reason, example string
 	replicas        int
@@ -51,13 +53,13 @@ type stuckNode struct {
 
 func newPlan(c *controller) *plan {
 	p := new(plan)
-	p.connect()
-	p.c, p.meta, p.load, p.stuck = c, c.w.Meta, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*stuckNode{}
+	p.wire()
+	p.c, p.meta, p.load, p.stuck = c, c.view.Meta, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*stuckNode{}
 	p.meta.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
-			if c.leader(g.ID) != nil {
-				p.open++
+			if c.leaderReport(g.ID) != nil {
+				p.openTargets++
 			}
 			voters = g.Open.Voters
 		}
@@ -69,32 +71,32 @@ func newPlan(c *controller) *plan {
 	return p
 }
 
-func (p *plan) make() {
-	p.c.forgetDeleted()
-	p.version()
-	p.metadataVoters()
-	p.coordinators()
+func (p *plan) build() {
+	p.c.pruneDeleted()
+	p.planUpgrade()
+	p.planMetadataVoters()
+	p.planCoordinators()
 	p.meta.Groups(func(g metadata.Group) bool {
 		if g.Moving {
-			p.moving(g)
+			p.planMovingGroup(g)
 		} else {
-			p.atRest(g)
+			p.planStableGroup(g)
 		}
 		return len(p.commands) < p.c.cfg.Plan.Commands
 	})
 	p.balance()
-	p.explain()
-	p.deletions()
+	p.reportFindings()
+	p.planPurges()
 	p.confirmDeleted()
 }
 
-// confirmDeleted takes the orders back whose replicas their nodes have deleted. It comes last and has a limit of its own:
-// who deletes large topics, one after the other, must not keep groups from moving.
+// confirmDeleted clears the removal orders that nodes report as done. It runs last and has its own
+// limit, so that deleting many large topics cannot block replica moves.
 func (p *plan) confirmDeleted() {
 	most := len(p.commands) + p.c.cfg.Plan.Confirmations
 	for _, n := range p.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		for _, d := range p.c.fresh(id).GetDeleted() {
+		for _, d := range p.c.freshReport(id).GetDeleted() {
 			order := metadata.Removal{Group: raftcore.GroupID(d.GetGroupId()), Replica: raftcore.ReplicaID(d.GetReplicaId())}
 			if len(p.commands) < most && p.meta.Removes(id, order) {
 				p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
@@ -104,7 +106,7 @@ func (p *plan) confirmDeleted() {
 	}
 }
 
-func (s *survey) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
+func (s *planState) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
 	for _, n := range nodes {
 		t.Voters = append(t.Voters, uint64(n))
@@ -112,10 +114,10 @@ func (s *survey) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, supersed
 	s.commands = append(s.commands, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 }
 
-// moving looks after a group that is on the way to a target: it has arrived, or the target is not what it should
-// be any more.
-func (p *plan) moving(g metadata.Group) {
-	if news := p.c.leader(g.ID); news != nil && news.GetTargetId() == g.Open.ID && reached(news, g.Open) {
+// planMovingGroup handles a group with an open target. It settles the target once it is reached, or
+// supersedes it if one of its replicas must be replaced.
+func (p *plan) planMovingGroup(g metadata.Group) {
+	if report := p.c.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && targetReached(report, g.Open) {
 		p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_GroupSettled{
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
@@ -123,101 +125,104 @@ func (p *plan) moving(g metadata.Group) {
 	if p.heal(g, g.Open.Voters) {
 		return
 	}
-	if next, changed := p.replace(g, g.Open.Voters); changed {
+	if next, changed := p.replaceEvicted(g, g.Open.Voters); changed {
 		p.setTarget(g.ID, next, true)
 	}
 }
 
-// reached says whether the members are exactly those of the target.
-func reached(news *groupNews, t metadata.Target) bool {
-	cs := news.GetConfState()
+// targetReached reports whether the group's reported membership matches the target exactly.
+func targetReached(report *groupReport, t metadata.Target) bool {
+	cs := report.GetConfState()
 	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) || len(cs.GetVoters()) != len(t.Voters) {
 		return false
 	}
 	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
 }
 
-// atRest moves a group away from nodes where it should not be, leadership first, then the replica, and brings it to the number
-// of replicas that its topic should have. One without a leader can't move.
-func (p *plan) atRest(g metadata.Group) {
-	if p.open >= p.c.cfg.Plan.TargetsOpen {
+// planStableGroup handles a group without an open target. It moves leadership and then replicas off
+// nodes that they must leave, and applies the topic's replication factor. A group without a leader
+// cannot move.
+func (p *plan) planStableGroup(g metadata.Group) {
+	if p.openTargets >= p.c.cfg.Plan.TargetsOpen {
 		return
 	}
 	if p.heal(g, g.Current) {
-		p.open++
+		p.openTargets++
 		return
 	}
-	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.c.unwanted(g.ID, m) != "" })
+	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.c.evictionReason(g.ID, m) != "" })
 	if !unwanted && g.Copies() == len(g.Current) {
 		return
 	}
-	next, changed := p.replace(g, g.Current)
+	next, changed := p.replaceEvicted(g, g.Current)
 	next, resized := p.resize(g, next)
-	if p.leaderFirst(g) || !changed && !resized || p.c.leader(g.ID) == nil {
+	if p.drainLeaderFirst(g) || !changed && !resized || p.c.leaderReport(g.ID) == nil {
 		return
 	}
-	p.open++
+	p.openTargets++
 	p.setTarget(g.ID, next, false)
 }
 
-// leaderFirst asks a draining node that leads the group to hand over, and says whether to wait for that.
-func (p *plan) leaderFirst(g metadata.Group) bool {
-	c, news := p.c, p.c.leader(g.ID)
-	if news == nil || !p.draining(news.node) {
-		delete(c.asked, g.ID)
+// drainLeaderFirst asks a leader on a draining node to transfer leadership, and reports whether the
+// replica move should wait for that.
+func (p *plan) drainLeaderFirst(g metadata.Group) bool {
+	c, report := p.c, p.c.leaderReport(g.ID)
+	if report == nil || !p.draining(report.node) {
+		delete(c.drainAskedAt, g.ID)
 		return false
 	}
-	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != news.node && c.alive(m.Node) }) {
+	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.node && c.alive(m.Node) }) {
 		return false
 	}
-	first, ok := c.asked[g.ID]
+	first, ok := c.drainAskedAt[g.ID]
 	if !ok {
 		first = c.now
-		c.asked[g.ID] = first
+		c.drainAskedAt[g.ID] = first
 	}
-	if c.now-first >= drainPatience*c.cfg.ElectionTicks {
+	if c.now-first >= drainTransferTimeouts*c.cfg.ElectionTicks {
 		return false
 	}
-	if last, ok := c.moved[g.ID]; !ok || c.now-last >= c.cfg.ElectionTicks || first == c.now {
-		p.ask(news, 0)
+	if last, ok := c.lastTransfer[g.ID]; !ok || c.now-last >= c.cfg.ElectionTicks || first == c.now {
+		p.requestTransfer(report, 0)
 	}
 	return true
 }
 
-func (s *survey) draining(n raftcore.NodeID) bool {
+func (s *planState) draining(n raftcore.NodeID) bool {
 	node, ok := s.meta.Node(n)
 	return ok && node.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 }
 
-func (s *survey) ask(news *groupNews, to raftcore.ReplicaID) {
-	if len(s.asks) < s.c.cfg.Plan.Transfers {
-		s.asks = append(s.asks, AskTransfer{Node: news.node, Group: raftcore.GroupID(news.GetGroupId()), Term: news.GetTerm(), To: to})
+func (s *planState) requestTransfer(report *groupReport, to raftcore.ReplicaID) {
+	if len(s.transfers) < s.c.cfg.Plan.Transfers {
+		s.transfers = append(s.transfers, AskTransfer{Node: report.node, Group: raftcore.GroupID(report.GetGroupId()), Term: report.GetTerm(), To: to})
 	}
 }
 
-// replace returns the nodes of members, others in the place of those that are unwanted. Where there is no other
-// one, the old one stays and is noted as stuck; a removed one can't stay, so that then nothing changes.
-func (p *plan) replace(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
+// replaceEvicted returns the nodes of members, with a new node for each replica that must move. If
+// no node is eligible, the old one stays and is recorded as stuck. A node that was removed from the
+// cluster cannot stay in a target, so changed is false in that case.
+func (p *plan) replaceEvicted(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range members {
 		taken[m.Node] = true
-		if p.c.unwanted(g.ID, m) == "" {
+		if p.c.evictionReason(g.ID, m) == "" {
 			racks[p.rack(m.Node)]++
 		}
 	}
 	impossible := false
 	for _, m := range members {
-		reason := p.c.unwanted(g.ID, m)
+		reason := p.c.evictionReason(g.ID, m)
 		if reason == "" {
 			next = append(next, m.Node)
 			continue
 		}
-		n := p.best(g, taken, racks)
+		n := p.bestNode(g, taken, racks)
 		if n == 0 {
 			_, member := p.meta.Node(m.Node)
 			impossible = impossible || !member
-			if len(members) <= g.Copies() { // else it goes without another one in its place
-				p.noteStuck(g, m.Node, reason)
+			if len(members) <= g.Copies() { // a surplus replica needs no replacement
+				p.recordStuck(g, m.Node, reason)
 			}
 			next = append(next, m.Node)
 			continue
@@ -231,18 +236,18 @@ func (p *plan) replace(g metadata.Group, members []metadata.Member) (next []raft
 	return next, changed && !impossible
 }
 
-func (s *survey) rack(n raftcore.NodeID) string {
+func (s *planState) rack(n raftcore.NodeID) string {
 	node, _ := s.meta.Node(n)
 	return node.GetRack()
 }
 
-// best returns the node that should take a replica of g: in the rack with the fewest of them, then with the least
-// load, then with the lowest id. 0 = none can.
-func (s *survey) best(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
+// bestNode returns the node for a new replica of g, or 0 if none is eligible. It prefers the rack
+// with the fewest of g's replicas, then the lowest load, then the lowest ID.
+func (s *planState) bestNode(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
 	var best raftcore.NodeID
 	for _, n := range s.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if taken[id] || !s.takes(n) || s.deletes(id, g.ID) {
+		if taken[id] || !s.acceptsReplicas(n) || s.hasPendingRemoval(id, g.ID) {
 			continue
 		}
 		if best == 0 || cmp.Or(cmp.Compare(racks[n.GetRack()], racks[s.rack(best)]), cmp.Compare(s.load[id], s.load[best])) < 0 {
@@ -252,19 +257,20 @@ func (s *survey) best(g metadata.Group, taken map[raftcore.NodeID]bool, racks ma
 	return best
 }
 
-// takes says whether a node may get replicas: it was heard of lately, is not being drained, and its disk works.
-func (s *survey) takes(n *metav1.Node) bool {
+// acceptsReplicas reports whether a node is alive, has a recent report, is not draining, and has a
+// disk that is neither stalled nor full.
+func (s *planState) acceptsReplicas(n *metav1.Node) bool {
 	id := raftcore.NodeID(n.GetNodeId())
-	rep := s.c.fresh(id)
+	rep := s.c.freshReport(id)
 	return rep != nil && s.c.alive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
 }
 
-// deletes says whether a node still has to delete an older replica of the group.
-func (s *survey) deletes(n raftcore.NodeID, g raftcore.GroupID) bool {
+// hasPendingRemoval reports whether a node still has to delete an older replica of the group.
+func (s *planState) hasPendingRemoval(n raftcore.NodeID, g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.meta.Removals(n), func(r metadata.Removal) bool { return r.Group == g })
 }
 
-func (p *plan) noteStuck(g metadata.Group, n raftcore.NodeID, reason string) {
+func (p *plan) recordStuck(g metadata.Group, n raftcore.NodeID, reason string) {
 	s := p.stuck[n]
 	if s == nil {
 		s = &stuckNode{reason: reason, example: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}

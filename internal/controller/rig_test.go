@@ -19,36 +19,43 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// clusterRig is a Controller on node 1 and the cluster that it keeps, as far as it can see: the real metadata
-// machine, whose commands are committed at once, and groups that follow their targets. Nothing happens but in
-// tick.
-type clusterRig struct {
-	t       *testing.T
-	disp    *queueDispatcher
-	system  *actor.ActorSystem
-	control *actor.PID
-	meta    *actor.PID
-	parent  *actor.PID
-	machine *metadata.Machine
-	board   actors.FindingBoard
-	leads   bool
-	term    uint64
-	voters  []raftcore.NodeID // of the metadata group
-	silence map[raftcore.NodeID]int
-	leaving []raftcore.NodeID
-	absent  []raftcore.NodeID
-	groups  map[raftcore.GroupID]*rigLed
-	reports map[raftcore.NodeID]func(*raftv1.NodeReport) // what is changed in a node's report
-	frozen  bool                                         // groups do not follow their targets
-	deaf    bool                                         // leaders do not hand over
-	slow    bool                                         // nor by themselves: a test lets them
-	asked   []*AskTransfer                               // of slow leaders
-	log     []string                                     // commands and transfers
-	by      raftcore.Version                             // of the entries
-	time    actors.Time                                  // by the clocks of most nodes
+// testCluster runs a Controller on node 1 against a fake cluster. It uses the real metadata state
+// machine, commits commands immediately, and moves groups straight to their targets. Actors run
+// only during tick.
+type testCluster struct {
+	t          *testing.T
+	disp       *queueDispatcher
+	system     *actor.ActorSystem
+	controller *actor.PID
+	meta       *actor.PID
+	parent     *actor.PID
+	machine    *metadata.Machine
+	board      actors.FindingBoard
+	leads      bool
+	term       uint64
+	voters     []raftcore.NodeID // voters of the metadata group
+	silence    map[raftcore.NodeID]int
+	leaving    []raftcore.NodeID
+	absent     []raftcore.NodeID
+	groups     map[raftcore.GroupID]*testGroup
+	// Modifies a node's report before it is sent.
+	editReport map[raftcore.NodeID]func(*raftv1.NodeReport)
+	// Groups do not move to their targets.
+	frozen bool
+	// Leaders ignore transfer requests.
+	ignoreTransfers bool
+	// Queue transfer requests for the test to apply.
+	delayTransfers   bool
+	delayedTransfers []*AskTransfer
+	// History of commands and transfers.
+	log []string
+	// Cluster version of applied commands.
+	entryVersion raftcore.Version
+	// The time according to a majority of nodes.
+	time actors.Time
 }
 
-type rigLed struct {
+type testGroup struct {
 	leader  raftcore.NodeID
 	term    uint64
 	members []metadata.Member
@@ -56,13 +63,14 @@ type rigLed struct {
 	lagging []uint64
 }
 
-const rigElectionTicks = 10
+const testElectionTicks = 10
 
-// newClusterRig has nodes 1 to n, in racks, and founds them by registering; the first three vote.
-func newClusterRig(t *testing.T, replaceAfter int, racks ...string) *clusterRig {
+// newTestCluster registers one node per element of racks, numbered from 1. The first three are the
+// metadata voters.
+func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluster {
 	t.Helper()
-	r := &clusterRig{t: t, disp: &queueDispatcher{}, leads: true, term: 5, voters: []raftcore.NodeID{1, 2, 3},
-		silence: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*rigLed{}, reports: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
+	r := &testCluster{t: t, disp: &queueDispatcher{}, leads: true, term: 5, voters: []raftcore.NodeID{1, 2, 3},
+		silence: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*testGroup{}, editReport: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
 	v, err := store.NewMem().View()
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +79,7 @@ func newClusterRig(t *testing.T, replaceAfter int, racks ...string) *clusterRig 
 		t.Fatal(err)
 	}
 	for i, rack := range racks {
-		r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+		r.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
 			NodeId: uint64(i + 1), StoreId: fmt.Sprint("s", i), StartNumber: 1, Rack: rack, ClientAddr: fmt.Sprintf("node%d:1", i+1)}}}})
 	}
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -85,8 +93,8 @@ func newClusterRig(t *testing.T, replaceAfter int, racks ...string) *clusterRig 
 	r.parent = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *actor.Started:
-			r.control = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
-				ElectionTicks: rigElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
+			r.controller = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
+				ElectionTicks: testElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
 		case *AskTransfer:
 			r.transfer(m)
 		}
@@ -102,21 +110,21 @@ func newClusterRig(t *testing.T, replaceAfter int, racks ...string) *clusterRig 
 	return r
 }
 
-func (r *clusterRig) command(c *metav1.Command) raftcore.Outcome {
+func (r *testCluster) apply(c *metav1.Command) raftcore.Outcome {
 	r.t.Helper()
 	payload, err := proto.Marshal(c)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return r.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: r.by, Payloads: [][]byte{payload}}, new(store.Batch))[0]
+	return r.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: r.entryVersion, Payloads: [][]byte{payload}}, new(store.Batch))[0]
 }
 
-func (r *clusterRig) propose(m *actors.Propose) {
+func (r *testCluster) propose(m *actors.Propose) {
 	var c metav1.Command
 	if err := proto.Unmarshal(m.Payload, &c); err != nil {
 		r.t.Fatal(err)
 	}
-	out := r.command(&c)
+	out := r.apply(&c)
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_SetTarget:
 		r.log = append(r.log, fmt.Sprintf("target %d %v %v", c.SetTarget.GetGroupId(), c.SetTarget.GetVoters(), out.Verdict))
@@ -126,18 +134,18 @@ func (r *clusterRig) propose(m *actors.Propose) {
 	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
 }
 
-func (r *clusterRig) transfer(m *AskTransfer) {
+func (r *testCluster) transfer(m *AskTransfer) {
 	r.log = append(r.log, fmt.Sprintf("transfer %d from %d", m.Group, m.Node))
-	if r.slow {
-		r.asked = append(r.asked, m)
+	if r.delayTransfers {
+		r.delayedTransfers = append(r.delayedTransfers, m)
 		return
 	}
-	r.handOver(m)
+	r.applyTransfer(m)
 }
 
-func (r *clusterRig) handOver(m *AskTransfer) {
+func (r *testCluster) applyTransfer(m *AskTransfer) {
 	g := r.groups[m.Group]
-	if r.deaf || g.leader != m.Node || g.term != m.Term {
+	if r.ignoreTransfers || g.leader != m.Node || g.term != m.Term {
 		return
 	}
 	for _, member := range g.members {
@@ -149,10 +157,10 @@ func (r *clusterRig) handOver(m *AskTransfer) {
 	}
 }
 
-// topic creates a topic; each partition is led by its first replica.
-func (r *clusterRig) topic(name string, partitions, replicas uint32) []raftcore.GroupID {
+// createTopic creates a topic and returns its groups. Each is led by its first replica.
+func (r *testCluster) createTopic(name string, partitions, replicas uint32) []raftcore.GroupID {
 	r.t.Helper()
-	out := r.command(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+	out := r.apply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: replicas, RequestId: fmt.Appendf(nil, "%016s", name)}}})
 	topic, ok := out.Value.(*metav1.Topic)
 	if !ok {
@@ -161,35 +169,36 @@ func (r *clusterRig) topic(name string, partitions, replicas uint32) []raftcore.
 	var ids []raftcore.GroupID
 	for _, p := range topic.GetPartitions() {
 		g := metadata.GroupOf(p)
-		r.groups[g.ID] = &rigLed{leader: g.Current[0].Node, term: 2, members: g.Current}
+		r.groups[g.ID] = &testGroup{leader: g.Current[0].Node, term: 2, members: g.Current}
 		ids = append(ids, g.ID)
 	}
 	return ids
 }
 
-// tick lets n ticks pass: groups take a step, nodes report, the Controller watches.
-func (r *clusterRig) tick(n int) {
+// tick runs n ticks. In each, groups move to their targets, and the Controller receives a Watch and
+// the node reports.
+func (r *testCluster) tick(n int) {
 	r.t.Helper()
 	for range n {
 		for node := range r.silence {
 			r.silence[node]++
 		}
-		r.steer()
+		r.followTargets()
 		st := &actors.Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.term, Voters: r.voters}
 		if r.leads {
 			st.Role = raftcore.Leader
 		}
-		r.system.Root.Send(r.control, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.meta, Silence: r.silence, SilenceMax: 15, Leaving: r.leaving, Absent: r.absent, Time: r.time})
+		r.system.Root.Send(r.controller, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.meta, Silence: r.silence, SilenceMax: 15, Leaving: r.leaving, Absent: r.absent, Time: r.time})
 		for _, node := range r.machine.State().Nodes() {
 			if id := raftcore.NodeID(node.GetNodeId()); r.silence[id] == 0 {
-				r.system.Root.Send(r.control, &Reported{From: id, Report: r.report(id)})
+				r.system.Root.Send(r.controller, &Reported{From: id, Report: r.report(id)})
 			}
 		}
 		r.disp.run()
 	}
 }
 
-func (r *clusterRig) steer() {
+func (r *testCluster) followTargets() {
 	if r.frozen {
 		return
 	}
@@ -207,7 +216,7 @@ func (r *clusterRig) steer() {
 	}
 }
 
-func (r *clusterRig) report(n raftcore.NodeID) *raftv1.NodeReport {
+func (r *testCluster) report(n raftcore.NodeID) *raftv1.NodeReport {
 	rep := &raftv1.NodeReport{}
 	for id, g := range r.groups {
 		if g.leader != n {
@@ -223,45 +232,45 @@ func (r *clusterRig) report(n raftcore.NodeID) *raftv1.NodeReport {
 		rep.Led = append(rep.Led, led)
 	}
 	rep.LedCount = uint32(len(rep.GetLed()))
-	if change := r.reports[n]; change != nil {
+	if change := r.editReport[n]; change != nil {
 		change(rep)
 	}
 	return rep
 }
 
-func (r *clusterRig) drain(n uint64) {
+func (r *testCluster) drain(n uint64) {
 	r.t.Helper()
-	r.command(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING}}})
 }
 
-func (r *clusterRig) resize(topic uint64, replicas uint32) {
+func (r *testCluster) resize(topic uint64, replicas uint32) {
 	r.t.Helper()
-	r.by = raftcore.Version3
-	if out := r.command(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
+	r.entryVersion = raftcore.Version3
+	if out := r.apply(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
 		r.t.Fatal(out)
 	}
 }
 
-func (r *clusterRig) move(g raftcore.GroupID, nodes ...uint64) {
+func (r *testCluster) move(g raftcore.GroupID, nodes ...uint64) {
 	r.t.Helper()
-	if out := r.command(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
+	if out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
 		r.t.Fatal(out)
 	}
 }
 
-// deleted has all nodes delete the replicas that they are ordered to.
-func (r *clusterRig) deleted() {
+// confirmRemovals confirms all pending replica removals on all nodes.
+func (r *testCluster) confirmRemovals() {
 	r.t.Helper()
 	for _, n := range r.machine.State().Nodes() {
 		for _, old := range r.machine.State().Removals(raftcore.NodeID(n.GetNodeId())) {
-			r.command(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+			r.apply(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
 				NodeId: n.GetNodeId(), GroupId: uint64(old.Group), ReplicaId: uint64(old.Replica)}}})
 		}
 	}
 }
 
-// on returns the nodes of a group, ascending, and whether it is at rest.
-func (r *clusterRig) on(g raftcore.GroupID) (nodes []raftcore.NodeID, atRest bool) {
+// nodesOf returns a group's nodes in ascending order, and whether it has no open target.
+func (r *testCluster) nodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, atRest bool) {
 	group, ok := r.machine.State().Group(g)
 	if !ok {
 		r.t.Fatalf("group %d is gone", g)
@@ -273,14 +282,14 @@ func (r *clusterRig) on(g raftcore.GroupID) (nodes []raftcore.NodeID, atRest boo
 	return nodes, !group.Moving
 }
 
-func (r *clusterRig) wantOn(g raftcore.GroupID, want ...raftcore.NodeID) {
+func (r *testCluster) wantOn(g raftcore.GroupID, want ...raftcore.NodeID) {
 	r.t.Helper()
-	if got, atRest := r.on(g); !slices.Equal(got, want) || !atRest {
+	if got, atRest := r.nodesOf(g); !slices.Equal(got, want) || !atRest {
 		r.t.Fatalf("group %d is on %v, at rest: %v, want %v; %s", g, got, atRest, want, strings.Join(r.log, "; "))
 	}
 }
 
-func (r *clusterRig) logged(what string) (n int) {
+func (r *testCluster) countLogged(what string) (n int) {
 	for _, l := range r.log {
 		if strings.Contains(l, what) {
 			n++
@@ -289,7 +298,8 @@ func (r *clusterRig) logged(what string) (n int) {
 	return n
 }
 
-// queueDispatcher runs mailboxes on the test's goroutine, in the order in which they were scheduled.
+// queueDispatcher runs mailboxes on the test's goroutine, in the order in which they were
+// scheduled.
 type queueDispatcher struct{ queue []func() }
 
 func (d *queueDispatcher) Schedule(f func()) { d.queue = append(d.queue, f) }

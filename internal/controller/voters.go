@@ -9,14 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// votersPlan keeps the metadata group's votes on nodes that live.
-type votersPlan struct {
-	*survey
+// voterPlanner keeps the voters of the metadata group on live nodes.
+type voterPlanner struct {
+	*planState
 }
 
-// metadataVoters records who votes in the metadata group, and keeps that on nodes that live.
-func (v *votersPlan) metadataVoters() {
-	st := v.c.w.Metadata
+// planMetadataVoters records the initial voters of the metadata group, and later sets a new target
+// when they should change.
+func (v *voterPlanner) planMetadataVoters() {
+	st := v.c.view.Metadata
 	t, ok := v.meta.Target(raftcore.MetadataGroup)
 	if !ok {
 		if !st.Joint {
@@ -24,89 +25,92 @@ func (v *votersPlan) metadataVoters() {
 		}
 		return
 	}
-	now := t.Nodes()
-	next := v.votersFor(now)
-	if sameSet(now, next) || len(next) < len(now) && len(next) < 3 && v.mayStillVote(now) {
+	current := t.Nodes()
+	next := v.desiredVoters(current)
+	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.spareMayReturn(current) {
 		return
 	}
-	// One change after the other, unless what is under way is not wanted any more.
-	if settled := sameSet(now, st.Voters) && !st.Joint; settled || slices.ContainsFunc(now, v.mayNotVote) {
+	// Make one change at a time, unless the open target includes a node that should no longer vote.
+	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldLoseVote) {
 		v.setTarget(raftcore.MetadataGroup, next, false)
 	}
 }
 
-// votersFor returns who should vote instead of now:
+// desiredVoters returns the nodes that should vote, given the current voters:
 //
-//   - a draining voter leaves, replaced if there is somebody to replace it. If not, and fewer than three would be left, it
-//     stays until its replicas have gone: a drain that has nowhere to go costs no votes;
-//   - a voter that has been dead for too long leaves if there is somebody to replace it;
-//   - there are more of them, an odd number up to five, as there are more nodes.
+//   - A draining voter leaves, and a spare node replaces it if there is one. If there is none and
+//     fewer than three would remain, it stays until its replicas have moved, so that a stuck drain
+//     costs no votes.
+//   - A voter that has been dead for too long leaves only if a spare node can replace it.
+//   - The number of voters grows with the cluster, to an odd number of at most five.
 //
-// A voter that is only silent for a while stays: it has the data. Two are left rather than one, which would be
-// the only one with the data.
-func (v *votersPlan) votersFor(now []raftcore.NodeID) []raftcore.NodeID {
-	keep := slices.DeleteFunc(slices.Clone(now), v.mayNotVote)
-	spare := v.spareVoters(now)
+// A voter that is only briefly unreachable stays, because it has the data. Two voters are kept
+// rather than one, which would hold the only copy.
+func (v *voterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
+	keep := slices.DeleteFunc(slices.Clone(current), v.shouldLoseVote)
+	spare := v.spareVoters(current)
 	all := len(keep) + len(spare)
-	want := oddUpTo(all, metadata.MetadataVotersMax)
+	want := largestOddUpTo(all, metadata.MetadataVotersMax)
 	if all < 3 {
-		want = min(all, len(now))
+		want = min(all, len(current))
 	}
 	for len(keep) < want && len(spare) > 0 {
 		keep, spare = append(keep, spare[0]), spare[1:]
 	}
-	least := len(now)
-	if slices.ContainsFunc(now, v.draining) {
+	least := len(current)
+	if slices.ContainsFunc(current, v.draining) {
 		least = min(least, 2)
 	}
-	for _, n := range now { // dead, and nobody can replace it
+	for _, n := range current { // keep dead voters that cannot be replaced
 		if len(keep) < least && !slices.Contains(keep, n) && !v.draining(n) {
 			keep = append(keep, n)
 		}
 	}
-	for _, n := range now { // p.load has the replicas that are not on their way to somewhere else
-		if len(keep) < min(3, len(now)) && !slices.Contains(keep, n) && v.load[n] > 0 {
+	for _, n := range current { // keep voters that still host replicas which are not moving away
+		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.load[n] > 0 {
 			keep = append(keep, n)
 		}
 	}
 	if len(keep) > 3 {
-		keep = v.trim(keep, oddUpTo(len(keep), metadata.MetadataVotersMax))
+		keep = v.trim(keep, largestOddUpTo(len(keep), metadata.MetadataVotersMax))
 	}
 	if len(keep) == 0 {
-		return now
+		return current
 	}
 	return keep
 }
 
-// mayNotVote says that a voter is being drained or has been dead for too long.
-func (v *votersPlan) mayNotVote(n raftcore.NodeID) bool {
+// shouldLoseVote reports whether a voter is draining or has been dead for too long.
+func (v *voterPlanner) shouldLoseVote(n raftcore.NodeID) bool {
 	after := v.c.cfg.ReplaceAfterTicks
-	return v.draining(n) || after > 0 && n != v.c.cfg.Node && v.c.w.Silence[n] >= after
+	return v.draining(n) || after > 0 && n != v.c.cfg.Node && v.c.view.Silence[n] >= after
 }
 
-// replacementPatience is how many election timeouts a drained voter stays for a node that could vote instead and is silent.
-const replacementPatience = 10
+// spareVoterWaitTimeouts is how many election timeouts a drained voter waits for an unreachable
+// node that could replace it.
+const spareVoterWaitTimeouts = 10
 
-// mayStillVote says that there is a node that could vote and has not been silent for long: it may be restarting. Two voters
-// instead of three would have to do without it, and two that miss one of them can't be helped any more.
-func (v *votersPlan) mayStillVote(now []raftcore.NodeID) bool {
+// spareMayReturn reports whether a non-voter was reachable recently and may only be restarting.
+// Waiting for it avoids shrinking to two voters, a group that cannot recover if either is lost.
+func (v *voterPlanner) spareMayReturn(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.meta.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(now, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.w.Silence[id] < replacementPatience*v.c.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.view.Silence[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
 	})
 }
 
-// spareVoters returns the nodes that could vote and don't, those in racks without a voter first.
-func (v *votersPlan) spareVoters(now []raftcore.NodeID) (spare []raftcore.NodeID) {
+// spareVoters returns the eligible non-voters, starting with those in the racks with the fewest
+// voters.
+func (v *voterPlanner) spareVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
 	racks := map[string]int{}
-	for _, n := range now {
-		if !v.mayNotVote(n) {
+	for _, n := range current {
+		if !v.shouldLoseVote(n) {
 			racks[v.rack(n)]++
 		}
 	}
 	for _, n := range v.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if !slices.Contains(now, id) && v.c.alive(id) && v.c.fresh(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+		if !slices.Contains(current, id) && v.c.alive(id) && v.c.freshReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			spare = append(spare, id)
 		}
 	}
@@ -116,8 +120,9 @@ func (v *votersPlan) spareVoters(now []raftcore.NodeID) (spare []raftcore.NodeID
 	return spare
 }
 
-// trim lets voters go until want are left: silent ones first, then those with the highest ids, this node last.
-func (v *votersPlan) trim(voters []raftcore.NodeID, want int) []raftcore.NodeID {
+// trim reduces voters to want nodes. It removes unreachable nodes first, then those with the
+// highest IDs, and this node last.
+func (v *voterPlanner) trim(voters []raftcore.NodeID, want int) []raftcore.NodeID {
 	rank := func(n raftcore.NodeID) int {
 		switch {
 		case n == v.c.cfg.Node:
@@ -133,8 +138,8 @@ func (v *votersPlan) trim(voters []raftcore.NodeID, want int) []raftcore.NodeID 
 	return voters
 }
 
-// oddUpTo returns the largest odd number up to both; 1 at least.
-func oddUpTo(n, most int) int {
+// largestOddUpTo returns the largest odd number that exceeds neither n nor most, but at least 1.
+func largestOddUpTo(n, most int) int {
 	n = max(1, min(n, most))
 	return n - 1 + n%2
 }

@@ -11,60 +11,60 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// layAside deletes a topic that can be taken back, and returns its id.
-func (r *clusterRig) layAside(name string, at int64, bytes uint64) uint64 {
+// softDelete deletes a topic so that it can still be undeleted, and returns its ID.
+func (r *testCluster) softDelete(name string, at int64, bytes uint64) uint64 {
 	r.t.Helper()
-	r.by = raftcore.Version6
+	r.entryVersion = raftcore.Version6
 	t, _ := r.machine.State().TopicByName(name)
 	for _, p := range t.GetPartitions() {
 		delete(r.groups, raftcore.GroupID(p.GetGroupId()))
 	}
-	r.command(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: t.GetTopicId(), Waits: true, TimeMs: at, RecordBytes: bytes}}})
+	r.apply(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: t.GetTopicId(), Waits: true, TimeMs: at, RecordBytes: bytes}}})
 	return t.GetTopicId()
 }
 
-func (r *clusterRig) waiting() (names []string) {
+func (r *testCluster) softDeletedTopics() (names []string) {
 	for _, d := range r.machine.State().Deleted() {
 		names = append(names, d.GetTopic().GetName())
 	}
 	return names
 }
 
-func TestDeletedTopicsGoWhenTheirTimeIsOverByTheClocksOfMostNodes(t *testing.T) {
+func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	const day = 24 * 60 * 60_000
-	r := newClusterRig(t, 0, "", "", "")
+	r := newTestCluster(t, 0, "", "", "")
 	for _, name := range []string{"old", "young", "undated"} {
-		r.topic(name, 1, 3)
+		r.createTopic(name, 1, 3)
 	}
-	r.layAside("old", 1000, 0)
-	r.layAside("young", 2000, 0)
-	r.layAside("undated", 0, 0)
+	r.softDelete("old", 1000, 0)
+	r.softDelete("young", 2000, 0)
+	r.softDelete("undated", 0, 0)
 	r.time = actors.Time{Millis: 10 * day, Known: true}
 	r.tick(50)
-	if got := r.waiting(); len(got) != 3 {
+	if got := r.softDeletedTopics(); len(got) != 3 {
 		t.Fatalf("gone though no majority of clocks agrees: %v are left", got)
 	}
 	r.time = actors.Time{Millis: 1000 + day, Known: true, Agreed: true}
 	r.tick(50)
-	if got := r.waiting(); !slices.Equal(got, []string{"young", "undated"}) {
+	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"young", "undated"}) {
 		t.Fatalf("left are %v", got)
 	}
-	r.time.Millis = 2*day + 999 // the undated one counts from when the clocks agreed
+	r.time.Millis = 2*day + 999 // the undated topic's period began when the clocks first agreed
 	r.tick(50)
-	if got := r.waiting(); !slices.Equal(got, []string{"undated"}) {
+	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"undated"}) {
 		t.Fatalf("left are %v", got)
 	}
 	r.time.Millis++
 	r.tick(50)
-	if got := r.waiting(); len(got) > 0 {
+	if got := r.softDeletedTopics(); len(got) > 0 {
 		t.Fatalf("left are %v", got)
 	}
 }
 
-func TestTheOldestDeletedTopicsMakeRoomOnADiskThatIsNearlyFull(t *testing.T) {
-	r := newClusterRig(t, 0, "", "", "", "")
+func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
 	for i := range 8 {
-		r.topic(fmt.Sprint("t", i), 1, 2)
+		r.createTopic(fmt.Sprint("t", i), 1, 2)
 	}
 	full := raftcore.NodeID(3)
 	var there, elsewhere []string
@@ -76,22 +76,22 @@ func TestTheOldestDeletedTopicsMakeRoomOnADiskThatIsNearlyFull(t *testing.T) {
 		} else {
 			elsewhere = append(elsewhere, name)
 		}
-		r.layAside(name, int64(i+1), roomBytes)
+		r.softDelete(name, int64(i+1), spacePurgeBytes)
 	}
 	if len(there) < 3 || len(elsewhere) == 0 {
 		t.Fatalf("on node 3 are %v, elsewhere %v: this proves nothing", there, elsewhere)
 	}
 	r.tick(50)
-	if got := r.waiting(); len(got) != 8 {
+	if got := r.softDeletedTopics(); len(got) != 8 {
 		t.Fatalf("left are %v, and no disk is full", got)
 	}
-	r.reports[full] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
+	r.editReport[full] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(50)
-	if got := r.waiting(); len(got) != 7 || slices.Contains(got, there[0]) {
+	if got := r.softDeletedTopics(); len(got) != 7 || slices.Contains(got, there[0]) {
 		t.Fatalf("left are %v; the oldest on the full disk is %s", got, there[0])
 	}
 	r.tick(len(there) * actors.MinuteTicksDefault)
-	if got := r.waiting(); !slices.Equal(got, elsewhere) {
+	if got := r.softDeletedTopics(); !slices.Equal(got, elsewhere) {
 		t.Fatalf("left are %v, want %v", got, elsewhere)
 	}
 }
