@@ -15,14 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Limits of repair in place.
+// Limits of in-place repair.
 const (
 	repairsInFlightMax = 8  // entries requested and not yet received
 	repairRetriesMax   = 32 // per tick, for entries that no peer has supplied so far
-	// corruptEntriesMax bounds the entries that a node tracks. A later read or scrub finds the others again.
+	// corruptEntriesMax limits the entries that a node tracks. A later read or scrub finds the
+	// others again.
 	corruptEntriesMax = 1 << 16
-	// repairStallTimeouts is the number of election timeouts after which a repair is stalled, if all
-	// peers have responded throughout and none had the entry.
+	// repairStallTimeouts is the number of election timeouts after which a repair is stalled, if
+	// all peers have responded throughout and none had the entry.
 	repairStallTimeouts = 5
 )
 
@@ -36,8 +37,8 @@ type Repair struct {
 type Config struct {
 	Log    actors.Log
 	Sender actors.Sender
-	// Sources returns the other nodes that can be asked for an entry of a group. all is false if a
-	// node that may have the entry is down.
+	// Sources returns the other nodes that can be asked for an entry of a group. Its second result
+	// is false if a node that may have the entry is down.
 	Sources       func(raftcore.GroupID) (nodes []raftcore.NodeID, all bool)
 	ElectionTicks int
 	Counters      *actors.Counters
@@ -54,7 +55,7 @@ type Config struct {
 // Invariant: each entry in corrupt is in exactly one of fresh, inFlight and retries.
 type repairer struct {
 	cfg Config
-	now int // ticks
+	now int // current time, in ticks
 
 	corrupt map[store.EntryRef]bool
 	groups  map[raftcore.GroupID]*groupRepair
@@ -64,15 +65,17 @@ type repairer struct {
 	retries  []entryRequest // in the order of their deadlines
 }
 
-// groupRepair is the progress of one group that has corrupt entries.
+// groupRepair is the repair progress of one group that has corrupt entries.
 type groupRepair struct {
 	file           string
-	generation     uint64 // of the entry that was tracked last
+	generation     uint64 // store generation of the most recently tracked entry
 	left, repaired int
-	progressed     int // the latest tick at which an entry was repaired or a peer did not respond
+	// Stall detection counts from this tick, the latest at which an entry was repaired or a peer
+	// did not respond.
+	progressed int
 }
 
-// entryRequest is a request to peers, or the pause before the next one.
+// entryRequest is a request to peers that is in flight, or is waiting to be retried at deadline.
 type entryRequest struct {
 	store.EntryRef
 	awaited  []raftcore.NodeID
@@ -86,7 +89,7 @@ func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	}, opts...)
 }
 
-// Receive is part of actor.Actor.
+// Receive implements actor.Actor.
 func (r *repairer) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *Repair:
@@ -194,7 +197,7 @@ func (r *repairer) serve(to raftcore.NodeID, req *raftv1.Envelope) {
 		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
 	}
 	g := raftcore.GroupID(req.GetGroupId())
-	_ = r.view(g, func(v store.View) error { // logged there; the peer asks again
+	_ = r.view(g, func(v store.View) error { // view logs the error, and the peer retries
 		entries, err := store.IntactEntries(v, g, raftcore.Index(req.GetIndex()))
 		for _, e := range entries {
 			respond(&raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Type: raftv1.EntryType(e.GetType()), Data: e.GetData()})
@@ -204,7 +207,8 @@ func (r *repairer) serve(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond()
 }
 
-// restore handles a peer's response.
+// restore handles a peer's response, and replaces the corrupt entry if the response has a valid
+// copy.
 func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1.Envelope) {
 	i := slices.IndexFunc(r.inFlight, func(q entryRequest) bool {
 		return uint64(q.Group) == resp.GetGroupId() && uint64(q.Index) == resp.GetIndex()
@@ -235,7 +239,7 @@ func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1
 	r.finish(ctx, q.EntryRef)
 }
 
-// finish forgets an entry that is no longer corrupt.
+// finish stops tracking an entry that is no longer corrupt.
 func (r *repairer) finish(ctx actor.Context, ref store.EntryRef) {
 	delete(r.corrupt, ref)
 	g := r.groups[ref.Group]
