@@ -13,45 +13,47 @@ import (
 )
 
 const (
-	exportTimeout = 10 * time.Second // of one export, unless OTEL_EXPORTER_OTLP_TIMEOUT says otherwise
-	httpPort      = "4318"           // of OTLP over HTTP
-	tracesPath    = "/v1/traces"     // below what is the endpoint of all signals
+	exportTimeout = 10 * time.Second // default for OTEL_EXPORTER_OTLP_TIMEOUT
+	httpPort      = "4318"           // standard port of OTLP over HTTP
+	tracesPath    = "/v1/traces"     // appended to a base endpoint that serves all signals
 )
 
-// collector is where spans go.
+// collector is the OTLP destination of spans.
 type collector struct {
-	endpoint string // a URL, or what gRPC can dial
-	insecure bool   // plaintext, of an endpoint that is no URL
-	whole    bool   // the URL has the path of traces
+	endpoint      string // a URL or a gRPC target
+	insecure      bool   // use plaintext if the endpoint is not a URL
+	hasTracesPath bool   // the URL is complete, so tracesPath is not appended
 }
 
-// collector returns where spans are exported to: where the setting says, or the environment. ok is false when they are not.
+// collector returns the export destination from setting, or else from the environment. ok is false
+// if export is disabled.
 func (e *environment) collector(setting string) (c collector, ok bool) {
-	if e.truth("OTEL_SDK_DISABLED") {
+	if e.boolean("OTEL_SDK_DISABLED") {
 		return c, false
 	}
 	if setting != "" {
-		return collector{endpoint: setting, insecure: true, whole: strings.HasSuffix(setting, tracesPath)}, true
+		return collector{endpoint: setting, insecure: true, hasTracesPath: strings.HasSuffix(setting, tracesPath)}, true
 	}
 	if e.choice([]string{"otlp", "none"}, "OTEL_TRACES_EXPORTER") == "none" {
 		return c, false
 	}
-	names := otlp("ENDPOINT")
+	names := otlpVars("ENDPOINT")
 	for i, name := range names {
-		if endpoint, ok := read(e, parseEndpoint, name); ok {
-			return collector{endpoint, e.truth(otlp("INSECURE")...), i == 0}, true
+		if endpoint, ok := readEnv(e, parseEndpoint, name); ok {
+			return collector{endpoint, e.boolean(otlpVars("INSECURE")...), i == 0}, true
 		}
 	}
 	return c, false
 }
 
-// exports says whether there is a collector.
+// exports reports whether a collector is configured.
 func (e *environment) exports(setting string) bool {
 	_, ok := e.collector(setting)
 	return ok
 }
 
-// parseEndpoint takes a URL with a host, or what gRPC can dial beyond that: host:port, unix:path, dns:///host:port.
+// parseEndpoint accepts a URL with a host, or any gRPC target such as host:port, unix:path or
+// dns:///host:port.
 func parseEndpoint(s string) (string, error) {
 	if !isURL(s) {
 		return s, nil
@@ -67,16 +69,17 @@ func isURL(s string) bool {
 	return ok && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// exporter makes the exporter to a collector. The SDK has read the environment by itself: what was read here comes after it.
+// exporter creates the OTLP exporter for c. The SDK reads the environment too, but the options set
+// here override it.
 func (e *environment) exporter(ctx context.Context, c collector) (sdktrace.SpanExporter, error) {
-	timeout := e.millis(exportTimeout, otlp("TIMEOUT")...)
-	gzip := e.choice([]string{"none", "gzip"}, otlp("COMPRESSION")...) == "gzip"
-	if e.speaksHTTP(c) {
-		squeeze := otlptracehttp.NoCompression
+	timeout := e.millis(exportTimeout, otlpVars("TIMEOUT")...)
+	gzip := e.choice([]string{"none", "gzip"}, otlpVars("COMPRESSION")...) == "gzip"
+	if e.usesHTTP(c) {
+		compression := otlptracehttp.NoCompression
 		if gzip {
-			squeeze = otlptracehttp.GzipCompression
+			compression = otlptracehttp.GzipCompression
 		}
-		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(c.url()), otlptracehttp.WithTimeout(timeout), otlptracehttp.WithCompression(squeeze))
+		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(c.url()), otlptracehttp.WithTimeout(timeout), otlptracehttp.WithCompression(compression))
 	}
 	opts := []otlptracegrpc.Option{otlptracegrpc.WithTimeout(timeout)}
 	if gzip {
@@ -93,10 +96,10 @@ func (e *environment) exporter(ctx context.Context, c collector) (sdktrace.SpanE
 	return otlptracegrpc.New(ctx, opts...)
 }
 
-// speaksHTTP says which protocol a collector is spoken to by: that of the environment, else gRPC, but for the port that is
-// for HTTP.
-func (e *environment) speaksHTTP(c collector) bool {
-	switch e.choice([]string{"grpc", "http/protobuf"}, otlp("PROTOCOL")...) {
+// usesHTTP reports whether to export over HTTP rather than gRPC. OTEL_EXPORTER_OTLP_PROTOCOL
+// decides if it is set. Otherwise only port 4318 uses HTTP.
+func (e *environment) usesHTTP(c collector) bool {
+	switch e.choice([]string{"grpc", "http/protobuf"}, otlpVars("PROTOCOL")...) {
 	case "grpc":
 		return false
 	case "http/protobuf":
@@ -106,19 +109,19 @@ func (e *environment) speaksHTTP(c collector) bool {
 	return err == nil && u.Port() == httpPort
 }
 
-// url is the endpoint for HTTP.
+// url returns the full URL for export over HTTP.
 func (c collector) url() string {
 	whole := c.endpoint
 	if !isURL(whole) {
 		whole = "http://" + whole
 	}
-	if c.whole {
+	if c.hasTracesPath {
 		return whole
 	}
 	return strings.TrimSuffix(whole, "/") + tracesPath
 }
 
-// CheckEndpoint says what is wrong with an endpoint; empty is none, and right.
+// CheckEndpoint returns an error if endpoint is not a valid OTLP endpoint. An empty one is valid.
 func CheckEndpoint(endpoint string) error {
 	if endpoint == "" {
 		return nil

@@ -34,36 +34,36 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// export is one request that a collector has got.
-type export struct {
-	by       string // grpc, or the path
-	headers  map[string][]string
-	squeezed bool
-	known    bool // the client showed a certificate
-	spans    []*tracepb.ResourceSpans
+// exportRequest is a request that a fake collector has received.
+type exportRequest struct {
+	via        string // "grpc", or the HTTP path
+	headers    map[string][]string
+	compressed bool
+	clientCert bool // the client presented a certificate
+	spans      []*tracepb.ResourceSpans
 }
 
-// collectors take spans over gRPC and HTTP, and one over HTTPS.
-type collectors struct {
+// fakeCollectors receives spans over gRPC, HTTP and HTTPS.
+type fakeCollectors struct {
 	coltrace.UnimplementedTraceServiceServer
-	grpc, http string // host:port
-	https      string // a URL
-	ca, key    string // the files with its certificate, which is good for clients too, and its key
-	mu         sync.Mutex
-	got        []export
-	slow       bool   // gRPC does not answer
-	packed     string // how the latest request to gRPC was compressed
+	grpc, http  string // host:port
+	https       string // a URL
+	ca, key     string // paths of the server's certificate and key, which clients can use too
+	mu          sync.Mutex
+	got         []exportRequest
+	hang        bool   // the gRPC server never responds
+	compression string // compression of the latest gRPC request
 }
 
-func startCollectors(t *testing.T) *collectors {
+func startCollectors(t *testing.T) *fakeCollectors {
 	t.Helper()
-	c := new(collectors)
+	c := new(fakeCollectors)
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	s := grpc.NewServer(grpc.StatsHandler(packing{c}))
+	s := grpc.NewServer(grpc.StatsHandler(compressionRecorder{c}))
 	coltrace.RegisterTraceServiceServer(s, c)
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(lis) }) // a failure shows as spans that are missing
+	serving.Go(func() { _ = s.Serve(lis) }) // a failure shows up as missing spans
 	t.Cleanup(func() { s.Stop(); serving.Wait() })
 	web, secure := httptest.NewServer(c), httptest.NewUnstartedServer(c)
 	secure.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
@@ -85,39 +85,43 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Export is part of coltrace.TraceServiceServer.
-func (c *collectors) Export(ctx context.Context, req *coltrace.ExportTraceServiceRequest) (*coltrace.ExportTraceServiceResponse, error) {
-	if c.slow {
+// Export implements coltrace.TraceServiceServer.
+func (c *fakeCollectors) Export(ctx context.Context, req *coltrace.ExportTraceServiceRequest) (*coltrace.ExportTraceServiceResponse, error) {
+	if c.hang {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	c.mu.Lock()
-	squeezed := c.packed == "gzip"
+	compressed := c.compression == "gzip"
 	c.mu.Unlock()
-	c.add(export{by: "grpc", headers: md, spans: req.GetResourceSpans(), squeezed: squeezed})
+	c.add(exportRequest{via: "grpc", headers: md, spans: req.GetResourceSpans(), compressed: compressed})
 	return new(coltrace.ExportTraceServiceResponse), nil
 }
 
-// packing sees how requests to gRPC come.
-type packing struct{ *collectors }
+// compressionRecorder is a gRPC stats handler that records the compression of requests.
+type compressionRecorder struct{ *fakeCollectors }
 
-func (packing) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
-func (packing) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (packing) HandleConn(context.Context, stats.ConnStats)                       {}
-func (p packing) HandleRPC(_ context.Context, s stats.RPCStats) {
+func (compressionRecorder) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
+	return ctx
+}
+func (compressionRecorder) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
+	return ctx
+}
+func (compressionRecorder) HandleConn(context.Context, stats.ConnStats) {}
+func (p compressionRecorder) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if h, ok := s.(*stats.InHeader); ok {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.packed = h.Compression
+		p.compression = h.Compression
 	}
 }
 
-// ServeHTTP is part of http.Handler.
-func (c *collectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP implements http.Handler.
+func (c *fakeCollectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body io.Reader = r.Body
-	squeezed := r.Header.Get("Content-Encoding") == "gzip"
-	if squeezed {
+	compressed := r.Header.Get("Content-Encoding") == "gzip"
+	if compressed {
 		var err error
 		if body, err = gzip.NewReader(body); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -130,22 +134,22 @@ func (c *collectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	c.add(export{by: r.URL.Path, headers: r.Header, squeezed: squeezed, spans: req.GetResourceSpans(), known: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
+	c.add(exportRequest{via: r.URL.Path, headers: r.Header, compressed: compressed, spans: req.GetResourceSpans(), clientCert: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
 	w.Header().Set("Content-Type", "application/x-protobuf")
 }
 
-func (c *collectors) add(e export) {
+func (c *fakeCollectors) add(e exportRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.got = append(c.got, e)
 }
 
-// fill writes the collectors' addresses into a value.
-func (c *collectors) fill(s string) string {
+// expand replaces placeholders such as {grpc} with the collectors' addresses and file paths.
+func (c *fakeCollectors) expand(s string) string {
 	return strings.NewReplacer("{grpc}", c.grpc, "{http}", c.http, "{https}", c.https, "{ca}", c.ca, "{key}", c.key).Replace(s)
 }
 
-func (e export) resource(key string) string {
+func (e exportRequest) resource(key string) string {
 	for _, a := range e.spans[0].GetResource().GetAttributes() {
 		if a.GetKey() == key {
 			return a.GetValue().GetStringValue()
@@ -154,10 +158,11 @@ func (e export) resource(key string) string {
 	return ""
 }
 
-func (e export) span() *tracepb.Span { return e.spans[0].GetScopeSpans()[0].GetSpans()[0] }
+func (e exportRequest) span() *tracepb.Span { return e.spans[0].GetScopeSpans()[0].GetSpans()[0] }
 
-// traced exports three spans under an environment, and returns what came and what the log says.
-func traced(t *testing.T, c *collectors, env map[string]string) (got []export, log string) {
+// exportWithEnv exports three spans with the given environment variables. It returns the requests
+// received and the log output.
+func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got []exportRequest, log string) {
 	t.Helper()
 	for _, kv := range os.Environ() {
 		if name, _, _ := strings.Cut(kv, "="); strings.HasPrefix(name, "OTEL_") {
@@ -165,7 +170,7 @@ func traced(t *testing.T, c *collectors, env map[string]string) (got []export, l
 		}
 	}
 	for name, v := range env {
-		t.Setenv(name, c.fill(v))
+		t.Setenv(name, c.expand(v))
 	}
 	var out bytes.Buffer
 	LogErrors(slog.New(slog.NewTextHandler(&out, nil)))
@@ -189,73 +194,75 @@ func traced(t *testing.T, c *collectors, env map[string]string) (got []export, l
 	return c.got, out.String()
 }
 
-// What tests of variables begin with.
+// Base environments for the test cases.
 var (
-	grpcAt = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}"}
-	httpAt = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{http}", "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
-	secure = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "{https}", "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf", "OTEL_EXPORTER_OTLP_CERTIFICATE": "{ca}"}
+	grpcEnv  = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}"}
+	httpEnv  = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{http}", "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
+	httpsEnv = map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "{https}", "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf", "OTEL_EXPORTER_OTLP_CERTIFICATE": "{ca}"}
 )
 
-func by(want string) func(export) bool { return func(e export) bool { return e.by == want } }
-
-func service(want string) func(export) bool {
-	return func(e export) bool { return e.resource("service.name") == want }
+func receivedVia(want string) func(exportRequest) bool {
+	return func(e exportRequest) bool { return e.via == want }
 }
 
-// specified is what variables do, by their names without OTEL_ and EXPORTER_OTLP_.
-var specified = map[string]struct {
+func hasServiceName(want string) func(exportRequest) bool {
+	return func(e exportRequest) bool { return e.resource("service.name") == want }
+}
+
+// envCases gives the expected effect of each variable, named without OTEL_ and EXPORTER_OTLP_.
+var envCases = map[string]struct {
 	base map[string]string
 	more map[string]string
-	ok   func(export) bool // of the first export; nil = there must be none
+	ok   func(exportRequest) bool // checks the first request; nil if nothing may be exported
 }{
-	"ENDPOINT":                       {grpcAt, nil, by("grpc")},
-	"ENDPOINT of all signals":        {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{http}/all/"}, by("/all/v1/traces")},
-	"TRACES_ENDPOINT":                {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://{http}/mine"}, by("/mine")},
-	"TRACES_ENDPOINT without a path": {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://{http}"}, by("/")},
-	"ENDPOINT as gRPC dials it":      {nil, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "{grpc}", "OTEL_EXPORTER_OTLP_INSECURE": "True"}, by("grpc")},
-	"INSECURE does not undo https":   {secure, map[string]string{"OTEL_EXPORTER_OTLP_INSECURE": "true"}, by("/v1/traces")},
-	"TRACES_INSECURE":                {nil, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "{grpc}", "OTEL_EXPORTER_OTLP_TRACES_INSECURE": "true"}, by("grpc")},
-	"INSECURE does not undo http":    {grpcAt, map[string]string{"OTEL_EXPORTER_OTLP_INSECURE": "false"}, by("grpc")},
-	"PROTOCOL":                       {httpAt, nil, by("/v1/traces")},
-	"TRACES_PROTOCOL":                {grpcAt, map[string]string{"OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}, by("grpc")},
-	"CERTIFICATE":                    {secure, nil, by("/v1/traces")},
-	"TRACES_CERTIFICATE":             {secure, map[string]string{"OTEL_EXPORTER_OTLP_CERTIFICATE": "", "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE": "{ca}"}, by("/v1/traces")},
-	"CLIENT_CERTIFICATE and CLIENT_KEY": {secure, map[string]string{"OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE": "{ca}", "OTEL_EXPORTER_OTLP_CLIENT_KEY": "{key}"},
-		func(e export) bool { return e.known }},
-	"TRACES_CLIENT_CERTIFICATE and TRACES_CLIENT_KEY": {secure, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE": "{ca}", "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY": "{key}"},
-		func(e export) bool { return e.known }},
-	"HEADERS": {grpcAt, map[string]string{"OTEL_EXPORTER_OTLP_HEADERS": "who=me%20too"}, func(e export) bool {
+	"ENDPOINT":                       {grpcEnv, nil, receivedVia("grpc")},
+	"ENDPOINT of all signals":        {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{http}/all/"}, receivedVia("/all/v1/traces")},
+	"TRACES_ENDPOINT":                {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://{http}/mine"}, receivedVia("/mine")},
+	"TRACES_ENDPOINT without a path": {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://{http}"}, receivedVia("/")},
+	"ENDPOINT as gRPC dials it":      {nil, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "{grpc}", "OTEL_EXPORTER_OTLP_INSECURE": "True"}, receivedVia("grpc")},
+	"INSECURE does not undo https":   {httpsEnv, map[string]string{"OTEL_EXPORTER_OTLP_INSECURE": "true"}, receivedVia("/v1/traces")},
+	"TRACES_INSECURE":                {nil, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "{grpc}", "OTEL_EXPORTER_OTLP_TRACES_INSECURE": "true"}, receivedVia("grpc")},
+	"INSECURE does not undo http":    {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_INSECURE": "false"}, receivedVia("grpc")},
+	"PROTOCOL":                       {httpEnv, nil, receivedVia("/v1/traces")},
+	"TRACES_PROTOCOL":                {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}, receivedVia("grpc")},
+	"CERTIFICATE":                    {httpsEnv, nil, receivedVia("/v1/traces")},
+	"TRACES_CERTIFICATE":             {httpsEnv, map[string]string{"OTEL_EXPORTER_OTLP_CERTIFICATE": "", "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE": "{ca}"}, receivedVia("/v1/traces")},
+	"CLIENT_CERTIFICATE and CLIENT_KEY": {httpsEnv, map[string]string{"OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE": "{ca}", "OTEL_EXPORTER_OTLP_CLIENT_KEY": "{key}"},
+		func(e exportRequest) bool { return e.clientCert }},
+	"TRACES_CLIENT_CERTIFICATE and TRACES_CLIENT_KEY": {httpsEnv, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE": "{ca}", "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY": "{key}"},
+		func(e exportRequest) bool { return e.clientCert }},
+	"HEADERS": {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_HEADERS": "who=me%20too"}, func(e exportRequest) bool {
 		return slices.Equal(e.headers["who"], []string{"me too"})
 	}},
-	"TRACES_HEADERS": {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_HEADERS": "who=me"}, func(e export) bool {
+	"TRACES_HEADERS": {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TRACES_HEADERS": "who=me"}, func(e exportRequest) bool {
 		return slices.Equal(e.headers["Who"], []string{"me"})
 	}},
-	"COMPRESSION":                {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e export) bool { return e.squeezed }},
-	"COMPRESSION of gRPC":        {grpcAt, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e export) bool { return e.by == "grpc" && e.squeezed }},
-	"TRACES_COMPRESSION":         {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "none"}, func(e export) bool { return !e.squeezed }},
-	"TIMEOUT":                    {httpAt, map[string]string{"OTEL_EXPORTER_OTLP_TIMEOUT": "0"}, by("/v1/traces")},
-	"SERVICE_NAME":               {grpcAt, map[string]string{"OTEL_SERVICE_NAME": "mine", "OTEL_RESOURCE_ATTRIBUTES": "service.name=other"}, service("mine")},
-	"RESOURCE_ATTRIBUTES":        {grpcAt, map[string]string{"OTEL_RESOURCE_ATTRIBUTES": "service.name=other,team=a%20b"}, func(e export) bool { return service("other")(e) && e.resource("team") == "a b" }},
-	"SDK_DISABLED":               {grpcAt, map[string]string{"OTEL_SDK_DISABLED": "TRUE"}, nil},
-	"TRACES_EXPORTER":            {grpcAt, map[string]string{"OTEL_TRACES_EXPORTER": "none"}, nil},
-	"TRACES_EXPORTER otlp":       {grpcAt, map[string]string{"OTEL_TRACES_EXPORTER": "otlp"}, by("grpc")},
-	"BSP_MAX_EXPORT_BATCH_SIZE":  {grpcAt, map[string]string{"OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "1"}, func(e export) bool { return len(e.spans[0].GetScopeSpans()[0].GetSpans()) == 1 }},
-	"BSP_MAX_QUEUE_SIZE":         {grpcAt, map[string]string{"OTEL_BSP_MAX_QUEUE_SIZE": "1"}, func(e export) bool { return len(e.spans[0].GetScopeSpans()[0].GetSpans()) == 1 }},
-	"BSP_SCHEDULE_DELAY":         {grpcAt, map[string]string{"OTEL_BSP_SCHEDULE_DELAY": "0"}, by("grpc")},
-	"BSP_EXPORT_TIMEOUT":         {grpcAt, map[string]string{"OTEL_BSP_EXPORT_TIMEOUT": "0"}, by("grpc")},
-	"SPAN_ATTRIBUTE_COUNT_LIMIT": {grpcAt, map[string]string{"OTEL_ATTRIBUTE_COUNT_LIMIT": "0", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT": "1"}, func(e export) bool { return len(e.span().GetAttributes()) == 1 }},
-	"ATTRIBUTE_COUNT_LIMIT":      {grpcAt, map[string]string{"OTEL_ATTRIBUTE_COUNT_LIMIT": "1"}, func(e export) bool { return len(e.span().GetAttributes()) == 1 }},
-	"SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT": {grpcAt, map[string]string{"OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT": "3"}, func(e export) bool {
+	"COMPRESSION":                {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.compressed }},
+	"COMPRESSION of gRPC":        {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.via == "grpc" && e.compressed }},
+	"TRACES_COMPRESSION":         {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "none"}, func(e exportRequest) bool { return !e.compressed }},
+	"TIMEOUT":                    {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TIMEOUT": "0"}, receivedVia("/v1/traces")},
+	"SERVICE_NAME":               {grpcEnv, map[string]string{"OTEL_SERVICE_NAME": "mine", "OTEL_RESOURCE_ATTRIBUTES": "service.name=other"}, hasServiceName("mine")},
+	"RESOURCE_ATTRIBUTES":        {grpcEnv, map[string]string{"OTEL_RESOURCE_ATTRIBUTES": "service.name=other,team=a%20b"}, func(e exportRequest) bool { return hasServiceName("other")(e) && e.resource("team") == "a b" }},
+	"SDK_DISABLED":               {grpcEnv, map[string]string{"OTEL_SDK_DISABLED": "TRUE"}, nil},
+	"TRACES_EXPORTER":            {grpcEnv, map[string]string{"OTEL_TRACES_EXPORTER": "none"}, nil},
+	"TRACES_EXPORTER otlp":       {grpcEnv, map[string]string{"OTEL_TRACES_EXPORTER": "otlp"}, receivedVia("grpc")},
+	"BSP_MAX_EXPORT_BATCH_SIZE":  {grpcEnv, map[string]string{"OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "1"}, func(e exportRequest) bool { return len(e.spans[0].GetScopeSpans()[0].GetSpans()) == 1 }},
+	"BSP_MAX_QUEUE_SIZE":         {grpcEnv, map[string]string{"OTEL_BSP_MAX_QUEUE_SIZE": "1"}, func(e exportRequest) bool { return len(e.spans[0].GetScopeSpans()[0].GetSpans()) == 1 }},
+	"BSP_SCHEDULE_DELAY":         {grpcEnv, map[string]string{"OTEL_BSP_SCHEDULE_DELAY": "0"}, receivedVia("grpc")},
+	"BSP_EXPORT_TIMEOUT":         {grpcEnv, map[string]string{"OTEL_BSP_EXPORT_TIMEOUT": "0"}, receivedVia("grpc")},
+	"SPAN_ATTRIBUTE_COUNT_LIMIT": {grpcEnv, map[string]string{"OTEL_ATTRIBUTE_COUNT_LIMIT": "0", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT": "1"}, func(e exportRequest) bool { return len(e.span().GetAttributes()) == 1 }},
+	"ATTRIBUTE_COUNT_LIMIT":      {grpcEnv, map[string]string{"OTEL_ATTRIBUTE_COUNT_LIMIT": "1"}, func(e exportRequest) bool { return len(e.span().GetAttributes()) == 1 }},
+	"SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT": {grpcEnv, map[string]string{"OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT": "3"}, func(e exportRequest) bool {
 		return e.span().GetAttributes()[0].GetValue().GetStringValue() == "123"
 	}},
-	"ATTRIBUTE_VALUE_LENGTH_LIMIT": {grpcAt, map[string]string{"OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT": "3"}, func(e export) bool {
+	"ATTRIBUTE_VALUE_LENGTH_LIMIT": {grpcEnv, map[string]string{"OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT": "3"}, func(e exportRequest) bool {
 		return e.span().GetAttributes()[0].GetValue().GetStringValue() == "123"
 	}},
-	"SPAN_LINK_COUNT_LIMIT": {grpcAt, map[string]string{"OTEL_SPAN_LINK_COUNT_LIMIT": "1"}, func(e export) bool { return len(e.span().GetLinks()) == 1 }},
+	"SPAN_LINK_COUNT_LIMIT": {grpcEnv, map[string]string{"OTEL_SPAN_LINK_COUNT_LIMIT": "1"}, func(e exportRequest) bool { return len(e.span().GetLinks()) == 1 }},
 }
 
-func TestEachVariableOfTheSpecificationDoesWhatItSays(t *testing.T) {
-	for name, c := range specified {
+func TestEnvVariablesFollowSpecification(t *testing.T) {
+	for name, c := range envCases {
 		t.Run(name, func(t *testing.T) {
 			env := map[string]string{}
 			for _, m := range []map[string]string{c.base, c.more} {
@@ -263,7 +270,7 @@ func TestEachVariableOfTheSpecificationDoesWhatItSays(t *testing.T) {
 					env[k] = v
 				}
 			}
-			got, log := traced(t, startCollectors(t), env)
+			got, log := exportWithEnv(t, startCollectors(t), env)
 			if log != "" {
 				t.Errorf("the log says %s", log)
 			}
@@ -274,7 +281,7 @@ func TestEachVariableOfTheSpecificationDoesWhatItSays(t *testing.T) {
 	}
 }
 
-func TestAVariableWithAWrongValueCountsAsNotSetAndIsWarnedOf(t *testing.T) {
+func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 	for name, v := range map[string]string{
 		"OTEL_SDK_DISABLED": "1", "OTEL_TRACES_SAMPLER": "jaeger_remote", "OTEL_TRACES_EXPORTER": "zipkin", "OTEL_RESOURCE_ATTRIBUTES": "team=a,",
 		"OTEL_EXPORTER_OTLP_PROTOCOL": "http/json", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://", "OTEL_EXPORTER_OTLP_COMPRESSION": "zstd", "OTEL_EXPORTER_OTLP_TIMEOUT": "10s",
@@ -284,8 +291,8 @@ func TestAVariableWithAWrongValueCountsAsNotSetAndIsWarnedOf(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := startCollectors(t)
-			got, log := traced(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: v})
-			if len(got) != 1 || got[0].by != "grpc" || len(got[0].span().GetLinks()) != 2 || len(got[0].span().GetAttributes()) != 2 {
+			got, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: v})
+			if len(got) != 1 || got[0].via != "grpc" || len(got[0].span().GetLinks()) != 2 || len(got[0].span().GetAttributes()) != 2 {
 				t.Errorf("got %+v", got)
 			}
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
@@ -295,16 +302,16 @@ func TestAVariableWithAWrongValueCountsAsNotSetAndIsWarnedOf(t *testing.T) {
 	}
 }
 
-func TestTheLogDoesNotSayWhatIsInAHeaderThatCannotBeRead(t *testing.T) {
+func TestLogOmitsInvalidHeaderValue(t *testing.T) {
 	for _, headers := range []string{"secret", "authorization=secret%zz"} {
-		_, log := traced(t, startCollectors(t), map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", "OTEL_EXPORTER_OTLP_HEADERS": headers})
+		_, log := exportWithEnv(t, startCollectors(t), map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", "OTEL_EXPORTER_OTLP_HEADERS": headers})
 		if !strings.Contains(log, "header") || strings.Contains(log, "secret") {
 			t.Errorf("the log says %q", log)
 		}
 	}
 }
 
-func TestTheSettingIsTheEndpointOfAllSignalsUnlessItHasThePathOfTraces(t *testing.T) {
+func TestEndpointGetsTracesPath(t *testing.T) {
 	for setting, want := range map[string]string{
 		"h:4318": "http://h:4318/v1/traces", "https://h:4318/all": "https://h:4318/all/v1/traces", "http://h:4318/v1/traces": "http://h:4318/v1/traces",
 	} {
@@ -314,35 +321,35 @@ func TestTheSettingIsTheEndpointOfAllSignalsUnlessItHasThePathOfTraces(t *testin
 	}
 }
 
-func TestThePortOfHTTPIsSpokenToByHTTPUnlessSomebodySaysOtherwise(t *testing.T) {
+func TestPort4318DefaultsToHTTP(t *testing.T) {
 	for endpoint, want := range map[string]bool{"http://h:4318": true, "h:4318": true, "https://h:4318/x": true, "http://h:4317": false, "h:4317": false, "dns:///h:4317": false} {
-		if got := new(environment).speaksHTTP(collector{endpoint: endpoint}); got != want {
+		if got := new(environment).usesHTTP(collector{endpoint: endpoint}); got != want {
 			t.Errorf("%s by HTTP: %v", endpoint, got)
 		}
 	}
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
-	if new(environment).speaksHTTP(collector{endpoint: "http://h:4318"}) {
+	if new(environment).usesHTTP(collector{endpoint: "http://h:4318"}) {
 		t.Error("the environment says gRPC")
 	}
 }
 
-func TestACollectorThatIsSlowIsGivenUpInTime(t *testing.T) {
+func TestExportTimesOutOnSlowCollector(t *testing.T) {
 	for _, name := range []string{"OTEL_EXPORTER_OTLP_TIMEOUT", "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_BSP_EXPORT_TIMEOUT"} {
 		c := startCollectors(t)
-		c.slow = true
-		if _, log := traced(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"}); !strings.Contains(log, "level=WARN") {
+		c.hang = true
+		if _, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"}); !strings.Contains(log, "level=WARN") {
 			t.Errorf("%s: the log says %q", name, log)
 		}
 	}
 }
 
-func TestEveryLimitOfASpanIsRead(t *testing.T) {
+func TestEnvSetsAllSpanLimits(t *testing.T) {
 	for i, name := range []string{"OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_SPAN_EVENT_COUNT_LIMIT", "OTEL_SPAN_LINK_COUNT_LIMIT",
 		"OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT", "OTEL_LINK_ATTRIBUTE_COUNT_LIMIT"} {
 		t.Setenv(name, strconv.Itoa(i+1))
 	}
 	want := sdktrace.SpanLimits{AttributeValueLengthLimit: 1, AttributeCountLimit: 2, EventCountLimit: 3, LinkCountLimit: 4, AttributePerEventCountLimit: 5, AttributePerLinkCountLimit: 6}
-	if got := new(environment).limits(); got != want {
+	if got := new(environment).spanLimits(); got != want {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -1,13 +1,16 @@
-// Package tracing is the tracer of real nodes and of mrctl: it samples, tells the time, remembers and exports.
+// Package tracing implements the tracer for real nodes and mrctl. It samples, timestamps, stores
+// and exports spans.
 //
-//	room --Start--> Tracer --*trace.Span--> room --End--> Tracer --+--> Ring: the latest traces, for GetTrace
-//	                                                               +--> OpenTelemetry's SDK --OTLP--> collector
+//	caller --Start, End--> Tracer --+--> Ring (recent traces, for GetTrace)
+//	                                +--> OpenTelemetry SDK --OTLP--> collector
 //
-// Sampling is at the head and by parent: a context that comes with a request decides; without one the ratio does, for appends.
-// Rare events (elections, membership changes, snapshots, moves) are always sampled, a few a second at most.
+// Sampling is head-based and parent-based: a request's trace context decides. Appends without a
+// context are sampled by ratio. Rare operations (elections, membership changes, snapshots, moves)
+// are always sampled, up to a rate limit.
 //
-// It does not know what a span means, and nothing waits for it: the ring has a bound, and so has the queue of the
-// exporter, which drops what is too much.
+// The package does not interpret spans and never blocks its callers. The ring is bounded, and the
+// exporter drops spans when its queue is full.
 //
-// Goroutines: those of the SDK's batch processor and exporter, if there is an exporter, until Close.
+// The only goroutines are those of the SDK's batch processor and exporter. They run until Close, if
+// an exporter is configured.
 package tracing

@@ -11,13 +11,14 @@ import (
 	"time"
 )
 
-// environment reads the OTEL_* variables as OpenTelemetry's specification has it: an empty one is not set, and so is one
-// whose value is not right, of which there is a warning. The SDK reads most of them too, and gets some wrong: a negative
-// size ends the process. So it is told what was read here.
+// environment reads the OTEL_* variables as the OpenTelemetry specification requires: an empty or
+// invalid value counts as unset, and an invalid one causes a warning. The SDK reads most of the
+// variables too but mishandles some; a negative size, for example, crashes the process. The values
+// read here are therefore passed to the SDK explicitly.
 type environment struct{ ignored []error }
 
-// read returns what the first of the variables says that has a right value, if one has.
-func read[T any](e *environment, parse func(string) (T, error), names ...string) (v T, ok bool) {
+// readEnv returns the value of the first named variable that is set and valid.
+func readEnv[T any](e *environment, parse func(string) (T, error), names ...string) (v T, ok bool) {
 	for _, name := range names {
 		text := strings.TrimSpace(os.Getenv(name))
 		if text == "" {
@@ -32,14 +33,14 @@ func read[T any](e *environment, parse func(string) (T, error), names ...string)
 	return v, false
 }
 
-// otlp are the variables of an option of the exporter, in the order in which they count.
-func otlp(option string) []string {
+// otlpVars returns the variable names for an exporter option, in order of precedence.
+func otlpVars(option string) []string {
 	return []string{"OTEL_EXPORTER_OTLP_TRACES_" + option, "OTEL_EXPORTER_OTLP_" + option}
 }
 
-// truth is whether a variable says true, which nothing else means.
-func (e *environment) truth(names ...string) bool {
-	v, _ := read(e, func(s string) (bool, error) {
+// boolean reads a boolean variable. Only "true", in any letter case, is true.
+func (e *environment) boolean(names ...string) bool {
+	v, _ := readEnv(e, func(s string) (bool, error) {
 		if strings.EqualFold(s, "true") {
 			return true, nil
 		}
@@ -51,9 +52,9 @@ func (e *environment) truth(names ...string) bool {
 	return v
 }
 
-// choice is which of some words a variable says, in lower case; empty = none.
+// choice reads a variable whose value must be one of words. It returns the lowercase value, or "".
 func (e *environment) choice(words []string, names ...string) string {
-	v, _ := read(e, func(s string) (string, error) {
+	v, _ := readEnv(e, func(s string) (string, error) {
 		if s = strings.ToLower(s); !slices.Contains(words, s) {
 			return "", fmt.Errorf("the value must be one of %s", strings.Join(words, ", "))
 		}
@@ -62,24 +63,24 @@ func (e *environment) choice(words []string, names ...string) string {
 	return v
 }
 
-// number is a whole one from least to most; otherwise without one.
-func (e *environment) number(least, most, otherwise int, names ...string) int {
-	v, ok := read(e, func(s string) (int, error) {
+// integer reads an integer variable in the range lo to hi. The default is fallback.
+func (e *environment) integer(lo, hi, fallback int, names ...string) int {
+	v, ok := readEnv(e, func(s string) (int, error) {
 		n, err := strconv.Atoi(s)
-		if err != nil || n < least || n > most {
-			return 0, fmt.Errorf("the value must be an integer from %d to %d", least, most)
+		if err != nil || n < lo || n > hi {
+			return 0, fmt.Errorf("the value must be an integer from %d to %d", lo, hi)
 		}
 		return n, nil
 	}, names...)
 	if !ok {
-		return otherwise
+		return fallback
 	}
 	return v
 }
 
-// millis is a time, which variables give in milliseconds.
-func (e *environment) millis(otherwise time.Duration, names ...string) time.Duration {
-	return time.Duration(e.number(0, math.MaxInt32, int(otherwise.Milliseconds()), names...)) * time.Millisecond
+// millis reads a duration variable given in milliseconds. The default is fallback.
+func (e *environment) millis(fallback time.Duration, names ...string) time.Duration {
+	return time.Duration(e.integer(0, math.MaxInt32, int(fallback.Milliseconds()), names...)) * time.Millisecond
 }
 
 func parseFraction(s string) (float64, error) {

@@ -19,26 +19,30 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// exporter hands ended spans to OpenTelemetry's SDK, which batches, bounds and sends them, as the OTEL_* variables say.
+// exporter passes ended spans to the OpenTelemetry SDK, which batches, limits and sends them
+// according to the OTEL_* variables.
 type exporter struct {
 	provider *sdktrace.TracerProvider
 	tracer   oteltrace.Tracer
 }
 
-// scope names the instrumentation.
-const scope = "github.com/multiraftd/multiraftd"
+// instrumentationScope is the OpenTelemetry scope name of all spans.
+const instrumentationScope = "github.com/multiraftd/multiraftd"
 
 const (
-	// exportInterval is how long a span waits for others: people look for a trace right after the append.
+	// exportInterval is the default batching delay. It is short, because users look for a trace
+	// right after the append.
 	exportInterval = 500 * time.Millisecond
-	// queueSpansLimit is the longest queue that OTEL_BSP_MAX_QUEUE_SIZE may ask for: it is made at once.
+	// queueSpansLimit caps OTEL_BSP_MAX_QUEUE_SIZE, because the SDK allocates the whole queue up
+	// front.
 	queueSpansLimit = 1 << 20
 )
 
 func newExporter(ctx context.Context, c Config) (*exporter, error) {
 	e := new(environment)
-	_ = e.ratio(c.Endpoint) // whoever called Ratio could not say what is wrong with the environment
-	defer e.warn()
+	// Collect the warnings about sampler variables, which Ratio cannot report.
+	_ = e.ratio(c.Endpoint)
+	defer e.reportIgnored()
 	to := c.Exporter
 	if to == nil {
 		at, ok := e.collector(c.Endpoint)
@@ -50,29 +54,30 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
-	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(identity(c)...), resource.WithFromEnv())
-	if err != nil { // what could be read of it counts
+	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(resourceAttributes(c)...), resource.WithFromEnv())
+	if err != nil { // res still holds the attributes that could be parsed
 		e.ignored = append(e.ignored, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err))
 	}
 	p := sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithSampler(sdktrace.AlwaysSample()),
-		sdktrace.WithIDGenerator(ids{}), sdktrace.WithRawSpanLimits(e.limits()), sdktrace.WithBatcher(to, e.batches()...))
-	return &exporter{p, p.Tracer(scope, oteltrace.WithInstrumentationVersion(c.Version))}, nil
+		sdktrace.WithIDGenerator(presetIDGenerator{}), sdktrace.WithRawSpanLimits(e.spanLimits()), sdktrace.WithBatcher(to, e.batchOptions()...))
+	return &exporter{p, p.Tracer(instrumentationScope, oteltrace.WithInstrumentationVersion(c.Version))}, nil
 }
 
-// batches says how spans wait for each other.
-func (e *environment) batches() []sdktrace.BatchSpanProcessorOption {
-	queue := e.number(1, queueSpansLimit, sdktrace.DefaultMaxQueueSize, "OTEL_BSP_MAX_QUEUE_SIZE")
+// batchOptions returns the batch processor's options from the OTEL_BSP_* variables.
+func (e *environment) batchOptions() []sdktrace.BatchSpanProcessorOption {
+	queue := e.integer(1, queueSpansLimit, sdktrace.DefaultMaxQueueSize, "OTEL_BSP_MAX_QUEUE_SIZE")
 	return []sdktrace.BatchSpanProcessorOption{
 		sdktrace.WithMaxQueueSize(queue),
-		sdktrace.WithMaxExportBatchSize(e.number(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
-		sdktrace.WithBatchTimeout(max(time.Millisecond, e.millis(exportInterval, "OTEL_BSP_SCHEDULE_DELAY"))), // the SDK would not rest at 0
+		sdktrace.WithMaxExportBatchSize(e.integer(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
+		// A delay of 0 would make the SDK spin.
+		sdktrace.WithBatchTimeout(max(time.Millisecond, e.millis(exportInterval, "OTEL_BSP_SCHEDULE_DELAY"))),
 		sdktrace.WithExportTimeout(e.millis(sdktrace.DefaultExportTimeout*time.Millisecond, "OTEL_BSP_EXPORT_TIMEOUT")),
 	}
 }
 
-// limits says how much a span may hold.
-func (e *environment) limits() sdktrace.SpanLimits {
-	count := func(otherwise int, names ...string) int { return e.number(0, math.MaxInt32, otherwise, names...) }
+// spanLimits returns the limits on a span's attributes, events and links.
+func (e *environment) spanLimits() sdktrace.SpanLimits {
+	count := func(fallback int, names ...string) int { return e.integer(0, math.MaxInt32, fallback, names...) }
 	return sdktrace.SpanLimits{
 		AttributeValueLengthLimit:   count(sdktrace.DefaultAttributeValueLengthLimit, "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
 		AttributeCountLimit:         count(sdktrace.DefaultAttributeCountLimit, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
@@ -83,8 +88,8 @@ func (e *environment) limits() sdktrace.SpanLimits {
 	}
 }
 
-// warn tells OpenTelemetry's handler of errors, once each, what was ignored.
-func (e *environment) warn() {
+// reportIgnored passes each distinct invalid variable to OpenTelemetry's error handler.
+func (e *environment) reportIgnored() {
 	said := map[string]bool{}
 	for _, err := range e.ignored {
 		if !said[err.Error()] {
@@ -94,8 +99,8 @@ func (e *environment) warn() {
 	}
 }
 
-// LogErrors makes what goes wrong with exports, or with the OTEL_* variables, lines of a log: the first of its kind a warning,
-// the same again only at debug level. It is for the whole process.
+// LogErrors sends export errors and problems with OTEL_* variables to l. An error is logged as a
+// warning, and immediate repeats at debug level. The setting applies to the whole process.
 func LogErrors(l *slog.Logger) {
 	otel.SetLogger(logr.FromSlogHandler(sdkLog{l.Handler()}))
 	var last atomic.Pointer[string]
@@ -108,11 +113,12 @@ func LogErrors(l *slog.Logger) {
 	}))
 }
 
-// sdkLog passes on what the SDK says of variables that it alone reads. Of URLs and times environment says what there is to
-// say; and what can't be read of a header may be a secret.
+// sdkLog forwards the SDK's log messages about variables that only the SDK reads. It drops messages
+// about URLs and durations, which environment already reports. It also removes unparsable values,
+// because a header may contain a secret.
 type sdkLog struct{ slog.Handler }
 
-// Handle is part of slog.Handler.
+// Handle implements slog.Handler.
 func (h sdkLog) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "parse url" || r.Message == "parse duration" {
 		return nil
@@ -127,14 +133,15 @@ func (h sdkLog) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, said)
 }
 
-// WithAttrs is part of slog.Handler.
+// WithAttrs implements slog.Handler.
 func (h sdkLog) WithAttrs(all []slog.Attr) slog.Handler { return sdkLog{h.Handler.WithAttrs(all)} }
 
-// WithGroup is part of slog.Handler.
+// WithGroup implements slog.Handler.
 func (h sdkLog) WithGroup(name string) slog.Handler { return sdkLog{h.Handler.WithGroup(name)} }
 
-// identity says which process it is. What OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES say goes before it.
-func identity(c Config) []attribute.KeyValue {
+// resourceAttributes returns the attributes that identify the process. OTEL_SERVICE_NAME and
+// OTEL_RESOURCE_ATTRIBUTES override them.
+func resourceAttributes(c Config) []attribute.KeyValue {
 	all := []attribute.KeyValue{
 		attribute.String("service.name", c.Service), attribute.String("service.instance.id", c.Instance), attribute.String("service.version", c.Version),
 	}
@@ -144,23 +151,23 @@ func identity(c Config) []attribute.KeyValue {
 	return all
 }
 
-// ids makes the SDK take the ids that a span has.
-type ids struct{}
+// presetIDGenerator makes the SDK use the IDs that a span already has, passed in the context.
+type presetIDGenerator struct{}
 
 type idKey struct{}
 
-// NewIDs is part of sdktrace.IDGenerator.
-func (ids) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
+// NewIDs implements sdktrace.IDGenerator.
+func (presetIDGenerator) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
 	c := ctx.Value(idKey{}).(trace.Context)
 	return c.TraceID, c.SpanID
 }
 
-// NewSpanID is part of sdktrace.IDGenerator.
-func (ids) NewSpanID(ctx context.Context, _ oteltrace.TraceID) oteltrace.SpanID {
+// NewSpanID implements sdktrace.IDGenerator.
+func (presetIDGenerator) NewSpanID(ctx context.Context, _ oteltrace.TraceID) oteltrace.SpanID {
 	return ctx.Value(idKey{}).(trace.Context).SpanID
 }
 
-// add gives a span that has ended to the SDK, which queues it or, when its queue is full, drops it.
+// add passes an ended span to the SDK, which drops it if its queue is full.
 func (e *exporter) add(s *trace.Span) {
 	ctx := context.WithValue(context.Background(), idKey{}, s.Context)
 	if s.Parent != [8]byte{} {
@@ -170,7 +177,7 @@ func (e *exporter) add(s *trace.Span) {
 	for i, l := range s.Links {
 		links[i].SpanContext = spanContext(l)
 	}
-	_, span := e.tracer.Start(ctx, s.Name, oteltrace.WithTimestamp(s.Began), oteltrace.WithSpanKind(kind(s.Kind)),
+	_, span := e.tracer.Start(ctx, s.Name, oteltrace.WithTimestamp(s.Began), oteltrace.WithSpanKind(spanKind(s.Kind)),
 		oteltrace.WithLinks(links...), oteltrace.WithAttributes(attributes(s.Attrs)...))
 	if s.Failure != "" {
 		span.SetStatus(codes.Error, s.Failure)
@@ -182,7 +189,9 @@ func spanContext(c trace.Context) oteltrace.SpanContext {
 	return oteltrace.NewSpanContext(oteltrace.SpanContextConfig{TraceID: c.TraceID, SpanID: c.SpanID, TraceFlags: oteltrace.FlagsSampled, Remote: true})
 }
 
-func kind(k trace.Kind) oteltrace.SpanKind { return oteltrace.SpanKindInternal + oteltrace.SpanKind(k) }
+func spanKind(k trace.Kind) oteltrace.SpanKind {
+	return oteltrace.SpanKindInternal + oteltrace.SpanKind(k)
+}
 
 func attributes(list []trace.Attr) []attribute.KeyValue {
 	all := make([]attribute.KeyValue, len(list))

@@ -7,24 +7,24 @@ import (
 )
 
 const (
-	// ringSpansMax is some 10 MiB.
+	// ringSpansMax is the default capacity of the ring, about 10 MiB.
 	ringSpansMax = 16_384
-	// traceSpansMax bounds what is remembered of one trace, so that none drives out all others.
+	// traceSpansMax bounds the spans kept for one trace, so that it cannot evict all others.
 	traceSpansMax = 1024
 )
 
-// Ring remembers the latest sampled traces: when there are too many spans, the trace that began first goes, whole.
+// Ring keeps the most recent sampled traces. When it is full, it evicts the oldest trace whole.
 type Ring struct {
 	spansMax int
 
 	mu     sync.Mutex
 	traces map[[16]byte][]*trace.Span
-	order  [][16]byte // as they came up; those before head are gone
+	order  [][16]byte // trace IDs in arrival order; those before head are evicted
 	head   int
-	spans  int // Invariant: the sum over traces
+	spans  int // total number of spans in traces
 }
 
-// NewRing returns a ring for so many spans.
+// NewRing returns a ring that holds up to spansMax spans.
 func NewRing(spansMax int) *Ring {
 	return &Ring{spansMax: spansMax, traces: make(map[[16]byte][]*trace.Span)}
 }
@@ -42,12 +42,12 @@ func (r *Ring) add(s *trace.Span) {
 	}
 	r.traces[id] = append(known, s)
 	for r.spans++; r.spans > r.spansMax; {
-		r.forget()
+		r.evictOldest()
 	}
 }
 
-// forget drops the oldest trace. r.mu is held.
-func (r *Ring) forget() {
+// evictOldest drops the oldest trace. The caller must hold r.mu.
+func (r *Ring) evictOldest() {
 	oldest := r.order[r.head]
 	r.head++
 	r.spans -= len(r.traces[oldest])

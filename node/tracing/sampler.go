@@ -5,14 +5,16 @@ import (
 	"strings"
 )
 
-// RatioDefault is what is sampled of appends when traces are exported and nobody says how many.
+// RatioDefault is the fraction of appends that is sampled if traces are exported and no ratio is
+// set.
 const RatioDefault = 0.01
 
-// Ratio works out which part of the appends without a context is sampled: what the setting says, else what
-// OTEL_TRACES_SAMPLER says, else RatioDefault when spans are exported to endpoint or where the environment says, and
-// none when they are not. All samplers are parent-based here: a context that comes with a request decides.
+// Ratio returns the fraction to sample of the appends that have no trace context. It uses setting
+// if that is not empty, and otherwise OTEL_TRACES_SAMPLER. If neither is set, it returns
+// RatioDefault when spans are exported (to endpoint, or as the environment specifies) and 0 when
+// they are not. All samplers are treated as parent-based.
 //
-// Only the setting can be wrong. A variable with a value that is not right counts as not set, and New warns of it.
+// Only an invalid setting is an error. An invalid variable counts as unset, and New warns about it.
 func Ratio(setting, endpoint string) (float64, error) {
 	if setting == "" {
 		return new(environment).ratio(endpoint), nil
@@ -33,7 +35,7 @@ func (e *environment) ratio(endpoint string) float64 {
 	case "always_off":
 		return 0
 	case "traceidratio":
-		if v, ok := read(e, parseFraction, "OTEL_TRACES_SAMPLER_ARG"); ok {
+		if v, ok := readEnv(e, parseFraction, "OTEL_TRACES_SAMPLER_ARG"); ok {
 			return v
 		}
 		return 1

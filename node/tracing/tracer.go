@@ -15,47 +15,50 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// rareTracesPerSecondMax bounds what is sampled of the rare operations: ten thousand groups that lose their leader at
-// once are one event to whoever looks at it, not ten thousand traces.
+// rareTracesPerSecondMax limits the sampling of rare operations. When 10,000 Raft groups lose their
+// leader together, an operator needs a few traces, not 10,000.
 const rareTracesPerSecondMax = 20
 
-// rare are the operations that are sampled whatever the ratio.
-var rare = map[string]bool{
+// rareOperations lists the spans that are sampled regardless of the ratio.
+var rareOperations = map[string]bool{
 	trace.SpanElection: true, trace.SpanMembership: true, trace.SpanMove: true, trace.SpanSnapshot: true, trace.SpanTransfer: true,
 }
 
-// Config says what is sampled and where it goes.
+// Config configures sampling and export.
 type Config struct {
-	// Service and Instance name the process to who sees the spans.
+	// Service, Instance and Version identify the process in exported spans.
 	Service, Instance, Version string
-	// Node is the node's id; 0 = none.
+	// Node is the node ID, or 0 if the process is not a node.
 	Node uint64
-	// Ratio of appends without a context that are sampled, 0 to 1.
+	// Ratio is the fraction, from 0 to 1, to sample of the appends that have no trace context.
 	Ratio float64
-	// Headers has contexts looked for in the headers of records though nothing is exported or sampled by Ratio.
+	// Headers makes the node look for trace contexts in record headers even if Ratio is 0 and
+	// nothing is exported.
 	Headers bool
-	// Endpoint is where spans are exported to by OTLP: a URL, or host:port in plaintext. Empty = what
-	// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT or OTEL_EXPORTER_OTLP_ENDPOINT say; else they are not. It is spoken to as
-	// OTEL_EXPORTER_OTLP_PROTOCOL says, else by HTTP at port 4318, and by gRPC at any other.
+	// Endpoint is the OTLP collector: a URL, or host:port for plaintext. The default comes from
+	// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT or OTEL_EXPORTER_OTLP_ENDPOINT. Without an endpoint,
+	// nothing is exported. OTEL_EXPORTER_OTLP_PROTOCOL selects the protocol; by default port 4318
+	// uses HTTP and any other port uses gRPC.
 	Endpoint string
-	// Exporter takes the spans in place of OTLP.
+	// Exporter, if set, receives the spans instead of an OTLP collector.
 	Exporter sdktrace.SpanExporter
-	// RingSpansMax is how many spans the ring remembers; 0 = 16384, negative = none.
+	// RingSpansMax is the number of recent spans kept in memory. The default is 16384, and a
+	// negative value keeps none.
 	RingSpansMax int
 }
 
-// Tracer implements the rooms' tracers. Its methods are safe for concurrent use.
+// Tracer implements the tracer interfaces of the other packages. It is safe for concurrent use.
 type Tracer struct {
-	bound    uint64 // a random number below it is sampled; 0 = none
-	always   bool
-	headers  bool
-	ring     *Ring
-	exporter *exporter // nil = none
-	// second and rares count the rare operations sampled in a second.
-	second, rares atomic.Int64
+	sampleThreshold uint64 // a random uint64 below this value means sampled
+	always          bool
+	headers         bool
+	ring            *Ring
+	exporter        *exporter // nil if export is disabled
+	// rareCount counts the rare operations during the Unix second rareSecond.
+	rareSecond, rareCount atomic.Int64
 }
 
-// New returns a tracer. It connects to nobody yet.
+// New returns a tracer. It does not connect to the collector yet.
 func New(ctx context.Context, c Config) (*Tracer, error) {
 	if c.Ratio < 0 || c.Ratio > 1 || c.Ratio != c.Ratio {
 		return nil, fmt.Errorf("trace sampling ratio %v is not between 0 and 1", c.Ratio)
@@ -65,7 +68,7 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	}
 	t := &Tracer{always: c.Ratio == 1, headers: c.Headers}
 	if !t.always {
-		t.bound = uint64(math.Ldexp(c.Ratio, 64))
+		t.sampleThreshold = uint64(math.Ldexp(c.Ratio, 64))
 	}
 	if c.RingSpansMax >= 0 {
 		t.ring = NewRing(cmp.Or(c.RingSpansMax, ringSpansMax))
@@ -75,21 +78,22 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	return t, err
 }
 
-// Start begins a span below parent. Without one a trace begins, if it is sampled; nil = it is not.
+// Start starts a child span of parent. Without a valid parent it starts a new trace, or returns nil
+// if the trace is not sampled.
 func (t *Tracer) Start(name string, parent trace.Context) *trace.Span {
 	at := trace.Context{TraceID: parent.TraceID}
 	if !parent.Valid() {
 		if !t.sample(name) {
 			return nil
 		}
-		put(at.TraceID[:8], rand.Uint64())
-		put(at.TraceID[8:], rand.Uint64()|1) // never all 0
+		putLittleEndian(at.TraceID[:8], rand.Uint64())
+		putLittleEndian(at.TraceID[8:], rand.Uint64()|1) // an all-zero trace ID is invalid
 	}
-	put(at.SpanID[:], rand.Uint64()|1)
+	putLittleEndian(at.SpanID[:], rand.Uint64()|1)
 	return trace.New(name, at, parent.SpanID, time.Now(), t)
 }
 
-func put(to []byte, v uint64) {
+func putLittleEndian(to []byte, v uint64) {
 	for i := range to {
 		to[i] = byte(v >> (8 * i))
 	}
@@ -97,24 +101,25 @@ func put(to []byte, v uint64) {
 
 func (t *Tracer) sample(name string) bool {
 	switch {
-	case rare[name]:
+	case rareOperations[name]:
 		return t.sampleRare(time.Now().Unix())
 	case t.always:
 		return true
 	default:
-		return t.bound > 0 && rand.Uint64() < t.bound
+		return t.sampleThreshold > 0 && rand.Uint64() < t.sampleThreshold
 	}
 }
 
-// sampleRare lets a few a second through. Two that race at the turn of a second may let one more pass.
+// sampleRare enforces rareTracesPerSecondMax. A race at the start of a second may admit one extra
+// trace.
 func (t *Tracer) sampleRare(now int64) bool {
-	if last := t.second.Load(); last != now && t.second.CompareAndSwap(last, now) {
-		t.rares.Store(0)
+	if last := t.rareSecond.Load(); last != now && t.rareSecond.CompareAndSwap(last, now) {
+		t.rareCount.Store(0)
 	}
-	return t.rares.Add(1) <= rareTracesPerSecondMax
+	return t.rareCount.Add(1) <= rareTracesPerSecondMax
 }
 
-// Ended is part of trace.Sink.
+// Ended implements trace.Sink.
 func (t *Tracer) Ended(s *trace.Span) {
 	if s.Over.IsZero() {
 		s.Over = time.Now()
@@ -127,10 +132,13 @@ func (t *Tracer) Ended(s *trace.Span) {
 	}
 }
 
-// Samples says that there is a point in looking for contexts beyond those of requests: somebody wants traces.
-func (t *Tracer) Samples() bool { return t.headers || t.exporter != nil || t.always || t.bound > 0 }
+// Samples reports whether tracing is in use, so that looking for trace contexts in record headers
+// is worthwhile.
+func (t *Tracer) Samples() bool {
+	return t.headers || t.exporter != nil || t.always || t.sampleThreshold > 0
+}
 
-// Trace returns the spans of a trace that have ended here and are remembered, in that order.
+// Trace returns the spans of a trace that are still in the ring, in the order in which they ended.
 func (t *Tracer) Trace(id [16]byte) []*trace.Span {
 	if t.ring == nil {
 		return nil
@@ -138,10 +146,10 @@ func (t *Tracer) Trace(id [16]byte) []*trace.Span {
 	return t.ring.Trace(id)
 }
 
-// ErrNotExported says that spans were lost at the end.
+// ErrNotExported is returned by Close if some spans could not be exported.
 var ErrNotExported = errors.New("some trace spans were not exported")
 
-// Close exports what is left, until ctx ends.
+// Close exports the remaining spans, waiting at most until ctx is done.
 func (t *Tracer) Close(ctx context.Context) error {
 	if t == nil || t.exporter == nil {
 		return nil

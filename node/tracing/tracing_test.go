@@ -34,7 +34,7 @@ func newTracer(t *testing.T, c Config) *Tracer {
 
 var parent = trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{2}}
 
-func TestTheRatioDecidesAboutAppendsWithoutAContextAndNothingElse(t *testing.T) {
+func TestRatioAppliesOnlyToRootAppends(t *testing.T) {
 	const tries = 20_000
 	for ratio, bounds := range map[float64][2]int{0: {0, 0}, 0.01: {100, 320}, 0.5: {9_500, 10_500}, 1: {tries, tries}} {
 		tr, n := newTracer(t, Config{Ratio: ratio}), 0
@@ -60,7 +60,7 @@ func TestTheRatioDecidesAboutAppendsWithoutAContextAndNothingElse(t *testing.T) 
 	}
 }
 
-func TestAnAppendThatIsNotSampledCostsNoAllocation(t *testing.T) {
+func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 	for _, ratio := range []float64{0, 1e-18} {
 		tr := newTracer(t, Config{Ratio: ratio})
 		if per := testing.AllocsPerRun(1000, func() { tr.Start(trace.SpanAppend, trace.Context{}).End() }); per != 0 {
@@ -69,7 +69,7 @@ func TestAnAppendThatIsNotSampledCostsNoAllocation(t *testing.T) {
 	}
 }
 
-func TestWhatIsRareIsSampledAFewTimesASecond(t *testing.T) {
+func TestRareOperationsAreRateLimited(t *testing.T) {
 	tr, n := newTracer(t, Config{}), 0
 	for range 100 {
 		if tr.sampleRare(7) {
@@ -81,7 +81,7 @@ func TestWhatIsRareIsSampledAFewTimesASecond(t *testing.T) {
 	}
 }
 
-func TestTheRingForgetsWholeTracesTheOldestFirst(t *testing.T) {
+func TestRingEvictsOldestWholeTrace(t *testing.T) {
 	tr := newTracer(t, Config{RingSpansMax: 10})
 	var ids []trace.Context
 	for range 6 {
@@ -100,7 +100,7 @@ func TestTheRingForgetsWholeTracesTheOldestFirst(t *testing.T) {
 	if tr.ring.spans != 9 || len(tr.ring.traces) != 3 {
 		t.Errorf("%d spans of %d traces", tr.ring.spans, len(tr.ring.traces))
 	}
-	for range 2 * traceSpansMax { // one that is larger than the ring drives itself out too
+	for range 2 * traceSpansMax { // a trace that is larger than the ring evicts itself
 		tr.Start(trace.SpanVote, parent).End()
 	}
 	if tr.ring.spans > 10 {
@@ -108,7 +108,7 @@ func TestTheRingForgetsWholeTracesTheOldestFirst(t *testing.T) {
 	}
 }
 
-func TestASpanIsExportedAsItIs(t *testing.T) {
+func TestExportPreservesSpanFields(t *testing.T) {
 	to := tracetest.NewInMemoryExporter()
 	tr := newTracer(t, Config{Service: "multiraftd", Node: 3, Exporter: to})
 	s := tr.Start(trace.SpanAppend, parent).As(trace.Server).Set(trace.Text("t", "x"), trace.Number("n", 7))
@@ -130,7 +130,7 @@ func TestASpanIsExportedAsItIs(t *testing.T) {
 	}
 }
 
-func TestTheSamplerIsWhatTheSettingSaysElseTheEnvironmentElseTheExport(t *testing.T) {
+func TestRatioPrecedence(t *testing.T) {
 	for _, c := range []struct {
 		setting, endpoint string
 		env               map[string]string
@@ -165,7 +165,7 @@ func TestTheSamplerIsWhatTheSettingSaysElseTheEnvironmentElseTheExport(t *testin
 	}
 }
 
-func TestAnEndpointHasASchemeOrNoneAHostAndAPort(t *testing.T) {
+func TestCheckEndpointRequiresHostAndPort(t *testing.T) {
 	for e, ok := range map[string]bool{"": true, "http://h:4317": true, "https://h:4317": true, "h:4317": true, "[::1]:4317": true,
 		"h": false, "http://h": false, "ftp://h:1": false, "http://:1": false, "http://h:port": false} {
 		if err := CheckEndpoint(e); (err == nil) != ok {
@@ -177,8 +177,8 @@ func TestAnEndpointHasASchemeOrNoneAHostAndAPort(t *testing.T) {
 	}
 }
 
-func TestACollectorThatDoesNotAnswerHoldsUpNothingButTheEndAndThatNotForLong(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and says nothing
+func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestACollectorThatDoesNotAnswerHoldsUpNothingButTheEndAndThatNotForLong(t *
 	}
 }
 
-func TestWhatGoesWrongWithExportsIsALineOfTheLogOnce(t *testing.T) {
+func TestLogErrorsWarnsOncePerError(t *testing.T) {
 	var out bytes.Buffer
 	LogErrors(slog.New(slog.NewTextHandler(&out, nil)))
 	for _, text := range []string{"refused", "refused", "late"} {
