@@ -16,22 +16,22 @@ import (
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 )
 
-// receipt says where records are.
+// receipt is the JSON response to an append.
 type receipt struct {
 	Partition uint32 `json:"partition"`
-	Offset    int64  `json:"offset"` // of the first
+	Offset    int64  `json:"offset"` // offset of the first record
 	Count     uint32 `json:"count"`
 }
 
-// append stores the body: as one record, or with split=lines each line as one.
+// append stores the request body as one record or, with split=lines, as one record per line.
 func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
-	values, ok := valuesIn(w, r)
+	values, ok := readValues(w, r)
 	if !ok {
 		return
 	}
 	t, partition, err := h.describe(r)
 	if err != nil {
-		fail(w, r, err)
+		writeError(w, r, err)
 		return
 	}
 	var key []byte
@@ -39,7 +39,7 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 		key = []byte(q.Get("key"))
 	}
 	if partition < 0 {
-		partition = choose(key, len(t.GetPartitions()))
+		partition = choosePartition(key, len(t.GetPartitions()))
 	}
 	item := &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(partition), Traceparent: r.Header.Get("Traceparent"),
 		Content: &multiraftv1.AppendItem_Records{Records: recordsOf(key, values)}}
@@ -48,15 +48,16 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
 	}
 	if err != nil {
-		fail(w, r, err)
+		writeError(w, r, err)
 		return
 	}
 	got := resp.GetReceipt()
-	answer(w, receipt{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
+	writeJSON(w, receipt{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
 }
 
-// valuesIn reads the body, or says what is wrong with it.
-func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool) {
+// readValues returns the record values in the request body. On failure it writes the error
+// response.
+func readValues(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool) {
 	body, err := readBody(w, r, uploadTimeout)
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {
@@ -68,7 +69,7 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 		return nil, false
 	}
 	if err != nil {
-		bad(w, "cannot read the request body: %v; nothing was stored", err)
+		badRequest(w, "cannot read the request body: %v; nothing was stored", err)
 		return nil, false
 	}
 	switch split := r.URL.Query().Get("split"); split {
@@ -76,7 +77,7 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 		return [][]byte{body}, true
 	case "lines":
 		if body = bytes.TrimSuffix(body, []byte("\n")); len(body) == 0 {
-			bad(w, "the request body is empty, but split=lines requires at least one line")
+			badRequest(w, "the request body is empty, but split=lines requires at least one line")
 			return nil, false
 		}
 		for line := range bytes.SplitSeq(body, []byte("\n")) {
@@ -84,28 +85,30 @@ func valuesIn(w http.ResponseWriter, r *http.Request) (values [][]byte, ok bool)
 		}
 		return values, true
 	default:
-		bad(w, "invalid parameter split=%s: use split=lines, or omit split to store the body as one record", split)
+		badRequest(w, "invalid parameter split=%s: use split=lines, or omit split to store the body as one record", split)
 		return nil, false
 	}
 }
 
-// An upload may take uploadTimeout, plus a second for each uploadBytesPerSecond that has arrived.
-// A stalled one would otherwise hold one of the appendsMax slots forever.
+// An upload may take uploadTimeout, plus one second per uploadBytesPerSecond bytes received. A
+// stalled upload would otherwise hold one of the appendsMax slots forever.
 const (
 	uploadTimeout        = 30 * time.Second
 	uploadBytesPerSecond = 32 << 10
 )
 
-// readBody reads a request body of at most bodyMax bytes.
+// readBody reads a request body of at most bodyBytesMax bytes.
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
-	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyMax)
+	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyBytesMax)
 	body := bytes.NewBuffer([]byte{}) // an empty body is an empty value, not a null one
 	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
 		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return nil, err
 		}
 		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
-			_ = conn.SetReadDeadline(time.Time{}) // otherwise it would cancel a slow append; it fails only on a closed connection
+			// Clear the deadline, which would cancel a slow append; this fails only on a closed
+			// connection.
+			_ = conn.SetReadDeadline(time.Time{})
 			return body.Bytes(), nil
 		} else if err != nil {
 			return nil, err
@@ -121,8 +124,8 @@ func recordsOf(key []byte, values [][]byte) *multiraftv1.RecordList {
 	return all
 }
 
-// choose is the partition of a key, or any.
-func choose(key []byte, n int) int {
+// choosePartition returns the partition for a key, or a random partition if key is nil.
+func choosePartition(key []byte, n int) int {
 	if key == nil {
 		return rand.IntN(n)
 	}

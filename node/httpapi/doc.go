@@ -1,11 +1,12 @@
-// Package httpapi makes curl a client:
+// Package httpapi implements the HTTP API, for clients such as curl:
 //
-//	POST /v1/topics/T/records   body -> append, acknowledged as every other one
-//	GET  /v1/topics/T/records   records as lines of JSON, or as server-sent events that go on
-//	GET  /v1/topics             which topics there are
+//	POST /v1/topics/T/records   appends the body, with the same durability as any append
+//	GET  /v1/topics/T/records   returns records as JSON lines, or streams server-sent events
+//	GET  /v1/topics             lists the topics
 //
-// It asks the node's own services, for whom the request's context names (access.With): rights, quotas and limits are theirs. Its own
-// limits bound how many read and append at once, so that whoever watches the node always gets an answer.
+// The handler calls the node's own services as the caller in the request context (access.With), so
+// their ACLs, quotas and limits apply. It also limits concurrent reads and appends, so that health
+// probes and scrapes are always served.
 //
-// It knows neither connections nor log-ins.
+// The package does not manage connections or authenticate clients.
 package httpapi

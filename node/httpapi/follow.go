@@ -19,16 +19,17 @@ import (
 )
 
 const (
-	followedMax   = 64               // partitions of one request
-	aliveInterval = 15 * time.Second // between two keep-alive comments, which detect a client that has gone
-	growInterval  = 2 * time.Second  // between two checks for new partitions
+	followPartitionsMax = 64 // partitions that one request may stream
+	// Between keep-alive comments, which detect a disconnected client.
+	keepAliveInterval      = 15 * time.Second
+	partitionCheckInterval = 2 * time.Second // between two checks for new partitions
 )
 
-// event is a record, the offset at which a partition's read begins, or the error that ends it.
+// event carries a record, the offset at which a partition's read starts, or the error that ends it.
 type event struct {
-	partition int // index in reading.partitions
+	partition int // index in readParams.partitions
 	record    *recordbatch.Record
-	next      int64 // offset
+	next      int64 // next offset to read
 	err       error
 }
 
@@ -36,48 +37,48 @@ type event struct {
 // partition, so a client that reconnects with it misses nothing.
 type stream struct {
 	*Handler
-	want   reading
-	next   []int64 // by index in want.partitions
+	params readParams
+	next   []int64 // next offsets, indexed like params.partitions
 	events chan event
 	tails  sync.WaitGroup
 }
 
 // follow sends records as they arrive.
-func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want reading) {
-	if err := checkFollowed(want.topic, len(want.partitions)); err != nil {
-		fail(w, r, err)
+func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want readParams) {
+	if err := checkFollowLimit(want.topic, len(want.partitions)); err != nil {
+		writeError(w, r, err)
 		return
 	}
-	from, err := placesAfter(r.Header.Get("Last-Event-ID"), want)
+	from, err := resumePositions(r.Header.Get("Last-Event-ID"), want)
 	if err != nil {
-		bad(w, "%v", err)
+		badRequest(w, "%v", err)
 		return
 	}
-	s := &stream{Handler: h, want: want, events: make(chan event)}
+	s := &stream{Handler: h, params: want, events: make(chan event)}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer s.tails.Wait()
 	defer cancel()
 	if err := s.open(ctx, want.partitions, from); err != nil {
-		fail(w, r, err)
+		writeError(w, r, err)
 		return
 	}
 	setEventHeaders(w)
 	s.send(ctx, w, r.URL.Query().Get("partition") == "")
 }
 
-func checkFollowed(t *multiraftv1.DescribeResponse, partitions int) error {
-	if partitions > followedMax {
+func checkFollowLimit(t *multiraftv1.DescribeResponse, partitions int) error {
+	if partitions > followPartitionsMax {
 		return status.Errorf(codes.InvalidArgument, "cannot stream topic %s: the topic has %d partitions, but one request can stream "+
-			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, followedMax)
+			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, followPartitionsMax)
 	}
 	return nil
 }
 
 // open starts to read more partitions, and waits until the first offset of each is known.
-func (s *stream) open(ctx context.Context, partitions []int, from []place) error {
+func (s *stream) open(ctx context.Context, partitions []int, from []startPosition) error {
 	begun := make(chan event, len(partitions))
 	for i, p := range partitions {
-		want, index := s.want, len(s.next)
+		want, index := s.params, len(s.next)
 		want.from, s.next = from[i], append(s.next, 0)
 		s.tails.Go(func() { s.tail(ctx, want, index, p, begun) })
 	}
@@ -92,7 +93,7 @@ func (s *stream) open(ctx context.Context, partitions []int, from []place) error
 }
 
 // tail sends exactly one event to begun, and then the partition's records to s.events.
-func (s *stream) tail(ctx context.Context, want reading, index, partition int, begun chan<- event) {
+func (s *stream) tail(ctx context.Context, want readParams, index, partition int, begun chan<- event) {
 	pass := func(e event) error {
 		select {
 		case s.events <- e:
@@ -102,7 +103,7 @@ func (s *stream) tail(ctx context.Context, want reading, index, partition int, b
 		}
 	}
 	started := false
-	err := s.each(ctx, want, partition, true, func(next int64) error {
+	err := s.readPartition(ctx, want, partition, true, func(next int64) error {
 		started = true
 		begun <- event{partition: index, next: next}
 		return nil
@@ -113,14 +114,15 @@ func (s *stream) tail(ctx context.Context, want reading, index, partition int, b
 	if !started {
 		begun <- event{err: err}
 	} else if ctx.Err() == nil {
-		_ = pass(event{err: err}) // fails only if the client has gone
+		_ = pass(event{err: err}) // fails only if the client has disconnected
 	}
 }
 
-// send writes events until the client has gone or has its limit, or a partition cannot be read. The
-// first event has only an ID, so a client that is cut off before the first record can resume too.
+// send writes events until the client disconnects, the record limit is reached, or a read fails.
+// The first event has only an ID, so a client that is cut off before the first record can resume
+// too.
 func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions bool) {
-	alive, grow := time.NewTicker(aliveInterval), time.NewTicker(growInterval)
+	alive, grow := time.NewTicker(keepAliveInterval), time.NewTicker(partitionCheckInterval)
 	defer alive.Stop()
 	defer grow.Stop()
 	if !allPartitions {
@@ -132,7 +134,7 @@ func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions 
 		if failure != nil {
 			text = appendError(text, status.Convert(failure).Message())
 		}
-		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || failure != nil || s.want.limit > 0 && sent == s.want.limit {
+		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || failure != nil || s.params.limit > 0 && sent == s.params.limit {
 			return
 		}
 		text = text[:0]
@@ -146,7 +148,7 @@ func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions 
 		case e := <-s.events:
 			if failure = e.err; failure == nil {
 				s.next[e.partition] = e.next
-				text = appendRecord(s.appendID(text), uint32(s.want.partitions[e.partition]), e.record)
+				text = appendRecord(s.appendID(text), uint32(s.params.partitions[e.partition]), e.record)
 				sent++
 			}
 		}
@@ -155,22 +157,22 @@ func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions 
 
 // openAdded starts to read the partitions that were added to the topic, from their start.
 func (s *stream) openAdded(ctx context.Context) error {
-	t, err := s.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.want.topic.GetTopicId()}})
+	t, err := s.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()}})
 	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
 		return nil // the next check tries again
 	}
 	if err != nil || len(t.GetPartitions()) <= len(s.next) {
 		return err
 	}
-	if err := checkFollowed(t, len(t.GetPartitions())); err != nil {
+	if err := checkFollowLimit(t, len(t.GetPartitions())); err != nil {
 		return err
 	}
 	var added []int
-	var from []place
+	var from []startPosition
 	for p := len(s.next); p < len(t.GetPartitions()); p++ {
-		added, from = append(added, p), append(from, at(multiraftv1.Position_POSITION_START))
+		added, from = append(added, p), append(from, fixedPosition(multiraftv1.Position_POSITION_START))
 	}
-	s.want.topic, s.want.partitions = t, append(s.want.partitions, added...)
+	s.params.topic, s.params.partitions = t, append(s.params.partitions, added...)
 	return s.open(ctx, added, from)
 }
 
@@ -187,7 +189,7 @@ func (s *stream) appendID(text []byte) []byte {
 
 func appendRecord(text []byte, partition uint32, r *recordbatch.Record) []byte {
 	b := bytes.NewBuffer(append(text, "data: "...))
-	_ = recordjson.Write(b, partition, r) // into memory, so it never fails
+	_ = recordjson.Write(b, partition, r) // writing to a buffer cannot fail
 	return append(b.Bytes(), '\n')
 }
 
@@ -204,11 +206,11 @@ func setEventHeaders(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 }
 
-// placesAfter returns where each partition resumes after the event with the given ID. Partitions
-// that were added since then are read from their start. IDs of earlier releases may leave a
-// partition empty, which then starts where the request asks.
-func placesAfter(id string, want reading) ([]place, error) {
-	places := make([]place, len(want.partitions))
+// resumePositions returns where each partition resumes after the event with the given ID.
+// Partitions that were added since then are read from their start. IDs from earlier releases may
+// omit a partition's offset; that partition starts at the request's from position.
+func resumePositions(id string, want readParams) ([]startPosition, error) {
+	places := make([]startPosition, len(want.partitions))
 	parts := strings.Split(id, ",")
 	if len(parts) > len(places) {
 		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the URL selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
@@ -218,7 +220,7 @@ func placesAfter(id string, want reading) ([]place, error) {
 		case id == "" || i < len(parts) && parts[i] == "":
 			places[i] = want.from
 		case i >= len(parts):
-			places[i] = at(multiraftv1.Position_POSITION_START)
+			places[i] = fixedPosition(multiraftv1.Position_POSITION_START)
 		default:
 			n, err := strconv.ParseInt(parts[i], 10, 64)
 			if err != nil || n < 0 {

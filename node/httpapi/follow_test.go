@@ -17,7 +17,7 @@ import (
 
 // Every event ID has the offsets of all partitions, and the first one precedes the first record.
 func TestFollowSendsAllOffsets(t *testing.T) {
-	s := &stream{want: reading{partitions: []int{0, 1}, limit: 1}, next: []int64{7, 1}, events: make(chan event, 1)}
+	s := &stream{params: readParams{partitions: []int{0, 1}, limit: 1}, next: []int64{7, 1}, events: make(chan event, 1)}
 	s.events <- event{partition: 1, record: &recordbatch.Record{Offset: 1}, next: 2}
 	w := httptest.NewRecorder()
 	s.send(t.Context(), w, false)

@@ -6,17 +6,18 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// FuzzPlaces reads where to begin, as a query and as the id of an event: what is taken names a place.
+// FuzzPlaces checks that every accepted from parameter and Last-Event-ID yields a valid start
+// position.
 func FuzzPlaces(f *testing.F) {
 	for _, s := range [][2]string{{"start", ""}, {"-10", "1,2"}, {"2026-12-24T07:00:00Z", ",5"}, {"x", "9223372036854775808,1"}, {"-9223372036854775808", "-1,0"}} {
 		f.Add(s[0], s[1])
 	}
 	f.Fuzz(func(t *testing.T, from, id string) {
-		first, err := parsePlace(from)
+		first, err := parseStartPosition(from)
 		if err != nil {
 			return
 		}
-		places, err := placesAfter(id, reading{partitions: []int{0, 1}, from: first})
+		places, err := resumePositions(id, readParams{partitions: []int{0, 1}, from: first})
 		if err != nil {
 			return
 		}

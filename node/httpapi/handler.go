@@ -13,49 +13,49 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// Limits at one time, of all clients.
+// Limits on concurrent requests from all clients, and on the size of a request.
 const (
-	appendsMax = 32
-	readsMax   = 32
-	bodyMax    = 8 << 20 // of one append; each record may have what the node takes
+	appendsMax   = 32
+	readsMax     = 32
+	bodyBytesMax = 8 << 20 // the node's record size limit also applies to each record
 )
 
-// Handler answers the requests.
+// Handler serves the HTTP API.
 type Handler struct {
 	mux            *http.ServeMux
 	log            multiraftv1.LogServiceClient
 	admin          multiraftv1.AdminServiceClient
-	appends, reads chan struct{} // as many as run
+	appends, reads chan struct{} // semaphores
 }
 
-// New returns a handler that asks at a connection.
+// New returns a handler that calls the log and admin services through conn.
 func New(conn grpc.ClientConnInterface) *Handler {
 	h := &Handler{mux: http.NewServeMux(), log: multiraftv1.NewLogServiceClient(conn), admin: multiraftv1.NewAdminServiceClient(conn),
 		appends: make(chan struct{}, appendsMax), reads: make(chan struct{}, readsMax)}
 	h.mux.HandleFunc("GET /v1/topics", h.list)
-	h.mux.HandleFunc("POST /v1/topics/{topic}/records", few(h.appends, h.append))
-	h.mux.HandleFunc("GET /v1/topics/{topic}/records", few(h.reads, h.read))
+	h.mux.HandleFunc("POST /v1/topics/{topic}/records", limitConcurrency(h.appends, h.append))
+	h.mux.HandleFunc("GET /v1/topics/{topic}/records", limitConcurrency(h.reads, h.read))
 	return h
 }
 
-// ServeHTTP is part of http.Handler.
+// ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// few refuses what comes on top.
-func few(turns chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
+// limitConcurrency rejects a request with status 429 if the semaphore is full.
+func limitConcurrency(slots chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case turns <- struct{}{}:
-			defer func() { <-turns }()
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
 			serve(w, r)
 		default:
 			w.Header().Set("Retry-After", "1")
-			Reject(w, r, fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later", r.Method, cap(turns)), http.StatusTooManyRequests)
+			Reject(w, r, fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later", r.Method, cap(slots)), http.StatusTooManyRequests)
 		}
 	}
 }
 
-// httpCodes are what gRPC's mean, as in google.api.http. Others are 500.
+// httpCodes maps gRPC codes to HTTP statuses, as google.api.http does. Other codes map to 500.
 var httpCodes = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.OutOfRange: http.StatusBadRequest, codes.FailedPrecondition: http.StatusBadRequest,
 	codes.Unauthenticated: http.StatusUnauthorized, codes.PermissionDenied: http.StatusForbidden, codes.NotFound: http.StatusNotFound,
@@ -63,7 +63,7 @@ var httpCodes = map[codes.Code]int{
 	codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
 }
 
-func fail(w http.ResponseWriter, r *http.Request, err error) {
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	code, ok := httpCodes[status.Code(err)]
 	if !ok {
 		code = http.StatusInternalServerError
@@ -80,20 +80,21 @@ func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
 		return
 	}
 	setEventHeaders(w)
-	_, _ = w.Write(appendError([]byte("retry: 1000\n"), message)) // fails only if the client has gone
+	// Fails only if the client has disconnected.
+	_, _ = w.Write(appendError([]byte("retry: 1000\n"), message))
 }
 
-func bad(w http.ResponseWriter, format string, args ...any) {
+func badRequest(w http.ResponseWriter, format string, args ...any) {
 	http.Error(w, fmt.Sprintf(format, args...), http.StatusBadRequest)
 }
 
-func answer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // it fails for who has gone
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
-// topicLine is a topic in a list.
-type topicLine struct {
+// topicSummary is the JSON form of a topic in the topic list.
+type topicSummary struct {
 	Name       string `json:"name"`
 	Partitions uint32 `json:"partitions"`
 	Replicas   uint32 `json:"replicas"`
@@ -102,17 +103,18 @@ type topicLine struct {
 func (h *Handler) list(w http.ResponseWriter, r *http.Request) {
 	all, err := h.admin.ListTopics(r.Context(), &multiraftv1.ListTopicsRequest{})
 	if err != nil {
-		fail(w, r, err)
+		writeError(w, r, err)
 		return
 	}
-	lines := []topicLine{}
+	lines := []topicSummary{}
 	for _, t := range all.GetTopics() {
-		lines = append(lines, topicLine{t.GetName(), t.GetPartitions(), t.GetReplicas()})
+		lines = append(lines, topicSummary{t.GetName(), t.GetPartitions(), t.GetReplicas()})
 	}
-	answer(w, lines)
+	writeJSON(w, lines)
 }
 
-// describe finds a topic, and the partition that a request names; -1 = none.
+// describe returns the topic and partition that a request names. The partition is -1 if none is
+// given.
 func (h *Handler) describe(r *http.Request) (t *multiraftv1.DescribeResponse, partition int, err error) {
 	t, err = h.log.Describe(r.Context(), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")}, Linearizable: r.Method == http.MethodGet})
 	text := r.URL.Query().Get("partition")

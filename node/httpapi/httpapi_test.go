@@ -18,24 +18,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// site is a node with a topic of two partitions, asked as curl does.
-type site struct {
+// fixture is a node with a two-partition topic, and helpers that send HTTP requests to it.
+type fixture struct {
 	t      *testing.T
 	base   string
 	client *client.Client
 }
 
-func start(t *testing.T) *site {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
 	n, c := cluster.Nodes[1], cluster.Client(client.Config{})
 	_, _, err := c.CreateTopic(ctx, "t", 2, 1)
 	must(t, err)
-	for p := range 2 { // until both have leaders
+	for p := range 2 { // the appends also wait for both partitions to have leaders
 		_, err := c.AppendOnce(ctx, "t", p, client.Record{Value: fmt.Appendf(nil, "first of %d", p)})
 		must(t, err)
 	}
-	return &site{t, "http://" + n.HTTPAddr(), c}
+	return &fixture{t, "http://" + n.HTTPAddr(), c}
 }
 
 func must(t testing.TB, err error) {
@@ -45,8 +45,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// ask returns the status and the answer.
-func (s *site) ask(method, path, body string, header ...string) (int, string) {
+// request returns the status and body of a response. header holds name and value pairs.
+func (s *fixture) request(method, path, body string, header ...string) (int, string) {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.base+path, strings.NewReader(body))
 	must(s.t, err)
@@ -64,16 +64,16 @@ func (s *site) ask(method, path, body string, header ...string) (int, string) {
 	return resp.StatusCode, strings.TrimSuffix(string(text), "\n")
 }
 
-func (s *site) want(method, path, body string, code int, part string, header ...string) {
+func (s *fixture) want(method, path, body string, code int, part string, header ...string) {
 	s.t.Helper()
-	if got, text := s.ask(method, path, body, header...); got != code || !strings.Contains(text, part) {
+	if got, text := s.request(method, path, body, header...); got != code || !strings.Contains(text, part) {
 		s.t.Errorf("%s %s: %d %s, want %d with %q", method, path, got, text, code, part)
 	}
 }
 
 func TestCurlAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := newFixture(t)
 	s.want("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
 	s.want("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
 	s.want("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
@@ -90,7 +90,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 		"partition=0&from=1&limit=1":  "hello",
 		"partition=1&from=start&x=yz": "first of 1",
 	} {
-		code, text := s.ask("GET", "/v1/topics/t/records?"+query, "")
+		code, text := s.request("GET", "/v1/topics/t/records?"+query, "")
 		var got []string
 		for line := range strings.Lines(text) {
 			var rec struct{ Value string }
@@ -103,9 +103,9 @@ func TestCurlAppendsAndReads(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongIsSaid(t *testing.T) {
+func TestInvalidRequestsExplainError(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := newFixture(t)
 	s.want("GET", "/v1/topics/none/records", "", 404, "none")
 	s.want("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
 	s.want("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
@@ -118,17 +118,18 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 	s.want("PUT", "/v1/topics/t/records", "", 405, "")
 }
 
-// TestPagesOfOthersAreKeptOut: a browser on this host sends what they say.
-func TestPagesOfOthersAreKeptOut(t *testing.T) {
+// A local browser sends requests on behalf of other sites, so being local is not enough.
+func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := newFixture(t)
 	s.want("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
 	s.want("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
 	s.want("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 }
 
-// events reads from a stream until it has as many, and returns their ids and data.
-func (s *site) events(count int, id string, between func()) (ids []string, data string) {
+// readEvents opens a stream at event ID id, calls between, and returns the IDs and data of count
+// events.
+func (s *fixture) readEvents(count int, id string, between func()) (ids []string, data string) {
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
@@ -150,9 +151,9 @@ func (s *site) events(count int, id string, between func()) (ids []string, data 
 	return ids, data
 }
 
-func TestAStreamGoesOnWhereItsClientHadCome(t *testing.T) {
+func TestFollowResumesFromLastEventID(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := newFixture(t)
 	add := func(values ...string) func() {
 		return func() {
 			for _, v := range values {
@@ -160,9 +161,9 @@ func TestAStreamGoesOnWhereItsClientHadCome(t *testing.T) {
 			}
 		}
 	}
-	ids, _ := s.events(1, "1,1", add("seen"))
+	ids, _ := s.readEvents(1, "1,1", add("seen"))
 	add("missed")()
-	next, data := s.events(2, ids[0], add("new"))
+	next, data := s.readEvents(2, ids[0], add("new"))
 	if ids[0] != "1,2" || next[1] != "1,4" || !strings.Contains(data, "missed") || strings.Contains(data, "seen") {
 		t.Errorf("after %v come %v: %s", ids, next, data)
 	}
@@ -171,14 +172,14 @@ func TestAStreamGoesOnWhereItsClientHadCome(t *testing.T) {
 // A stream reads partitions that are added while it is open, and those added since its event ID.
 func TestFollowAddedPartitions(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	ids, data := s.events(1, "1,1", func() {
+	s := newFixture(t)
+	ids, data := s.readEvents(1, "1,1", func() {
 		_, _, err := s.client.AddPartitions(t.Context(), "t", 3)
 		must(t, err)
 		_, err = s.client.AppendOnce(t.Context(), "t", 2, client.Record{Value: []byte("added")})
 		must(t, err)
 	})
-	again, resumed := s.events(1, "1,1", func() {})
+	again, resumed := s.readEvents(1, "1,1", func() {})
 	if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
 		t.Errorf("open: %v %s; resumed: %v %s", ids, data, again, resumed)
 	}
@@ -187,7 +188,7 @@ func TestFollowAddedPartitions(t *testing.T) {
 
 func TestAppendRejectsIncompleteBody(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := newFixture(t)
 	for _, rest := range []string{"Content-Length: 10\r\n\r\nhalf", "Transfer-Encoding: chunked\r\n\r\nzz\r\nbad\r\n"} {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(s.base, "http://"))
 		must(t, err)

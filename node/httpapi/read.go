@@ -16,31 +16,31 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 
-// reading is what a request wants to read.
-type reading struct {
+// readParams holds the parsed parameters of a read request.
+type readParams struct {
 	topic      *multiraftv1.DescribeResponse
 	partitions []int
-	from       place
-	limit      int // of records; 0 = none
+	from       startPosition
+	limit      int // maximum number of records; 0 means no limit
 }
 
-// read answers with records: as lines of JSON up to the end, or as events that go on.
+// read serves records, either as JSON lines up to the current end or as an endless event stream.
 func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	t, partition, err := h.describe(r)
 	if err != nil {
-		fail(w, r, err)
+		writeError(w, r, err)
 		return
 	}
-	want := reading{topic: t, partitions: []int{partition}}
+	params := readParams{topic: t, partitions: []int{partition}}
 	if partition < 0 {
-		want.partitions = want.partitions[:0]
+		params.partitions = params.partitions[:0]
 		for i := range t.GetPartitions() {
-			want.partitions = append(want.partitions, i)
+			params.partitions = append(params.partitions, i)
 		}
 	}
-	if want.limit, err = strconv.Atoi(orDefault(q.Get("limit"), "0")); err != nil || want.limit < 0 {
-		bad(w, "invalid parameter limit=%s: use a non-negative number of records", q.Get("limit"))
+	if params.limit, err = strconv.Atoi(orDefault(q.Get("limit"), "0")); err != nil || params.limit < 0 {
+		badRequest(w, "invalid parameter limit=%s: use a non-negative number of records", q.Get("limit"))
 		return
 	}
 	follows := q.Get("follow") == "true" || acceptsEvents(r)
@@ -48,15 +48,15 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 	if follows {
 		start = "end"
 	}
-	if want.from, err = parsePlace(orDefault(q.Get("from"), start)); err != nil {
-		bad(w, "invalid parameter from=%s: %v", q.Get("from"), err)
+	if params.from, err = parseStartPosition(orDefault(q.Get("from"), start)); err != nil {
+		badRequest(w, "invalid parameter from=%s: %v", q.Get("from"), err)
 		return
 	}
 	if follows {
-		h.follow(w, r, want)
+		h.follow(w, r, params)
 		return
 	}
-	h.lines(w, r, want)
+	h.writeLines(w, r, params)
 }
 
 func orDefault(text, def string) string {
@@ -66,32 +66,33 @@ func orDefault(text, def string) string {
 	return text
 }
 
-// errEnough ends a reading that has as many records as were wanted.
-var errEnough = errors.New("enough")
+// errLimitReached stops a read that has returned the requested number of records.
+var errLimitReached = errors.New("enough")
 
-// lines writes one partition after the other.
-func (h *Handler) lines(w http.ResponseWriter, r *http.Request, want reading) {
+// writeLines writes the records as JSON lines, one partition after another.
+func (h *Handler) writeLines(w http.ResponseWriter, r *http.Request, params readParams) {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	left, begun := want.limit, false
-	for _, p := range want.partitions {
-		err := h.each(r.Context(), want, p, false, func(int64) error { return nil }, func(rec *recordbatch.Record) error {
+	left, begun := params.limit, false
+	for _, p := range params.partitions {
+		err := h.readPartition(r.Context(), params, p, false, func(int64) error { return nil }, func(rec *recordbatch.Record) error {
 			begun = true
 			if err := recordjson.Write(w, uint32(p), rec); err != nil {
 				return err
 			}
 			if left--; left == 0 {
-				return errEnough
+				return errLimitReached
 			}
 			return nil
 		})
 		switch {
-		case errors.Is(err, errEnough):
+		case errors.Is(err, errLimitReached):
 			return
 		case err != nil && !begun:
-			fail(w, r, err)
+			writeError(w, r, err)
 			return
-		case err != nil: // the status has gone out: the connection ends before the answer does, which clients notice
-			line, _ := json.Marshal(map[string]string{"error": status.Convert(err).Message()}) // of text, so it never fails
+		case err != nil: // the status was already sent, so abort the connection to signal the error
+			// Cannot fail for strings.
+			line, _ := json.Marshal(map[string]string{"error": status.Convert(err).Message()})
 			_, _ = w.Write(append(line, '\n'))
 			_ = http.NewResponseController(w).Flush()
 			panic(http.ErrAbortHandler)
@@ -99,13 +100,13 @@ func (h *Handler) lines(w http.ResponseWriter, r *http.Request, want reading) {
 	}
 }
 
-// each calls f for the records of a partition from where they are wanted, to the end of now or for as long as ctx. begin hears at which
-// offset that is.
-func (h *Handler) each(ctx context.Context, want reading, partition int, follow bool, begin func(int64) error, f func(*recordbatch.Record) error) error {
-	ctx, cancel := context.WithCancel(ctx) // where f has enough
+// readPartition calls begin with the first offset, and then f for each record. It stops at the
+// current end of the partition or, with follow, when ctx is done.
+func (h *Handler) readPartition(ctx context.Context, params readParams, partition int, follow bool, begin func(int64) error, f func(*recordbatch.Record) error) error {
+	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
-	req := &multiraftv1.ReadRequest{TopicId: want.topic.GetTopicId(), Partition: uint32(partition), Follow: follow}
-	want.from(req, want.topic.GetPartitions()[partition])
+	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow}
+	params.from(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.log.Read(ctx, req)
 	if err != nil {
 		return err
@@ -118,21 +119,22 @@ func (h *Handler) each(ctx context.Context, want reading, partition int, follow 
 		if err != nil {
 			return err
 		}
-		if next < 0 { // the first answer has no records, and says where they begin
+		if next < 0 { // the first response has no records, only the start offset
 			if next = resp.GetNextOffset(); begin(next) != nil {
 				return ctx.Err()
 			}
 		}
 		for _, b := range resp.GetBatches() {
-			if next, err = eachOf(b, next, f); err != nil {
+			if next, err = forEachRecord(b, next, f); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// eachOf calls f for the records of a batch from an offset on: the first batch may begin before.
-func eachOf(batch []byte, from int64, f func(*recordbatch.Record) error) (next int64, err error) {
+// forEachRecord calls f for a batch's records at or after offset from. The first batch of a read
+// may start earlier.
+func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) (next int64, err error) {
 	records, err := recordbatch.Decode(bytes.Clone(batch))
 	if err != nil {
 		return from, err

@@ -8,17 +8,17 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// place is where to begin in a partition: it says so in a request.
-type place func(*multiraftv1.ReadRequest, *multiraftv1.PartitionInfo)
+// startPosition sets the position at which a ReadRequest starts in a partition.
+type startPosition func(*multiraftv1.ReadRequest, *multiraftv1.PartitionInfo)
 
-var errPlace = errors.New("the starting point must be \"start\", \"end\", an offset, -N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z")
+var errStartPosition = errors.New("the starting point must be \"start\", \"end\", an offset, -N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z")
 
-func parsePlace(text string) (place, error) {
+func parseStartPosition(text string) (startPosition, error) {
 	switch text {
 	case "start":
-		return at(multiraftv1.Position_POSITION_START), nil
+		return fixedPosition(multiraftv1.Position_POSITION_START), nil
 	case "end":
-		return at(multiraftv1.Position_POSITION_END), nil
+		return fixedPosition(multiraftv1.Position_POSITION_END), nil
 	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return func(r *multiraftv1.ReadRequest, p *multiraftv1.PartitionInfo) {
@@ -31,14 +31,14 @@ func parsePlace(text string) (place, error) {
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return nil, errPlace
+		return nil, errStartPosition
 	}
 	return func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 		r.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: t.UnixMilli()}
 	}, nil
 }
 
-func at(p multiraftv1.Position) place {
+func fixedPosition(p multiraftv1.Position) startPosition {
 	return func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 		r.From = &multiraftv1.ReadRequest_Position{Position: p}
 	}
