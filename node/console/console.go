@@ -13,57 +13,59 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// Config says what the page works with. All of it is required but Version.
+// Config holds the console's dependencies. All fields except Version are required.
 type Config struct {
 	Node             raftcore.NodeID
 	Cluster, Version string
 	Services         *api.Services
 	Gate             *access.Gate
-	// Meta is the cluster's metadata as this node has applied it.
+	// Meta returns the cluster metadata that this node has applied.
 	Meta func() *metadata.State
-	// Alive says whether a node was heard of lately.
+	// Alive reports whether a node has been in contact recently.
 	Alive func(raftcore.NodeID) bool
-	// Who finds out who sends a request.
+	// Who authenticates a request.
 	Who func(*http.Request) (access.Caller, error)
-	// Near says why records are not shown to somebody, nor changes taken, where no rules are asked; nil = they are.
+	// Near is called while authorization is disabled. It returns nil if the caller may read records
+	// and make changes, and otherwise the reason why not.
 	Near func(*http.Request, access.Caller) error
 }
 
-// Console shows the cluster. Its methods are safe for concurrent use.
+// Console is the HTTP handler of the web console. Its methods are safe for concurrent use.
 type Console struct {
 	cfg       Config
 	log       multiraftv1.LogServiceClient
 	admin     multiraftv1.AdminServiceClient
 	consumers multiraftv1.ConsumerServiceClient
 	handler   http.Handler
-	readers   chan struct{} // turns of those who read records
+	readSlots chan struct{} // semaphore for requests that read records
 
-	health  kept[*multiraftv1.ClusterHealthResponse]
-	figures kept[*figures]
-	groups  kept[*standings]
-	lately  lately
+	health  resultCache[*multiraftv1.ClusterHealthResponse]
+	stats   resultCache[*clusterStats]
+	groups  resultCache[*consumerLags]
+	history history
 
-	life   context.Context // of what is asked in the background
+	ctx    context.Context // for background queries; canceled by Close
 	stop   context.CancelFunc
 	mu     sync.Mutex
 	closed bool
-	work   sync.WaitGroup // begins nothing once closed is set
+	work   sync.WaitGroup // background goroutines; none starts once closed is set
 }
 
-// New returns a console that knows nothing yet. Close ends it.
+// New returns a console and starts its background sampling. Call Close to stop it.
 func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
 	c := &Console{cfg: cfg, log: multiraftv1.NewLogServiceClient(conn), admin: multiraftv1.NewAdminServiceClient(conn),
-		consumers: multiraftv1.NewConsumerServiceClient(conn), readers: make(chan struct{}, readersMax)}
-	c.life, c.stop = context.WithCancel(access.AsNode(context.Background()))
-	c.health.ask, c.figures.ask, c.groups.ask = c.askHealth, c.askFigures, c.askGroups
+		consumers: multiraftv1.NewConsumerServiceClient(conn), readSlots: make(chan struct{}, readersMax)}
+	c.ctx, c.stop = context.WithCancel(access.AsNode(context.Background()))
+	c.health.fetch, c.stats.fetch, c.groups.fetch = c.fetchHealth, c.fetchStats, c.fetchGroups
 	c.handler = c.routes()
-	c.begin(c.watch)
+	c.goBackground(c.backgroundLoop)
 	return c
 }
 
-// begin has something done in the background, unless the console is closed.
-func (c *Console) begin(f func()) bool {
+// goBackground runs f in a goroutine that Close waits for. If the console is closed, it returns
+// false instead.
+func (c *Console) goBackground(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
@@ -72,7 +74,7 @@ func (c *Console) begin(f func()) bool {
 	return !c.closed
 }
 
-// Close ends what runs in the background, and waits for it.
+// Close stops the background goroutines and waits for them.
 func (c *Console) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -81,26 +83,26 @@ func (c *Console) Close() {
 	c.work.Wait()
 }
 
-// ServeHTTP is part of http.Handler.
+// ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler.ServeHTTP(w, r) }
 
-// watch notes what happens, and forgets what nobody looks at.
-func (c *Console) watch() {
-	t := time.NewTicker(noteInterval)
+// backgroundLoop periodically updates the history and expires unused cached results.
+func (c *Console) backgroundLoop() {
+	t := time.NewTicker(sampleInterval)
 	defer t.Stop()
 	for {
-		c.note(time.Now())
+		c.updateHistory(time.Now())
 		select {
-		case <-c.life.Done():
+		case <-c.ctx.Done():
 			return
 		case <-t.C:
 		}
-		c.health.forget()
-		c.figures.forget()
-		c.groups.forget()
+		c.health.expire()
+		c.stats.expire()
+		c.groups.expire()
 	}
 }
 
-func (c *Console) askHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
+func (c *Console) fetchHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	return c.cfg.Services.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 }

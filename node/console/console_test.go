@@ -24,24 +24,24 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// rig is a cluster of one node, with somebody who looks at its page.
-type rig struct {
+// fixture is a single-node cluster with helpers that request console pages.
+type fixture struct {
 	*testing.T
 	ctx    context.Context
 	node   *node.Node
 	client *client.Client
-	user   string // with whom pages are asked for, as NAME:PASSWORD; empty = nobody
+	user   string // NAME:PASSWORD for requests; empty for anonymous
 }
 
-func newRig(t *testing.T, change func(*node.Config)) *rig {
+func newFixture(t *testing.T, change func(*node.Config)) *fixture {
 	t.Helper()
 	c := nodes.Start(t, 1, func(cfg *node.Config) { cfg.LagInterval = 50 * time.Millisecond }, change)
 	cl := c.Client(client.Config{User: c.Configs[1].User, Password: c.Configs[1].Password})
-	return &rig{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: cl}
+	return &fixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: cl}
 }
 
-// ask sends a request, with headers as NAME: VALUE, and returns how it was answered. With a form it is a POST.
-func (r *rig) ask(path string, form url.Values, headers ...string) (code int, page string) {
+// request sends a GET request, or a POST if form is not nil. Headers have the form "NAME: VALUE".
+func (r *fixture) request(path string, form url.Values, headers ...string) (code int, page string) {
 	r.Helper()
 	method, body := http.MethodGet, io.Reader(nil)
 	if form != nil {
@@ -63,17 +63,17 @@ func (r *rig) ask(path string, form url.Values, headers ...string) (code int, pa
 	}
 	resp, err := http.DefaultClient.Do(req)
 	must(r, err)
-	defer resp.Body.Close() // read only
+	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	must(r, err)
 	return resp.StatusCode, string(data)
 }
 
-// until asks for a page until it has all of some words.
-func (r *rig) until(path string, words ...string) {
+// awaitText requests a page until it contains all of the given strings.
+func (r *fixture) awaitText(path string, words ...string) {
 	r.Helper()
 	testkit.Eventually(r.T, path+" has the expected text", func() error {
-		code, page := r.ask(path, nil)
+		code, page := r.request(path, nil)
 		for _, w := range words {
 			if !strings.Contains(page, w) {
 				return fmt.Errorf("status %d, and %q is missing:\n%s", code, w, page)
@@ -83,7 +83,7 @@ func (r *rig) until(path string, words ...string) {
 	})
 }
 
-func (r *rig) topic(name string, values ...string) uint64 {
+func (r *fixture) createTopic(name string, values ...string) uint64 {
 	r.Helper()
 	id, _, err := r.client.CreateTopic(r.ctx, name, 1, 1)
 	must(r, err)
@@ -94,25 +94,25 @@ func (r *rig) topic(name string, values ...string) uint64 {
 	return id
 }
 
-func TestTheFirstPageSaysHowTheClusterIs(t *testing.T) {
+func TestHomePageShowsClusterState(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(*node.Config) {})
-	id := r.topic("orders", "a", "b")
+	r := newFixture(t, func(*node.Config) {})
+	id := r.createTopic("orders", "a", "b")
 	must(t, r.client.CommitOffsets(r.ctx, "<b>billing</b>", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 1}))
-	r.until("/", "<b>Healthy.</b>", ">orders</a>", "this node</small>")
-	r.until("/groups", "&lt;b&gt;billing&lt;/b&gt;")
-	r.until("/?q=nothing", "No topic name contains “nothing”")
+	r.awaitText("/", "<b>Healthy.</b>", ">orders</a>", "this node</small>")
+	r.awaitText("/groups", "&lt;b&gt;billing&lt;/b&gt;")
+	r.awaitText("/?q=nothing", "No topic name contains “nothing”")
 }
 
-func TestWithoutAuthorizationRecordsAndChangesAreForTheNodesOwnHost(t *testing.T) {
+func TestDataAccessIsLocalOnlyWithoutACLs(t *testing.T) {
 	t.Parallel()
-	here, open := newRig(t, func(*node.Config) {}), newRig(t, func(c *node.Config) { c.HTTPOpen = true })
+	here, open := newFixture(t, func(*node.Config) {}), newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
 	form := url.Values{"name": {"orders"}, "value": {"by hand"}}
-	for _, r := range []*rig{here, open} {
-		r.topic("orders", "secret")
+	for _, r := range []*fixture{here, open} {
+		r.createTopic("orders", "secret")
 	}
 	for _, tc := range []struct {
-		r       *rig
+		r       *fixture
 		headers []string
 		shows   bool
 		appends int
@@ -126,69 +126,69 @@ func TestWithoutAuthorizationRecordsAndChangesAreForTheNodesOwnHost(t *testing.T
 		{open, []string{"Host: node.example"}, true, 200},
 		{open, []string{"Host: node.example", "Sec-Fetch-Site: cross-site"}, true, 403},
 	} {
-		if code, page := tc.r.ask("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
+		if code, page := tc.r.request("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
 			t.Errorf("with %v the topic's page is answered with %d, and has records: %v", tc.headers, code, !tc.shows)
 		}
-		if code, page := tc.r.ask("/append", form, tc.headers...); code != tc.appends {
+		if code, page := tc.r.request("/append", form, tc.headers...); code != tc.appends {
 			t.Errorf("with %v an append is answered with %d, want %d: %s", tc.headers, code, tc.appends, page)
 		}
 	}
 }
 
-func TestWithAuthorizationThePageShowsWhatItsReaderMaySee(t *testing.T) {
+func TestPagesEnforceACLs(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *node.Config) {
+	r := newFixture(t, func(c *node.Config) {
 		c.Authorization, c.Admins, c.User, c.Password = true, []string{"User:root"}, "root", "secret"
 	})
-	r.topic("orders", "one")
-	r.topic("salaries", "two")
+	r.createTopic("orders", "one")
+	r.createTopic("salaries", "two")
 	must(t, r.client.CreateUser(r.ctx, "ada", "pw"))
 	_, err := r.client.ChangeRules(r.ctx, []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
 	must(t, err)
-	if code, page := r.ask("/", nil); code != 401 || strings.Contains(page, "orders") {
+	if code, page := r.request("/", nil); code != 401 || strings.Contains(page, "orders") {
 		t.Errorf("nobody gets %d: %s", code, page)
 	}
-	if r.user = "ada:wrong"; first(r.ask("/", nil)) != 401 {
+	if r.user = "ada:wrong"; statusOnly(r.request("/", nil)) != 401 {
 		t.Error("a wrong password does")
 	}
 	r.user = "ada:pw"
-	r.until("/", ">orders</a>", "Limited view.")
-	if _, page := r.ask("/", nil); strings.Contains(page, "salaries") {
+	r.awaitText("/", ">orders</a>", "Limited view.")
+	if _, page := r.request("/", nil); strings.Contains(page, "salaries") {
 		t.Error("ada sees a topic that she may not describe")
 	}
 	for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} { // in any order
-		if code, page := r.ask(path, nil); code != want {
+		if code, page := r.request(path, nil); code != want {
 			t.Errorf("ada gets %d for %s, want %d: %s", code, path, want, page)
 		}
 	}
 	create := url.Values{"name": {"mine"}, "partitions": {"1"}, "replicas": {"1"}}
-	if code, _ := r.ask("/create", create); code != 403 {
+	if code, _ := r.request("/create", create); code != 403 {
 		t.Errorf("ada creates a topic: %d", code)
 	}
 	r.user = "root:secret"
-	code, page := r.ask("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
+	code, page := r.request("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
 	if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) || !strings.Contains(page, `id="create" open`) {
 		t.Errorf("after a refusal the form is gone, or what was typed: %d %s", code, page)
 	}
-	if first(r.ask("/create", create)) != 200 {
+	if statusOnly(r.request("/create", create)) != 200 {
 		t.Error("root does not create a topic")
 	}
-	r.until("/topic?name=salaries", "two")
+	r.awaitText("/topic?name=salaries", "two")
 }
 
-func first(code int, _ string) int { return code }
+func statusOnly(code int, _ string) int { return code }
 
-func TestAGroupGoesOnWhereThePlanSays(t *testing.T) {
+func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(*node.Config) {})
-	id := r.topic("orders", "a", "b", "c", "d")
+	r := newFixture(t, func(*node.Config) {})
+	id := r.createTopic("orders", "a", "b", "c", "d")
 	must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
 	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0"} { // in any order
-		if code, page := r.ask("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
+		if code, page := r.request("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
 			t.Errorf("to %s: %d, not %s:\n%s", to, code, want, page)
 		}
 	}
-	if code, page := r.ask("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
+	if code, page := r.request("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
 		t.Errorf("%d: %s", code, page)
 	}
 	g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
@@ -198,19 +198,19 @@ func TestAGroupGoesOnWhereThePlanSays(t *testing.T) {
 	}
 }
 
-func TestASearchGoesOnWhereItStopped(t *testing.T) {
+func TestSearchResumesFromCursor(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(*node.Config) {})
+	r := newFixture(t, func(*node.Config) {})
 	var values []string
 	for i := range 40 {
 		values = append(values, strings.Repeat("x", i%3)+"Needle")
 	}
-	r.topic("hay", values...)
-	_, page := r.ask("/topic?name=hay&find=needle", nil)
+	r.createTopic("hay", values...)
+	_, page := r.request("/topic?name=hay&find=needle", nil)
 	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
 		t.Fatal(page)
 	}
-	if _, page = r.ask("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
+	if _, page = r.request("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
 		t.Fatal(page)
 	}
 }

@@ -1,15 +1,17 @@
-// Package console is the page that a node shows to people, at / of its HTTP address: how the cluster is, and what to type if it is not well;
-// topics with their records; groups of consumers with what they lack.
+// Package console is the web console that a node serves at / on its HTTP address. It shows the
+// cluster's health with commands to fix problems, topics with their records, and consumer groups
+// with their lag.
 //
-//	browser --> Handler --> who is it, and may it see this?  --> kept answers, at once  --> pages/*.html
-//	                                                        \--> Services.Inside        --> the same door as any client's call
+//	browser --> Console --> authenticate --> cached results --> pages/*.html
+//	                                     \--> Services.Inside (authorized like any client call)
 //
-// A page must not wait for a node that is down. So what takes asking other nodes is kept (kept.go): who looks gets what there is, with its
-// age, and has it asked for anew in the background. While nobody looks nobody is asked; only what this node knows by itself is noted now
-// and then (lately.go), so that there is something to tell when somebody comes after the fact.
+// A page must not wait for a node that is down. Results that require other nodes are therefore
+// cached (cache.go): a page shows the latest result with its age, and triggers a refresh in the
+// background. Without page views, no other node is queried. The console samples only local state
+// periodically (history.go), so that it can show recent events afterward.
 //
-// What the node keeps is everybody's. Each page leaves out what its reader may not see. Records are read, and everything is changed, by
-// calls in the reader's name, so that rules, limits and quotas are those of all clients.
+// All visitors share the cached results, and each page omits what its visitor may not see. Record
+// reads and all changes run as the visitor, under the same ACLs, limits and quotas as any client.
 //
-// The pages work without scripts. The one that there is (static/page.js) puts a newer page in the place of the one that is shown.
+// The pages work without JavaScript. The only script, static/page.js, refreshes the page in place.
 package console

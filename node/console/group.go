@@ -8,32 +8,32 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// groupPage is one group of consumers.
+// groupPage is the template data of a consumer group's page.
 type groupPage struct {
 	*multiraftv1.DescribeConsumerGroupResponse
 	Does      string
-	Topics    []string // in which it has a position, or reads
-	Positions list[position]
+	Topics    []string // topics that the group consumes or has committed offsets for
+	Positions pagedList[position]
 	Inside    bool
-	Done      bool // its position has just been set
+	Done      bool // the offsets have just been reset
 }
 
 type position struct{ *multiraftv1.ConsumerPosition }
 
-// Cause says whose fault it is that the group is behind; empty where it is not.
+// Cause describes why the group lags in this partition, or returns "" if there is no known cause.
 func (p position) Cause() string {
 	if p.GetLag() == 0 || p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
 		return ""
 	}
-	return causes[p.GetCause()]
+	return lagCauses[p.GetCause()]
 }
 
-func (c *Console) group(_ http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
+func (c *Console) group(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
 	resp, err := c.consumers.DescribeConsumerGroup(v.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
 	if err != nil {
 		return nil, err
 	}
-	g := groupPage{DescribeConsumerGroupResponse: resp, Does: groupStates[resp.GetState()], Inside: v.inside, Done: r.FormValue("done") != ""}
+	g := groupPage{DescribeConsumerGroupResponse: resp, Does: groupStates[resp.GetState()], Inside: v.canUseData, Done: r.FormValue("done") != ""}
 	var all []position
 	for _, p := range resp.GetPositions() {
 		all = append(all, position{p})
@@ -42,11 +42,11 @@ func (c *Console) group(_ http.ResponseWriter, r *http.Request, v *visitor) (*sh
 		}
 	}
 	slices.SortStableFunc(all, func(a, b position) int { return int(b.GetLagMs() - a.GetLagMs()) })
-	g.Positions = cut(all, r, len(all))
-	return &show{page: "group", title: resp.GetGroup(), live: !g.Done, with: g}, nil
+	g.Positions = paginate(all, r, len(all))
+	return &view{page: "group", title: resp.GetGroup(), autoRefresh: !g.Done, data: g}, nil
 }
 
-// groupLink is the page of a group, whatever is in its name.
+// groupLink returns the URL of a consumer group's page, with each parameter in more set to 1.
 func groupLink(name string, more ...string) string {
 	v := url.Values{"name": {name}}
 	for _, m := range more {

@@ -9,65 +9,66 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// groupsTimeout bounds a question to all coordinators.
+// groupsTimeout bounds the query to all group coordinators.
 const groupsTimeout = 5 * time.Second
 
-// standings are all groups of consumers, and who is furthest behind in each topic.
-type standings struct {
-	Groups []*multiraftv1.ConsumerGroupSummary // the one furthest behind first
-	worst  map[string][]lag                    // by topic, the longest first
+// consumerLags holds all consumer groups and their lag in each topic.
+type consumerLags struct {
+	Groups  []*multiraftv1.ConsumerGroupSummary // highest lag first
+	byTopic map[string][]groupLag               // highest lag first
 }
 
-// lag is how far a group is behind in a topic.
-type lag struct {
+// groupLag is the lag of one consumer group in one topic.
+type groupLag struct {
 	Group string
 	*multiraftv1.TopicLag
 }
 
-// because says whose fault it is that a group is so far behind in a topic.
-func because(t *multiraftv1.TopicLag) string {
-	if t.GetLagMs() < usualMs {
+// lagCause describes why a consumer group lags in a topic.
+func lagCause(t *multiraftv1.TopicLag) string {
+	if t.GetLagMs() < normalLagMs {
 		return "the consumer is keeping up"
 	}
-	return causes[t.GetCause()]
+	return lagCauses[t.GetCause()]
 }
 
-func (c *Console) askGroups(ctx context.Context) (*standings, error) {
+func (c *Console) fetchGroups(ctx context.Context) (*consumerLags, error) {
 	ctx, cancel := context.WithTimeout(ctx, groupsTimeout)
 	defer cancel()
 	resp, err := c.cfg.Services.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{ByTopic: true})
 	if err != nil {
 		return nil, err
 	}
-	s := &standings{Groups: resp.GetGroups(), worst: map[string][]lag{}}
+	s := &consumerLags{Groups: resp.GetGroups(), byTopic: map[string][]groupLag{}}
 	for _, g := range s.Groups {
 		for _, t := range g.GetBehind() {
-			s.worst[t.GetTopic()] = append(s.worst[t.GetTopic()], lag{g.GetGroup(), t})
+			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], groupLag{g.GetGroup(), t})
 		}
 		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
-	for _, all := range s.worst { // in any order
-		slices.SortFunc(all, func(a, b lag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
+	for _, all := range s.byTopic { // in any order
+		slices.SortFunc(all, func(a, b groupLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
 	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	return s, nil
 }
 
-// inTopic is the group furthest behind in a topic of those that a reader may see; nil = none is behind.
-func (s *standings) inTopic(v *visitor, topic string) *lag {
+// worstInTopic returns the consumer group with the highest lag in a topic, among those that the
+// visitor may see. It returns nil if none lags.
+func (s *consumerLags) worstInTopic(v *visitor, topic string) *groupLag {
 	if s == nil {
 		return nil
 	}
-	for i, l := range s.worst[topic] {
+	for i, l := range s.byTopic[topic] {
 		if v.seesGroup(l.Group) {
-			return &s.worst[topic][i]
+			return &s.byTopic[topic][i]
 		}
 	}
 	return nil
 }
 
-// causes say whose fault it is that a group stays behind.
-var causes = map[multiraftv1.LagCause]string{
+// lagCauses holds the description of each cause of consumer lag.
+var lagCauses = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "the cause of the lag is not known yet",
 	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "no active consumer is assigned to the partition",
 	multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:   "the consumer sends heartbeats but does not fetch records",
@@ -76,7 +77,7 @@ var causes = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving the consumer group",
 }
 
-// groupStates are what the members of a group are about.
+// groupStates holds the display name of each consumer group state.
 var groupStates = map[multiraftv1.ConsumerGroupState]string{
 	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_UNSPECIFIED:          "Unknown",
 	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY:                "Empty",

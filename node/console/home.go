@@ -14,64 +14,65 @@ import (
 )
 
 const (
-	rowsMax     = 25 // on a page
-	furthestMax = 5  // groups on the first page
-	eventsShown = 8
-	usualMs     = 10_000 // so far behind is who reads all the time, and commits now and then
+	rowsMax          = 25 // table rows per page
+	laggingGroupsMax = 5  // lagging consumer groups shown on the home page or a topic page
+	eventsShown      = 8
+	normalLagMs      = 10_000 // lag below this is normal for a consumer that commits periodically
 )
 
-// home is the first page.
-type home struct {
-	All     bool // the reader may see what names all topics and groups
-	Health  answer[*multiraftv1.ClusterHealthResponse]
-	Figures answer[*figures]
-	Groups  answer[*standings]
-	Behind  []behind
-	Quiet   int // groups that lack nothing
-	Topics  list[topic]
+// homePage is the template data of the overview page.
+type homePage struct {
+	All     bool // the visitor may see all topics and consumer groups
+	Health  cachedResult[*multiraftv1.ClusterHealthResponse]
+	Figures cachedResult[*clusterStats]
+	Groups  cachedResult[*consumerLags]
+	Behind  []laggingGroup
+	Quiet   int // number of consumer groups that are not lagging
+	Topics  pagedList[topic]
 	Events  []event
 	Chart   chart
-	Create  newTopic
+	Create  topicForm
 }
 
-// behind is a group on the first page, with the topic in which it is furthest behind.
-type behind struct {
+// laggingGroup is a consumer group with the topic in which its lag is highest.
+type laggingGroup struct {
 	*multiraftv1.ConsumerGroupSummary
 	Worst *multiraftv1.TopicLag
 }
 
-func (c *Console) home(_ http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	await(r.Context(), c.health.renew(c), c.figures.renew(c), c.groups.renew(c))
-	h := home{All: v.all, Health: c.health.last(), Figures: c.figures.last(), Groups: c.groups.last(), Create: c.newTopic()}
-	if v.all {
-		var paces []float64
-		h.Events, paces = c.lately.told()
-		h.Events, h.Chart = h.Events[:min(len(h.Events), eventsShown)], draw(paces)
+func (c *Console) home(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	awaitRefreshes(r.Context(), c.health.refresh(c), c.stats.refresh(c), c.groups.refresh(c))
+	h := homePage{All: v.seesAll, Health: c.health.last(), Figures: c.stats.last(), Groups: c.groups.last(), Create: c.defaultTopicForm()}
+	if v.seesAll {
+		var rates []float64
+		h.Events, rates = c.history.snapshot()
+		h.Events, h.Chart = h.Events[:min(len(h.Events), eventsShown)], newChart(rates)
 	}
-	h.Behind, h.Quiet = h.Groups.Value.furthest(v)
+	h.Behind, h.Quiet = h.Groups.Value.mostLagging(v)
 	h.Topics = c.topics(r, v, h.Figures.Value, h.Groups.Value)
-	return &show{page: "home", title: "Overview", live: true, with: h}, nil
+	return &view{page: "home", title: "Overview", autoRefresh: true, data: h}, nil
 }
 
-// furthest are the groups that a reader may see and that are behind for longest, and how many lack nothing.
-func (s *standings) furthest(v *visitor) (all []behind, quiet int) {
+// mostLagging returns the visible consumer groups with the highest lag, and the number of visible
+// groups that are not lagging.
+func (s *consumerLags) mostLagging(v *visitor) (all []laggingGroup, quiet int) {
 	if s == nil {
 		return nil, 0
 	}
 	for _, g := range s.Groups {
 		switch {
 		case !v.seesGroup(g.GetGroup()):
-		case g.GetLagMs() < usualMs:
+		case g.GetLagMs() < normalLagMs:
 			quiet++
-		case len(all) < furthestMax:
-			all = append(all, behind{g, worstOf(g, v)})
+		case len(all) < laggingGroupsMax:
+			all = append(all, laggingGroup{g, worstTopic(g, v)})
 		}
 	}
 	return all, quiet
 }
 
-// worstOf is the topic in which a group is furthest behind, of those that a reader may see; nil = there is none.
-func worstOf(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.TopicLag {
+// worstTopic returns the visible topic in which a group's lag is highest, or nil.
+func worstTopic(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.TopicLag {
 	for _, t := range g.GetBehind() {
 		if v.seesTopic(t.GetTopic()) {
 			return t
@@ -80,23 +81,23 @@ func worstOf(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.Topic
 	return nil
 }
 
-// list is one page of many rows.
-type list[T any] struct {
+// pagedList is one page of a table.
+type pagedList[T any] struct {
 	Rows        []T
 	Query, Sort string
 	Page, Pages int
 	Found, All  int
-	where       url.Values // what the request asks for
+	params      url.Values // query parameters of the request
 }
 
-// Link asks for the same with another page.
-func (l list[T]) Link(page int) template.URL { return l.with("page", strconv.Itoa(page)) }
+// Link returns the URL query for another page of the same list.
+func (l pagedList[T]) Link(page int) template.URL { return l.with("page", strconv.Itoa(page)) }
 
-// By asks for the same in another order.
-func (l list[T]) By(order string) template.URL { return l.with("sort", order) }
+// By returns the URL query for the same list in another sort order.
+func (l pagedList[T]) By(order string) template.URL { return l.with("sort", order) }
 
-func (l list[T]) with(name, value string) template.URL {
-	v := maps.Clone(l.where)
+func (l pagedList[T]) with(name, value string) template.URL {
+	v := maps.Clone(l.params)
 	v.Del("page")
 	if v.Set(name, value); value == "" {
 		v.Del(name)
@@ -104,31 +105,32 @@ func (l list[T]) with(name, value string) template.URL {
 	return template.URL(v.Encode())
 }
 
-// Prev is the page before.
-func (l list[T]) Prev() int { return l.Page - 1 }
+// Prev returns the previous page number.
+func (l pagedList[T]) Prev() int { return l.Page - 1 }
 
-// Next is the page after.
-func (l list[T]) Next() int { return l.Page + 1 }
+// Next returns the next page number.
+func (l pagedList[T]) Next() int { return l.Page + 1 }
 
-// From and To are the numbers of the first and the last row.
-func (l list[T]) From() int { return min((l.Page-1)*rowsMax+1, l.Found) }
+// From returns the number of the first row on the page.
+func (l pagedList[T]) From() int { return min((l.Page-1)*rowsMax+1, l.Found) }
 
-// To is the number of the last row.
-func (l list[T]) To() int { return min(l.Page*rowsMax, l.Found) }
+// To returns the number of the last row on the page.
+func (l pagedList[T]) To() int { return min(l.Page*rowsMax, l.Found) }
 
-// cut leaves the rows of one page.
-func cut[T any](rows []T, r *http.Request, all int) list[T] {
-	l := list[T]{Query: r.FormValue("q"), Sort: r.FormValue("sort"), Found: len(rows), All: all, where: r.URL.Query(), Pages: max(1, (len(rows)+rowsMax-1)/rowsMax)}
-	page, _ := strconv.Atoi(r.FormValue("page")) // what is no number is the first
+// paginate returns the requested page of rows. all is the number of rows before filtering.
+func paginate[T any](rows []T, r *http.Request, all int) pagedList[T] {
+	l := pagedList[T]{Query: r.FormValue("q"), Sort: r.FormValue("sort"), Found: len(rows), All: all, params: r.URL.Query(), Pages: max(1, (len(rows)+rowsMax-1)/rowsMax)}
+	page, _ := strconv.Atoi(r.FormValue("page")) // an invalid number selects the first page
 	l.Page = min(max(page, 1), l.Pages)
 	l.Rows = rows[min((l.Page-1)*rowsMax, len(rows)):min(l.Page*rowsMax, len(rows))]
 	return l
 }
 
-// topics are the rows of topics that somebody asks for. Only of them more is computed than what orders them.
-func (c *Console) topics(r *http.Request, v *visitor, f *figures, s *standings) list[topic] {
+// topics filters, sorts and paginates the topics. It looks up lag only for the rows shown, unless
+// the sort order needs it.
+func (c *Console) topics(r *http.Request, v *visitor, f *clusterStats, s *consumerLags) pagedList[topic] {
 	if f == nil {
-		return cut[topic](nil, r, 0)
+		return paginate[topic](nil, r, 0)
 	}
 	query, all := strings.ToLower(r.FormValue("q")), 0
 	found := make([]topic, 0, len(f.Topics))
@@ -142,21 +144,21 @@ func (c *Console) topics(r *http.Request, v *visitor, f *figures, s *standings) 
 	}
 	if r.FormValue("sort") == "lag" {
 		for i := range found {
-			found[i].Lag = s.inTopic(v, found[i].Name)
+			found[i].Lag = s.worstInTopic(v, found[i].Name)
 		}
 	}
-	if order := orders[r.FormValue("sort")]; order != nil {
+	if order := topicSortOrders[r.FormValue("sort")]; order != nil {
 		slices.SortStableFunc(found, order)
 	}
-	l := cut(found, r, all)
+	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].Lag = s.inTopic(v, l.Rows[i].Name)
+		l.Rows[i].Lag = s.worstInTopic(v, l.Rows[i].Name)
 	}
 	return l
 }
 
-// orders are how topics may be ordered; without one they are by name.
-var orders = map[string]func(a, b topic) int{
+// topicSortOrders maps the sort parameter to a comparison. The default order is by name.
+var topicSortOrders = map[string]func(a, b topic) int{
 	"rate":  func(a, b topic) int { return cmp.Compare(b.Rate, a.Rate) },
 	"size":  func(a, b topic) int { return cmp.Compare(b.Bytes, a.Bytes) },
 	"count": func(a, b topic) int { return cmp.Compare(b.Records, a.Records) },
@@ -170,31 +172,31 @@ func (t topic) lagMs() int64 {
 	return t.Lag.GetLagMs()
 }
 
-// allGroups lists the groups of consumers, the one furthest behind first.
-func (c *Console) allGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	await(r.Context(), c.groups.renew(c))
+// allGroups serves the list of consumer groups, highest lag first.
+func (c *Console) allGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	awaitRefreshes(r.Context(), c.groups.refresh(c))
 	last := c.groups.last()
 	query, all := strings.ToLower(r.FormValue("q")), 0
-	var found []behind
+	var found []laggingGroup
 	if last.Value != nil {
 		for _, g := range last.Value.Groups {
 			if !v.seesGroup(g.GetGroup()) {
 				continue
 			}
 			if all++; strings.Contains(strings.ToLower(g.GetGroup()), query) {
-				found = append(found, behind{g, nil})
+				found = append(found, laggingGroup{g, nil})
 			}
 		}
 	}
-	l := cut(found, r, all)
+	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].Worst = worstOf(l.Rows[i].ConsumerGroupSummary, v)
+		l.Rows[i].Worst = worstTopic(l.Rows[i].ConsumerGroupSummary, v)
 	}
-	return &show{page: "groups", title: "Consumer groups", live: true, with: struct {
-		Groups answer[*standings]
-		List   list[behind]
+	return &view{page: "groups", title: "Consumer groups", autoRefresh: true, data: struct {
+		Groups cachedResult[*consumerLags]
+		List   pagedList[laggingGroup]
 	}{last, l}}, nil
 }
 
-// Does says what the members are about.
-func (b behind) Does() string { return groupStates[b.GetState()] }
+// Does returns the display name of the consumer group's state.
+func (b laggingGroup) Does() string { return groupStates[b.GetState()] }

@@ -19,60 +19,61 @@ import (
 )
 
 const (
-	readersMax     = 4 // requests that read records at once
-	turnTimeout    = 2 * time.Second
-	recordsMax     = 25              // on a page
-	pageBytesMax   = 4 << 20         // of records that are read for a page
-	responseBytes  = 256 << 10       // of one answer
-	searchTime     = time.Second     // then the page says how far it got
-	readTimeout    = 2 * time.Second // for a partition that does not answer
-	recordWordsMax = 200             // bytes of what is searched for
+	readersMax         = 4 // concurrent requests that read records
+	readSlotTimeout    = 2 * time.Second
+	recordsMax         = 25              // records per page
+	pageBytesMax       = 4 << 20         // record bytes read for one page
+	responseBytes      = 256 << 10       // size limit of one Read response
+	searchTimeMax      = time.Second     // a longer search pauses and offers a link to continue
+	readTimeout        = 2 * time.Second // for reading one partition
+	searchTextBytesMax = 200
 )
 
-// finding is what somebody looks for in a topic, and what was found.
-type finding struct {
+// recordResults holds the parameters and results of browsing or searching a topic.
+type recordResults struct {
 	Query     string
 	From      string
-	Partition string // empty = all
-	Count     int    // partitions
-	Records   []record
-	What      string // of the topic is shown
+	Partition string // empty for all partitions
+	Count     int    // number of partitions
+	Records   []displayRecord
+	What      string // describes which records are shown
 	Problems  []string
-	Older     int64  // offset at which an earlier page begins; -1 = there is none
-	Newer     int64  // the same of a later one
-	GoOn      string // where the search goes on; empty = it has seen everything
+	Older     int64  // start offset of the previous page, or -1
+	Newer     int64  // start offset of the next page, or -1
+	GoOn      string // "PARTITION.OFFSET" at which the search resumes; empty if it is complete
 }
 
-// lives says that newer records take the place of those that are shown.
-func (f *finding) lives() bool { return f == nil || f.Query == "" && f.From == "" }
+// autoRefreshes reports whether the page shows the newest records, and should refresh itself.
+func (f *recordResults) autoRefreshes() bool { return f == nil || f.Query == "" && f.From == "" }
 
-// find reads what is asked for, or says why it does not.
-func (c *Console) find(r *http.Request, v *visitor, t *metav1.Topic, split []partition) (*finding, string) {
-	if !v.inside {
-		return nil, errOutside.Error()
+// findRecords browses or searches a topic. If the visitor may not read it, findRecords returns nil
+// and the reason.
+func (c *Console) findRecords(r *http.Request, v *visitor, t *metav1.Topic, partitions []partition) (*recordResults, string) {
+	if !v.canUseData {
+		return nil, errNotLocal.Error()
 	}
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
-		return nil, reason(err)
+		return nil, errorMessage(err)
 	}
-	f := &finding{Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition"), Count: len(split), Older: -1, Newer: -1}
-	place, err := parsePlace(f.From, time.Now())
+	f := &recordResults{Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition"), Count: len(partitions), Older: -1, Newer: -1}
+	place, err := parseOffsetSpec(f.From, time.Now())
 	switch {
 	case place.kind == atEnd:
 		place.kind = atNewest
 	case place.kind == atShift:
-		err = usageError("relative offsets such as +100 are not supported when browsing records: " + placesSay)
+		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
 	}
 	if err == nil {
-		split, err = chosen(split, f.Partition)
+		partitions, err = selectPartitions(partitions, f.Partition)
 	}
-	if err == nil && len(f.Query) > recordWordsMax {
-		err = usageError(fmt.Sprintf("the search text is longer than the limit of %d bytes", recordWordsMax))
+	if err == nil && len(f.Query) > searchTextBytesMax {
+		err = usageError(fmt.Sprintf("the search text is longer than the limit of %d bytes", searchTextBytesMax))
 	}
 	if err != nil {
 		f.Problems = append(f.Problems, err.Error())
 		return f, ""
 	}
-	done, err := c.turn(v.ctx)
+	done, err := c.acquireReadSlot(v.ctx)
 	if err != nil {
 		f.Problems = append(f.Problems, err.Error())
 		return f, ""
@@ -80,34 +81,35 @@ func (c *Console) find(r *http.Request, v *visitor, t *metav1.Topic, split []par
 	defer done()
 	switch {
 	case f.Query != "":
-		c.search(v, t, split, place, r.FormValue("on"), f)
+		c.search(v, t, partitions, place, r.FormValue("on"), f)
 	case f.Partition != "":
-		c.browse(v, t, &split[0], place, f)
+		c.browse(v, t, &partitions[0], place, f)
 	default:
-		c.sample(v, t, split, place, f)
+		c.samplePartitions(v, t, partitions, place, f)
 	}
 	return f, ""
 }
 
-func chosen(split []partition, number string) ([]partition, error) {
+func selectPartitions(partitions []partition, number string) ([]partition, error) {
 	if number == "" {
-		return split, nil
+		return partitions, nil
 	}
 	n, err := strconv.Atoi(number)
-	if err != nil || n < 0 || n >= len(split) {
-		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d", number, len(split)-1))
+	if err != nil || n < 0 || n >= len(partitions) {
+		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d", number, len(partitions)-1))
 	}
-	return split[n : n+1], nil
+	return partitions[n : n+1], nil
 }
 
-// fits is how many records of a partition a page has room for, by their usual size.
-func (p *partition) fits(most int) int64 {
+// recordsPerPage estimates from their average size how many records fit on a page, up to limit.
+func (p *partition) recordsPerPage(limit int) int64 {
 	each := p.Bytes / max(p.End-p.Start, 1)
-	return max(1, min(int64(most), pageBytesMax/max(each, 1)))
+	return max(1, min(int64(limit), pageBytesMax/max(each, 1)))
 }
 
-// request is for the records of a partition from a place on. Without one it is for the last ones.
-func (p *partition) request(t *metav1.Topic, at place, most int) *multiraftv1.ReadRequest {
+// readRequest returns a request for the partition's records from the given position. By default it
+// reads the newest records.
+func (p *partition) readRequest(t *metav1.Topic, at offsetSpec, limit int) *multiraftv1.ReadRequest {
 	req := &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: p.Number, ToOffset: &p.End, MaxBytes: responseBytes}
 	switch at.kind {
 	case atTime:
@@ -117,15 +119,15 @@ func (p *partition) request(t *metav1.Topic, at place, most int) *multiraftv1.Re
 	case atStart:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	default:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: max(p.Start, p.End-p.fits(most))}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: max(p.Start, p.End-p.recordsPerPage(limit))}
 	}
 	return req
 }
 
-// browse has a page of one partition, with the ones before and after it.
-func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at place, f *finding) {
-	f.Records = c.some(v, t, p, at, recordsMax, f)
-	f.What = fmt.Sprintf("Partition %d: start offset %s, end offset %s", p.Number, number(p.Start), number(p.End))
+// browse reads one page of a partition, and sets the offsets of the adjacent pages.
+func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at offsetSpec, f *recordResults) {
+	f.Records = c.readRecords(v, t, p, at, recordsMax, f)
+	f.What = fmt.Sprintf("Partition %d: start offset %s, end offset %s", p.Number, formatNumber(p.Start), formatNumber(p.End))
 	if p.End == p.Start {
 		f.What = fmt.Sprintf("Partition %d has no records", p.Number)
 	}
@@ -143,15 +145,15 @@ func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at place, f 
 	}
 }
 
-// sample has some records of each partition, in the order of their times.
-func (c *Console) sample(v *visitor, t *metav1.Topic, split []partition, at place, f *finding) {
-	some := slices.DeleteFunc(slices.Clone(split), func(p partition) bool { return p.End == p.Start })
+// samplePartitions reads a few records from each partition, sorted by timestamp.
+func (c *Console) samplePartitions(v *visitor, t *metav1.Topic, partitions []partition, at offsetSpec, f *recordResults) {
+	some := slices.DeleteFunc(slices.Clone(partitions), func(p partition) bool { return p.End == p.Start })
 	each := max(1, recordsMax/max(len(some), 1))
 	some = some[:min(len(some), recordsMax)]
 	for i := range some {
-		f.Records = append(f.Records, c.some(v, t, &some[i], at, each, f)...)
+		f.Records = append(f.Records, c.readRecords(v, t, &some[i], at, each, f)...)
 	}
-	slices.SortStableFunc(f.Records, func(a, b record) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
+	slices.SortStableFunc(f.Records, func(a, b displayRecord) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
 	order := "first"
 	if at.kind == atNewest {
 		order = "last"
@@ -161,33 +163,34 @@ func (c *Console) sample(v *visitor, t *metav1.Topic, split []partition, at plac
 	case len(some) == 0:
 		f.What = "The topic has no records"
 	case len(some) == 1:
-		f.What = fmt.Sprintf("Showing the %s %s%s", order, count(len(f.Records), "record"), at)
+		f.What = fmt.Sprintf("Showing the %s %s%s", order, pluralize(len(f.Records), "record"), at)
 	default:
 		f.What = fmt.Sprintf("Showing the %s %s%s in each of %s. Select a partition to page through its records",
-			order, count(each, "record"), at, count(len(some), "partition"))
+			order, pluralize(each, "record"), at, pluralize(len(some), "partition"))
 	}
 }
 
-// some are up to so many records of a partition, by offset.
-func (c *Console) some(v *visitor, t *metav1.Topic, p *partition, at place, most int, f *finding) (all []record) {
+// readRecords returns up to limit records of a partition, in offset order.
+func (c *Console) readRecords(v *visitor, t *metav1.Topic, p *partition, at offsetSpec, limit int, f *recordResults) (all []displayRecord) {
 	if p.End == p.Start {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	defer cancel()
 	bytes := 0
-	_, err := c.scan(ctx, p.request(t, at, most), func(r *recordbatch.Record) bool {
-		all = append(all, shown(p.Number, r))
+	_, err := c.scan(ctx, p.readRequest(t, at, limit), func(r *recordbatch.Record) bool {
+		all = append(all, formatRecord(p.Number, r))
 		bytes += r.Bytes()
-		return len(all) < most && bytes < pageBytesMax
+		return len(all) < limit && bytes < pageBytesMax
 	})
 	if err != nil {
-		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", p.Number, reason(err)))
+		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", p.Number, errorMessage(err)))
 	}
 	return all
 }
 
-// scan reads records until f returns false, and returns the offset after the last one that f has seen.
+// scan reads records until f returns false, and returns the offset after the last record passed to
+// f.
 func (c *Console) scan(ctx context.Context, req *multiraftv1.ReadRequest, f func(*recordbatch.Record) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -224,8 +227,9 @@ func (c *Console) scan(ctx context.Context, req *multiraftv1.ReadRequest, f func
 	}
 }
 
-// search looks for a text in one partition after the other, for a moment. on is where it goes on, as GoOn was.
-func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at place, on string, f *finding) {
+// search scans the partitions in sequence for a text, for up to searchTimeMax. To resume a search,
+// pass its GoOn value as on.
+func (c *Console) search(v *visitor, t *metav1.Topic, partitions []partition, at offsetSpec, on string, f *recordResults) {
 	if at.kind == atNewest {
 		at.kind = atStart
 	}
@@ -236,70 +240,72 @@ func (c *Console) search(v *visitor, t *metav1.Topic, split []partition, at plac
 			return
 		}
 	}
-	s := &searching{c: c, v: v, t: t, f: f, words: []byte(strings.ToLower(f.Query)), until: time.Now().Add(searchTime)}
-	for i := range split {
-		p := &split[i]
+	s := &searchState{c: c, v: v, t: t, f: f, text: []byte(strings.ToLower(f.Query)), deadline: time.Now().Add(searchTimeMax)}
+	for i := range partitions {
+		p := &partitions[i]
 		if int64(p.Number) < from {
 			continue
 		}
 		here := at
 		if int64(p.Number) == from && offset >= 0 {
-			here = place{atOffset, offset}
+			here = offsetSpec{atOffset, offset}
 		}
-		if next, whole := s.partition(p, here); !whole {
+		if next, whole := s.searchPartition(p, here); !whole {
 			f.GoOn = fmt.Sprintf("%d.%d", p.Number, next)
-			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", count(int(s.seen), "record"), len(f.Records), number(max(next, p.Start)), p.Number, number(p.End))
+			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", pluralize(int(s.scanned), "record"), len(f.Records), formatNumber(max(next, p.Start)), p.Number, formatNumber(p.End))
 			return
 		}
 	}
-	f.What = fmt.Sprintf("%s searched, %d found. The search is complete", count(int(s.seen), "record"), len(f.Records))
+	f.What = fmt.Sprintf("%s searched, %d found. The search is complete", pluralize(int(s.scanned), "record"), len(f.Records))
 }
 
-// searching is a search under way.
-type searching struct {
-	c     *Console
-	v     *visitor
-	t     *metav1.Topic
-	f     *finding
-	words []byte
-	until time.Time
-	seen  int64
+// searchState is the state of a running search.
+type searchState struct {
+	c        *Console
+	v        *visitor
+	t        *metav1.Topic
+	f        *recordResults
+	text     []byte
+	deadline time.Time
+	scanned  int64
 }
 
-// partition searches one, and says where it stopped, if it has not seen the whole of it; -1 = it has not begun.
-func (s *searching) partition(p *partition, at place) (next int64, whole bool) {
+// searchPartition searches one partition. If it does not finish, it returns the offset to resume
+// at, or -1 if it has not started.
+func (s *searchState) searchPartition(p *partition, at offsetSpec) (next int64, whole bool) {
 	if p.End == p.Start || at.kind == atOffset && at.n >= p.End {
 		return p.End, true
 	}
-	if !time.Now().Before(s.until) {
+	if !time.Now().Before(s.deadline) {
 		return -1, false
 	}
 	ctx, cancel := context.WithTimeout(s.v.ctx, readTimeout)
 	defer cancel()
-	next, err := s.c.scan(ctx, p.request(s.t, at, recordsMax), func(r *recordbatch.Record) bool {
-		if s.seen++; has(r, s.words) {
-			s.f.Records = append(s.f.Records, shown(p.Number, r))
+	next, err := s.c.scan(ctx, p.readRequest(s.t, at, recordsMax), func(r *recordbatch.Record) bool {
+		if s.scanned++; recordContains(r, s.text) {
+			s.f.Records = append(s.f.Records, formatRecord(p.Number, r))
 		}
-		return len(s.f.Records) < recordsMax && time.Now().Before(s.until)
+		return len(s.f.Records) < recordsMax && time.Now().Before(s.deadline)
 	})
 	if err != nil {
-		s.f.Problems = append(s.f.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.Number, reason(err)))
+		s.f.Problems = append(s.f.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.Number, errorMessage(err)))
 		return p.End, true
 	}
 	return next, next >= p.End
 }
 
-// record sends the whole value of one, as a file: nothing that a browser would run.
-func (c *Console) record(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	t, err := c.named(r, v)
+// downloadRecord serves a record's whole value as an attachment, so that a browser never executes
+// it.
+func (c *Console) downloadRecord(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
 	}
-	offset, err := whole(r, "offset", 0, 1<<62)
+	offset, err := formInt(r, "offset", 0, 1<<62)
 	if err != nil {
 		return nil, err
 	}
-	split, err := chosen(c.partitions(t), cmp.Or(r.FormValue("partition"), "0"))
+	partitions, err := selectPartitions(c.partitions(t), cmp.Or(r.FormValue("partition"), "0"))
 	if err != nil {
 		return nil, err
 	}
@@ -307,7 +313,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request, v *visitor) (*s
 	defer cancel()
 	to := offset + 1
 	var found *recordbatch.Record
-	if _, err := c.scan(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: split[0].Number, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
+	if _, err := c.scan(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].Number, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
 		func(r *recordbatch.Record) bool { found = r; return false }); err != nil {
 		return nil, err
 	}
@@ -315,7 +321,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request, v *visitor) (*s
 		return nil, usageError(fmt.Sprintf("there is no record at offset %d", offset))
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%s-%d-%d", t.GetName(), split[0].Number, offset))
-	_, _ = w.Write(found.Value) // the reader has gone: nobody to tell
+	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%s-%d-%d", t.GetName(), partitions[0].Number, offset))
+	_, _ = w.Write(found.Value) // fails only if the client has disconnected
 	return nil, nil
 }

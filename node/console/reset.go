@@ -10,44 +10,44 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// resetTimeout bounds how long is looked for the offsets of a time in all partitions.
+// resetTimeout bounds the lookup of the target offsets in all partitions.
 const resetTimeout = 10 * time.Second
 
-// resetPage shows where a group would go on, beside where it is. What it shows is what is done.
+// resetPage previews an offset reset. Confirming it commits exactly the offsets shown.
 type resetPage struct {
 	Group, Topic, To string
 	TopicID          uint64
 	Members          int
-	Moves            []reset
-	Skipped, Again   int64 // records that it would not see, and see again
+	Moves            []offsetReset
+	Skipped, Again   int64 // records that the group would skip, and read again
 }
 
-type reset struct {
+type offsetReset struct {
 	Partition  uint32
-	Was        *int64 // nil = it has none
+	Was        *int64 // nil if the group has no committed offset
 	Now        int64
 	Start, End int64
 }
 
-// Old is where the group is.
-func (m reset) Old() int64 { return *m.Was }
+// Old returns the committed offset. Was must not be nil.
+func (m offsetReset) Old() int64 { return *m.Was }
 
-// Moved is how far a position moves.
-func (m reset) Moved() int64 {
+// Moved returns the difference between the new and the committed offset.
+func (m offsetReset) Moved() int64 {
 	if m.Was == nil {
 		return 0
 	}
 	return m.Now - *m.Was
 }
 
-func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
+func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
 	p := resetPage{Group: r.FormValue("group"), Topic: r.FormValue("topic"), To: r.FormValue("to")}
-	to, err := parsePlace(p.To, time.Now())
+	to, err := parseOffsetSpec(p.To, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	if to.kind == atNewest {
-		return nil, usageError("cannot reset the consumer group's offsets without a target: " + placesSay +
+		return nil, usageError("cannot reset the consumer group's offsets without a target: " + offsetSpecHelp +
 			", or shift the offsets by a number of records (+100, -100)")
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, resetTimeout)
@@ -69,18 +69,19 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		}
 	}
 	for _, info := range topic.GetPartitions() {
-		m := reset{Partition: info.GetPartition(), Was: was[info.GetPartition()], Start: info.GetLogStart(), End: info.GetHighWatermark()}
-		if m.Now, err = c.target(ctx, p.TopicID, m, to); err != nil {
+		m := offsetReset{Partition: info.GetPartition(), Was: was[info.GetPartition()], Start: info.GetLogStart(), End: info.GetHighWatermark()}
+		if m.Now, err = c.resolveOffset(ctx, p.TopicID, m, to); err != nil {
 			return nil, err
 		}
 		p.Skipped, p.Again = p.Skipped+max(m.Moved(), 0), p.Again+max(-m.Moved(), 0)
 		p.Moves = append(p.Moves, m)
 	}
-	return &show{page: "reset", title: "Reset offsets of " + p.Group, with: p}, nil
+	return &view{page: "reset", title: "Reset offsets of " + p.Group, data: p}, nil
 }
 
-// target is where a place is in a partition. What is not stored there becomes the next offset that is, or the end.
-func (c *Console) target(ctx context.Context, topic uint64, m reset, to place) (int64, error) {
+// resolveOffset converts a position to an offset. A position without a record resolves to the next
+// stored offset, or to the end of the partition.
+func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset, to offsetSpec) (int64, error) {
 	switch to.kind {
 	case atStart:
 		return m.Start, nil
@@ -103,9 +104,9 @@ func (c *Console) target(ctx context.Context, topic uint64, m reset, to place) (
 	return found, err
 }
 
-// reset does what planReset has shown.
-func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	id, err := whole(r, "topic_id", 1, 1<<62)
+// reset commits the offsets that planReset has previewed.
+func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	id, err := formInt(r, "topic_id", 1, 1<<62)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +121,7 @@ func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*sh
 	if _, err := c.consumers.CommitOffsets(v.ctx, req); err != nil {
 		return nil, err
 	}
-	c.groups.spoil()
+	c.groups.invalidate()
 	http.Redirect(w, r, groupLink(req.GetGroup(), "done"), http.StatusSeeOther)
 	return nil, nil
 }

@@ -20,35 +20,35 @@ var static embed.FS
 //go:embed pages/*.html
 var pages embed.FS
 
-var templates = parse()
+var templates = parseTemplates()
 
-func parse() map[string]*template.Template {
+func parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
-	frame := template.Must(template.New("frame.html").Funcs(words).ParseFS(pages, "pages/frame.html", "pages/parts.html"))
+	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pages, "pages/frame.html", "pages/parts.html"))
 	for _, name := range []string{"home", "groups", "group", "topic", "reset", "trace", "error"} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pages, "pages/"+name+".html"))
 	}
 	return all
 }
 
-// frame is what all pages have around them.
-type frame struct {
+// pageFrame is the template data of the layout that all pages share.
+type pageFrame struct {
 	Title   string
 	Node    uint64
 	Cluster string
 	Version string
-	User    string // empty = nobody is asked to log in
+	User    string // empty while authorization is disabled
 	Inside  bool
-	Live    bool // a newer page takes the place of this one
+	Live    bool // the page refreshes itself
 	Page    any
 }
 
-// show is what a page has to say. A handler that returns none has answered by itself.
-type show struct {
+// view is a page to render. A handler that has written its own response returns a nil view.
+type view struct {
 	page, title string
-	live        bool
-	with        any
-	code        int // 0 = 200
+	autoRefresh bool
+	data        any
+	code        int // HTTP status; 0 means 200
 }
 
 func (c *Console) routes() http.Handler {
@@ -60,55 +60,55 @@ func (c *Console) routes() http.Handler {
 			http.ServeFileFS(w, r, static, "static/"+name)
 		})
 	}
-	for pattern, look := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*show, error){ // in any order
+	for pattern, look := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*view, error){ // in any order
 		"GET /{$}": c.home, "GET /groups": c.allGroups, "GET /group": c.group, "GET /topic": c.topic,
 	} {
-		mux.HandleFunc(pattern, c.open(look))
+		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
-	for pattern, act := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*show, error){ // in any order
-		"GET /record": c.record, "GET /trace": c.trace, "GET /reset": c.planReset,
-		"POST /reset": c.reset, "POST /create": c.create, "POST /append": c.append, "POST /lead": c.lead,
+	for pattern, act := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*view, error){ // in any order
+		"GET /record": c.downloadRecord, "GET /trace": c.trace, "GET /reset": c.planReset,
+		"POST /reset": c.reset, "POST /create": c.create, "POST /append": c.append, "POST /lead": c.transferLeader,
 	} {
-		mux.HandleFunc(pattern, c.open(inside(act)))
+		mux.HandleFunc(pattern, c.pageHandler(requireDataAccess(act)))
 	}
-	return guarded(mux)
+	return withBrowserSecurity(mux)
 }
 
-// inside is for pages that have records, or change something.
-func inside(next func(http.ResponseWriter, *http.Request, *visitor) (*show, error)) func(http.ResponseWriter, *http.Request, *visitor) (*show, error) {
-	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-		if !v.inside {
-			return nil, errOutside
+// requireDataAccess guards the handlers that read records or make changes.
+func requireDataAccess(next func(http.ResponseWriter, *http.Request, *visitor) (*view, error)) func(http.ResponseWriter, *http.Request, *visitor) (*view, error) {
+	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+		if !v.canUseData {
+			return nil, errNotLocal
 		}
 		return next(w, r, v)
 	}
 }
 
-// open shows a page to who may see it, or says why not.
-func (c *Console) open(page func(http.ResponseWriter, *http.Request, *visitor) (*show, error)) http.HandlerFunc {
+// pageHandler authenticates the visitor, calls page, and renders the resulting view or error.
+func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *visitor) (*view, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v, err := c.visit(r)
+		v, err := c.authenticate(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
-			c.write(w, v, &show{page: "error", title: "Log in", with: failure{Why: reason(err)}, code: http.StatusUnauthorized})
+			c.render(w, v, &view{page: "error", title: "Log in", data: errorPage{Why: errorMessage(err)}, code: http.StatusUnauthorized})
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 		s, err := page(w, r.WithContext(v.ctx), v)
 		if err != nil {
-			s = &show{page: "error", title: "Request failed", with: failure{Why: reason(err), Outside: errors.Is(err, errOutside), Addr: r.Host}, code: codeOf(err)}
+			s = &view{page: "error", title: "Request failed", data: errorPage{Why: errorMessage(err), Outside: errors.Is(err, errNotLocal), Addr: r.Host}, code: httpStatusOf(err)}
 		}
 		if s != nil {
-			c.write(w, v, s)
+			c.render(w, v, s)
 		}
 	}
 }
 
-// formBytesMax bounds what a form may send: a record is the largest.
+// formBytesMax bounds a submitted form. The largest form is the one that appends a record.
 const formBytesMax = 1 << 20
 
-func (c *Console) write(w http.ResponseWriter, v *visitor, s *show) {
-	f := frame{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.who.User, Inside: v.inside, Live: s.live, Page: s.with}
+func (c *Console) render(w http.ResponseWriter, v *visitor, s *view) {
+	f := pageFrame{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.who.User, Inside: v.canUseData, Live: s.autoRefresh, Page: s.data}
 	if !c.cfg.Gate.On() {
 		f.User = ""
 	}
@@ -122,41 +122,41 @@ func (c *Console) write(w http.ResponseWriter, v *visitor, s *show) {
 	if s.code != 0 {
 		w.WriteHeader(s.code)
 	}
-	_, _ = w.Write(b.Bytes()) // the reader has gone: nobody to tell
+	_, _ = w.Write(b.Bytes()) // fails only if the client has disconnected
 }
 
-// failure says why a page is not shown.
-type failure struct {
+// errorPage is the template data of the error page.
+type errorPage struct {
 	Why     string
 	Outside bool
 	Addr    string
 }
 
-// usageError says what is wrong with what somebody has typed.
+// usageError reports invalid user input.
 type usageError string
 
 func (e usageError) Error() string { return string(e) }
 
-// reason is an error for people.
-func reason(err error) string {
+// errorMessage returns the text of err without the gRPC status prefix.
+func errorMessage(err error) string {
 	if st, ok := status.FromError(err); ok {
 		return st.Message()
 	}
 	return err.Error()
 }
 
-var statuses = map[codes.Code]int{
+var httpStatuses = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.NotFound: http.StatusNotFound, codes.AlreadyExists: http.StatusConflict,
 	codes.FailedPrecondition: http.StatusConflict, codes.PermissionDenied: http.StatusForbidden, codes.Unauthenticated: http.StatusUnauthorized,
 	codes.ResourceExhausted: http.StatusTooManyRequests, codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
 	codes.OutOfRange: http.StatusBadRequest,
 }
 
-func codeOf(err error) int {
+func httpStatusOf(err error) int {
 	var usage usageError
 	var denied *access.Denied
-	switch code := statuses[status.Code(err)]; {
-	case errors.Is(err, errOutside), errors.As(err, &denied):
+	switch code := httpStatuses[status.Code(err)]; {
+	case errors.Is(err, errNotLocal), errors.As(err, &denied):
 		return http.StatusForbidden
 	case errors.As(err, &usage):
 		return http.StatusBadRequest

@@ -22,17 +22,17 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// topicPage is one topic.
+// topicPage is the template data of a topic's page.
 type topicPage struct {
 	topic
 	Replicas   uint32
 	Kept       string
 	Settings   []*metav1.TopicSetting
-	Split      list[partition]
-	Nodes      []uint64 // that are heard
-	Readers    []lag    // groups that are behind
-	Find       *finding // nil = the reader may not see records
-	RecordsWhy string   // why not
+	Split      pagedList[partition]
+	Nodes      []uint64       // IDs of the live nodes
+	Readers    []groupLag     // consumer groups that lag in this topic
+	Find       *recordResults // nil if the visitor may not read records
+	RecordsWhy string         // the reason why Find is nil
 }
 
 type partition struct {
@@ -42,17 +42,17 @@ type partition struct {
 	Known  bool
 }
 
-// Others are the nodes that could lead the partition instead, of those that are heard.
-func (p partition) Others(heard []uint64) (all []uint64) {
+// Others returns the live followers, to which the leadership can be transferred.
+func (p partition) Others(liveIDs []uint64) (all []uint64) {
 	for _, n := range p.Nodes {
-		if n != uint64(p.Leader) && slices.Contains(heard, n) {
+		if n != uint64(p.Leader) && slices.Contains(liveIDs, n) {
 			all = append(all, n)
 		}
 	}
 	return all
 }
 
-// Numbers are those of the partitions, as a form has them.
+// Numbers returns the partition numbers as strings, for a form.
 func (p topicPage) Numbers() []string {
 	all := make([]string, p.Partitions)
 	for i := range all {
@@ -61,16 +61,17 @@ func (p topicPage) Numbers() []string {
 	return all
 }
 
-// Last is the number of the last partition.
+// Last returns the number of the last partition.
 func (p topicPage) Last() int { return p.Partitions - 1 }
 
-// On is where a search goes on.
+// On returns the URL query that resumes a search at the given position.
 func (p topicPage) On(place string) template.URL {
-	return query("name", p.Name, "partition", p.Find.Partition, "from", p.Find.From, "find", p.Find.Query, "on", place)
+	return encodeQuery("name", p.Name, "partition", p.Find.Partition, "from", p.Find.From, "find", p.Find.Query, "on", place)
 }
 
-// named finds the topic that a request is about. Who may not describe it hears the same as if there were none.
-func (c *Console) named(r *http.Request, v *visitor) (*metav1.Topic, error) {
+// requestedTopic returns the topic that a request names. A visitor who may not describe it gets the
+// same error whether or not it exists.
+func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
 	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
 		return nil, err
@@ -82,35 +83,35 @@ func (c *Console) named(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	return t, nil
 }
 
-func (c *Console) topic(_ http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	t, err := c.named(r, v)
+func (c *Console) topic(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
 	}
-	await(r.Context(), c.figures.renew(c), c.groups.renew(c))
-	p := topicPage{topic: topic{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}, Replicas: t.GetReplicas(), Kept: keeps(t.GetConfig()),
-		Settings: t.GetConfig().GetSettings(), Nodes: c.heard()}
+	awaitRefreshes(r.Context(), c.stats.refresh(c), c.groups.refresh(c))
+	p := topicPage{topic: topic{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}, Replicas: t.GetReplicas(), Kept: formatRetention(t.GetConfig()),
+		Settings: t.GetConfig().GetSettings(), Nodes: c.liveNodes()}
 	split := c.partitions(t)
 	for _, one := range split {
 		p.Records += one.End - one.Start
 		p.topic.Bytes += one.Bytes
 	}
-	if f := c.figures.last().Value; f != nil {
+	if f := c.stats.last().Value; f != nil {
 		p.Rate = f.rateOf(t.GetName())
 	}
 	if s := c.groups.last().Value; s != nil {
-		for _, l := range s.worst[t.GetName()] {
-			if v.seesGroup(l.Group) && len(p.Readers) < furthestMax {
+		for _, l := range s.byTopic[t.GetName()] {
+			if v.seesGroup(l.Group) && len(p.Readers) < laggingGroupsMax {
 				p.Readers = append(p.Readers, l)
 			}
 		}
 	}
-	p.Split = cut(split, r, len(split))
-	p.Find, p.RecordsWhy = c.find(r, v, t, split)
-	return &show{page: "topic", title: t.GetName(), live: p.Find.lives(), with: p}, nil
+	p.Split = paginate(split, r, len(split))
+	p.Find, p.RecordsWhy = c.findRecords(r, v, t, split)
+	return &view{page: "topic", title: t.GetName(), autoRefresh: p.Find.autoRefreshes(), data: p}, nil
 }
 
-func (f *figures) rateOf(name string) float64 {
+func (f *clusterStats) rateOf(name string) float64 {
 	for i := range f.Topics {
 		if f.Topics[i].Name == name {
 			return f.Topics[i].Rate
@@ -119,14 +120,15 @@ func (f *figures) rateOf(name string) float64 {
 	return -1
 }
 
-// partitions says how far each one is, as this node knows it or as the last look at all nodes has found it.
+// partitions returns the status of a topic's partitions, from local state or else from the cached
+// cluster statistics.
 func (c *Console) partitions(t *metav1.Topic) []partition {
-	all, looked := make([]partition, len(t.GetPartitions())), c.figures.last().Value
+	all, cached := make([]partition, len(t.GetPartitions())), c.stats.last().Value
 	for i, placed := range t.GetPartitions() {
 		id := raftcore.GroupID(placed.GetGroupId())
 		st, ok := c.cfg.Services.Standing(id)
-		if !ok && looked != nil {
-			st, ok = standing(looked.groups, id)
+		if !ok && cached != nil {
+			st, ok = findGroup(cached.groups, id)
 		}
 		all[i] = partition{Standing: st, Number: uint32(i), Known: ok}
 		for _, m := range metadata.GroupOf(placed).Current {
@@ -136,8 +138,8 @@ func (c *Console) partitions(t *metav1.Topic) []partition {
 	return all
 }
 
-// heard are the nodes that can lead something.
-func (c *Console) heard() (all []uint64) {
+// liveNodes returns the IDs of this node and of the nodes that have been in contact recently.
+func (c *Console) liveNodes() (all []uint64) {
 	for _, n := range c.cfg.Meta().Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); id == c.cfg.Node || c.cfg.Alive(id) {
 			all = append(all, n.GetNodeId())
@@ -146,9 +148,9 @@ func (c *Console) heard() (all []uint64) {
 	return all
 }
 
-// keeps says how long records stay.
-func keeps(cfg *metav1.TopicConfig) string {
-	age, bytes := lasts(time.Duration(cfg.GetRetentionMs())*time.Millisecond), size(cfg.GetRetentionBytes())
+// formatRetention describes a topic's retention limits.
+func formatRetention(cfg *metav1.TopicConfig) string {
+	age, bytes := formatDuration(time.Duration(cfg.GetRetentionMs())*time.Millisecond), formatBytes(cfg.GetRetentionBytes())
 	switch {
 	case cfg.GetRetentionMs() == 0 && cfg.GetRetentionBytes() == 0:
 		return "unlimited"
@@ -160,19 +162,21 @@ func keeps(cfg *metav1.TopicConfig) string {
 	return age + ", up to " + bytes + " per partition"
 }
 
-// newTopic is what a form for a new one begins with. After a refusal that is what was typed.
-type newTopic struct {
-	Request                          string // repeated by who sends the form twice
+// topicForm holds the fields of the form that creates a topic: the defaults, or the user's input
+// after an error.
+type topicForm struct {
+	// Request ID, which makes a repeated submission idempotent.
+	Request                          string
 	Name, Partitions, Replicas, Days string
-	Refused                          string // why; empty = it was not
+	Refused                          string // error of the previous submission, if any
 }
 
-func (c *Console) newTopic() newTopic {
-	return newTopic{Request: rand.Text(), Partitions: strconv.Itoa(topicdefaults.Partitions), Replicas: strconv.Itoa(min(max(len(c.heard()), 1), topicdefaults.Replicas))}
+func (c *Console) defaultTopicForm() topicForm {
+	return topicForm{Request: rand.Text(), Partitions: strconv.Itoa(topicdefaults.Partitions), Replicas: strconv.Itoa(min(max(len(c.liveNodes()), 1), topicdefaults.Replicas))}
 }
 
-func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	err := c.createAsked(r, v)
+func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	err := c.createFromForm(r, v)
 	if err == nil {
 		http.Redirect(w, r, "/topic?"+url.Values{"name": {r.FormValue("name")}}.Encode(), http.StatusSeeOther)
 		return nil, nil
@@ -181,22 +185,22 @@ func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*s
 	if failed != nil {
 		return nil, failed
 	}
-	again := s.with.(home)
-	again.Create = newTopic{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), reason(err)}
-	return &show{page: s.page, title: "Cannot create the topic", with: again, code: codeOf(err)}, nil
+	again := s.data.(homePage)
+	again.Create = topicForm{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), errorMessage(err)}
+	return &view{page: s.page, title: "Cannot create the topic", data: again, code: httpStatusOf(err)}, nil
 }
 
-// createAsked creates the topic that a form asks for.
-func (c *Console) createAsked(r *http.Request, v *visitor) error {
-	partitions, err := whole(r, "partitions", 1, 1000)
+// createFromForm creates the topic that the submitted form describes.
+func (c *Console) createFromForm(r *http.Request, v *visitor) error {
+	partitions, err := formInt(r, "partitions", 1, 1000)
 	if err != nil {
 		return err
 	}
-	replicas, err := whole(r, "replicas", 1, 7)
+	replicas, err := formInt(r, "replicas", 1, 7)
 	if err != nil {
 		return err
 	}
-	days, err := whole(r, "days", 0, 36500)
+	days, err := formInt(r, "days", 0, 36500)
 	if err != nil {
 		return err
 	}
@@ -204,26 +208,26 @@ func (c *Console) createAsked(r *http.Request, v *visitor) error {
 	_, err = c.admin.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
 		Retention: &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()}})
 	if err == nil {
-		c.figures.spoil()
+		c.stats.invalidate()
 	}
 	return err
 }
 
-// whole reads a number from a form. Empty is 0.
-func whole(r *http.Request, field string, least, most int64) (int64, error) {
+// formInt parses an integer form field and checks its range. An empty field is 0.
+func formInt(r *http.Request, field string, least, limit int64) (int64, error) {
 	n, err := strconv.ParseInt(cmp.Or(r.FormValue(field), "0"), 10, 64)
-	if err != nil || n < least || n > most {
-		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q", field, least, most, r.FormValue(field)))
+	if err != nil || n < least || n > limit {
+		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q", field, least, limit, r.FormValue(field)))
 	}
 	return n, nil
 }
 
-func (c *Console) lead(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	number, err := whole(r, "partition", 0, 1<<31-1)
+func (c *Console) transferLeader(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	number, err := formInt(r, "partition", 0, 1<<31-1)
 	if err != nil {
 		return nil, err
 	}
-	to, err := whole(r, "node", 0, 1<<62)
+	to, err := formInt(r, "node", 0, 1<<62)
 	if err != nil {
 		return nil, err
 	}
@@ -231,18 +235,18 @@ func (c *Console) lead(w http.ResponseWriter, r *http.Request, v *visitor) (*sho
 	if _, err := c.admin.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(to)}); err != nil {
 		return nil, err
 	}
-	c.figures.spoil()
+	c.stats.invalidate()
 	http.Redirect(w, r, "/topic?"+url.Values{"name": {name}}.Encode()+"#partitions", http.StatusSeeOther)
 	return nil, nil
 }
 
-// append stores one record, with a trace of its way.
-func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*show, error) {
-	t, err := c.named(r, v)
+// append appends one traced record and redirects to its trace.
+func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
 	}
-	number, err := whole(r, "partition", 0, int64(len(t.GetPartitions()))-1)
+	number, err := formInt(r, "partition", 0, int64(len(t.GetPartitions()))-1)
 	if err != nil {
 		return nil, err
 	}
@@ -261,20 +265,21 @@ func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*s
 	return nil, nil
 }
 
-// newTrace is a trace that is sampled from here on.
+// newTrace returns a random trace context, which forces the request to be sampled.
 func newTrace() (at trace.Context) {
 	_, _ = rand.Read(at.TraceID[:]) // never fails
 	_, _ = rand.Read(at.SpanID[:])
 	return at
 }
 
-// turn waits for one of the turns in which records are read: they take memory.
-func (c *Console) turn(ctx context.Context) (done func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+// acquireReadSlot waits for one of the readersMax slots, which bound the memory used for reading
+// records.
+func (c *Console) acquireReadSlot(ctx context.Context) (done func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, readSlotTimeout)
 	defer cancel()
 	select {
-	case c.readers <- struct{}{}:
-		return func() { <-c.readers }, nil
+	case c.readSlots <- struct{}{}:
+		return func() { <-c.readSlots }, nil
 	case <-ctx.Done():
 		return nil, usageError("the web console is serving too many record reads; try again")
 	}

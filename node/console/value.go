@@ -11,36 +11,36 @@ import (
 )
 
 const (
-	previewBytesMax = 160     // of a value in a line
-	valueBytesMax   = 8 << 10 // of a value that is opened; /record has all of it
-	dumpBytesMax    = 512     // of a binary one
+	previewBytesMax = 160     // bytes of a value in the one-line preview
+	valueBytesMax   = 8 << 10 // bytes of an expanded value; /record serves the whole value
+	dumpBytesMax    = 512     // bytes in the hex dump of a binary value
 )
 
-// value is some bytes as people read them.
-type value struct {
+// displayValue is a record key, value or header value, formatted for display.
+type displayValue struct {
 	Kind  string // "null", "empty", "text", "JSON" or "binary"
-	Line  string // the beginning, in one line
-	Whole string // empty = Line is all
-	Cut   bool   // there is more than Whole
+	Line  string // one-line preview
+	Whole string // expanded form; empty if Line shows everything
+	Cut   bool   // Whole is truncated
 	Bytes int
 }
 
-// read says what bytes are. nil is none at all, as a deletion in a compacted topic has it.
-func read(b []byte) value {
-	v := value{Bytes: len(b)}
+// formatValue detects the kind of b and formats it. A nil b is null, as in a tombstone.
+func formatValue(b []byte) displayValue {
+	v := displayValue{Bytes: len(b)}
 	switch {
 	case b == nil:
 		v.Kind = "null"
 	case len(b) == 0:
 		v.Kind = "empty"
-	case !legible(b):
+	case !isPrintable(b):
 		v.Kind, v.Line = "binary", hex.EncodeToString(b[:min(len(b), previewBytesMax/4)])
 		v.Whole, v.Cut = hex.Dump(b[:min(len(b), dumpBytesMax)]), len(b) > dumpBytesMax
 	default:
 		v.Kind = "text"
-		v.Line = string(bytes.Join(bytes.Fields(upTo(b, previewBytesMax)), []byte(" ")))
-		v.Whole, v.Cut = string(upTo(b, valueBytesMax)), len(b) > valueBytesMax
-		if indented := asJSON(b); indented != "" {
+		v.Line = string(bytes.Join(bytes.Fields(truncateUTF8(b, previewBytesMax)), []byte(" ")))
+		v.Whole, v.Cut = string(truncateUTF8(b, valueBytesMax)), len(b) > valueBytesMax
+		if indented := indentJSON(b); indented != "" {
 			v.Kind, v.Whole = "JSON", indented
 		} else if len(b) <= previewBytesMax && !bytes.ContainsAny(b, "\n\t") {
 			v.Whole = ""
@@ -49,27 +49,27 @@ func read(b []byte) value {
 	return v
 }
 
-// upTo is the beginning of a text, without half a character.
-func upTo(b []byte, most int) []byte {
-	if len(b) <= most {
+// truncateUTF8 returns at most limit bytes of b, without splitting a character.
+func truncateUTF8(b []byte, limit int) []byte {
+	if len(b) <= limit {
 		return b
 	}
-	for most > 0 && !utf8.RuneStart(b[most]) {
-		most--
+	for limit > 0 && !utf8.RuneStart(b[limit]) {
+		limit--
 	}
-	return b[:most]
+	return b[:limit]
 }
 
-// legible says that bytes are a text: UTF-8, without what moves a terminal's cursor.
-func legible(b []byte) bool {
+// isPrintable reports whether b is UTF-8 text without control characters other than white space.
+func isPrintable(b []byte) bool {
 	if !utf8.Valid(b) {
 		return false
 	}
-	return !bytes.ContainsFunc(upTo(b, valueBytesMax), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+	return !bytes.ContainsFunc(truncateUTF8(b, valueBytesMax), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
-// asJSON is an object or a list with its lines indented; empty = it is none, or too long.
-func asJSON(b []byte) string {
+// indentJSON returns b indented if it is a JSON object or array of moderate size, and "" otherwise.
+func indentJSON(b []byte) string {
 	if b = bytes.TrimSpace(b); len(b) == 0 || len(b) > valueBytesMax || b[0] != '{' && b[0] != '[' {
 		return ""
 	}
@@ -80,42 +80,43 @@ func asJSON(b []byte) string {
 	return out.String()
 }
 
-// record is one of a page.
-type record struct {
+// displayRecord is a record formatted for display.
+type displayRecord struct {
 	Partition uint32
 	Offset    int64
 	TimeMs    int64
-	Key       value
-	Value     value
+	Key       displayValue
+	Value     displayValue
 	Headers   []header
 }
 
 type header struct {
 	Key   string
-	Value value
+	Value displayValue
 }
 
-func shown(partition uint32, r *recordbatch.Record) record {
-	s := record{Partition: partition, Offset: r.Offset, TimeMs: r.TimestampMillis, Key: read(r.Key), Value: read(r.Value)}
+func formatRecord(partition uint32, r *recordbatch.Record) displayRecord {
+	s := displayRecord{Partition: partition, Offset: r.Offset, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value)}
 	for _, h := range r.Headers {
-		s.Headers = append(s.Headers, header{h.Key, read(h.Value)})
+		s.Headers = append(s.Headers, header{h.Key, formatValue(h.Value)})
 	}
 	return s
 }
 
-// has says whether a record has a text somewhere, in capitals or not.
-func has(r *recordbatch.Record, lower []byte) bool {
-	if contains(r.Value, lower) || contains(r.Key, lower) {
+// recordContains reports whether the key, value or any header contains the lowercase text lower,
+// ignoring case.
+func recordContains(r *recordbatch.Record, lower []byte) bool {
+	if containsFold(r.Value, lower) || containsFold(r.Key, lower) {
 		return true
 	}
 	for _, h := range r.Headers {
-		if contains([]byte(h.Key), lower) || contains(h.Value, lower) {
+		if containsFold([]byte(h.Key), lower) || containsFold(h.Value, lower) {
 			return true
 		}
 	}
 	return false
 }
 
-func contains(b, lower []byte) bool {
+func containsFold(b, lower []byte) bool {
 	return bytes.Contains(b, lower) || bytes.Contains(bytes.ToLower(b), lower)
 }

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-func TestPlacesAreReadAsPeopleTypeThem(t *testing.T) {
+func TestParseOffsetSpec(t *testing.T) {
 	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	for typed, want := range map[string]place{ // in any order
+	for typed, want := range map[string]offsetSpec{ // in any order
 		"": {}, "newest": {}, "Start": {kind: atStart}, " end ": {kind: atEnd}, "17": {atOffset, 17}, "-100": {atShift, -100}, "+5": {atShift, 5},
 		"15m": {atTime, now.Add(-15 * time.Minute).UnixMilli()}, "2026-01-31 11:00": {atTime, now.Add(-time.Hour).UnixMilli()}, "@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
 	} {
-		if got, err := parsePlace(typed, now); err != nil || got != want {
+		if got, err := parseOffsetSpec(typed, now); err != nil || got != want {
 			t.Errorf("%q is %+v (%v), want %+v", typed, got, err, want)
 		}
 	}
-	if _, err := parsePlace("tomorrow", now); err == nil {
+	if _, err := parseOffsetSpec("tomorrow", now); err == nil {
 		t.Error("tomorrow is a place")
 	}
 }
 
-func TestValuesAreShownAsWhatTheyAre(t *testing.T) {
+func TestFormatValueDetectsKind(t *testing.T) {
 	for _, tc := range []struct {
 		bytes             []byte
 		kind, line, whole string
@@ -35,19 +35,19 @@ func TestValuesAreShownAsWhatTheyAre(t *testing.T) {
 		{[]byte{0, 1, 0xff}, "binary", "0001ff", "00000000  00 01 ff                                          |...|\n"},
 		{[]byte("\x1b[2Jgone"), "binary", "1b5b324a676f6e65", "00000000  1b 5b 32 4a 67 6f 6e 65                           |.[2Jgone|\n"},
 	} {
-		if v := read(tc.bytes); v.Kind != tc.kind || v.Line != tc.line || v.Whole != tc.whole || v.Bytes != len(tc.bytes) {
+		if v := formatValue(tc.bytes); v.Kind != tc.kind || v.Line != tc.line || v.Whole != tc.whole || v.Bytes != len(tc.bytes) {
 			t.Errorf("%q is %+v", tc.bytes, v)
 		}
 	}
-	long := read([]byte(strings.Repeat("ä", valueBytesMax)))
+	long := formatValue([]byte(strings.Repeat("ä", valueBytesMax)))
 	if !long.Cut || len(long.Whole) != valueBytesMax || strings.ToValidUTF8(long.Line, "?") != long.Line {
 		t.Errorf("a long text is cut to %d bytes", len(long.Whole))
 	}
 }
 
-func TestWhatIsToBeTypedStandsApart(t *testing.T) {
+func TestSplitCommandsMarksShellCommands(t *testing.T) {
 	var marked strings.Builder
-	for _, p := range commands("start it again. If that is lost: mrctl node remove 3 --force, then multiraftd start --join 127.0.0.1:7071. Or wait") {
+	for _, p := range splitCommands("start it again. If that is lost: mrctl node remove 3 --force, then multiraftd start --join 127.0.0.1:7071. Or wait") {
 		marked.WriteString(p.Text)
 		if p.Code != "" {
 			marked.WriteString("[" + p.Code + "]")
@@ -58,10 +58,10 @@ func TestWhatIsToBeTypedStandsApart(t *testing.T) {
 	}
 }
 
-func TestNumbersAreShort(t *testing.T) {
+func TestFormatNumbersCompactly(t *testing.T) {
 	for got, want := range map[string]string{ // in any order
-		number(int64(-1234567)): "-1,234,567", number(999): "999", size(uint64(1536)): "1.5 KiB", size(0): "0 B", size(int64(1) << 40): "1 TiB",
-		rate(-1): "–", rate(0): "0", rate(0.01): "< 0.1", rate(12345): "12,345", lasts(90 * time.Second): "90 s", lasts(72 * time.Hour): "3 days", count(1, "node"): "1 node",
+		formatNumber(int64(-1234567)): "-1,234,567", formatNumber(999): "999", formatBytes(uint64(1536)): "1.5 KiB", formatBytes(0): "0 B", formatBytes(int64(1) << 40): "1 TiB",
+		formatRate(-1): "–", formatRate(0): "0", formatRate(0.01): "< 0.1", formatRate(12345): "12,345", formatDuration(90 * time.Second): "90 s", formatDuration(72 * time.Hour): "3 days", pluralize(1, "node"): "1 node",
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

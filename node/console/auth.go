@@ -1,0 +1,68 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+// visitor holds the identity and permissions of the user who requests a page.
+type visitor struct {
+	ctx  context.Context // carries the identity to the services
+	who  access.Caller
+	gate *access.Gate
+	// seesAll is true if the visitor may see all topics and consumer groups.
+	seesAll bool
+	// canUseData is true if the visitor may read records and make changes, subject to ACLs if
+	// authorization is enabled.
+	canUseData bool
+}
+
+func (v *visitor) seesTopic(name string) bool {
+	return v.seesAll || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
+}
+
+func (v *visitor) seesGroup(name string) bool {
+	return v.seesAll || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
+}
+
+// errNotLocal is returned to a remote visitor, who may only view the cluster's status.
+var errNotLocal = errors.New("while authorization is disabled, only a browser on the node's own host can view records or make changes in the web console")
+
+var errLoginRequired = errors.New("authentication required: log in with the name and password of a cluster user")
+
+// authenticate identifies the sender of a request. With authorization enabled, it returns an error
+// unless the visitor has logged in.
+func (c *Console) authenticate(r *http.Request) (*visitor, error) {
+	who, err := c.cfg.Who(r)
+	v := &visitor{who: who, gate: c.cfg.Gate}
+	v.ctx = access.With(r.Context(), who)
+	// Ignore a wrong password, which may be meant for a cluster that is about to get users.
+	if !c.cfg.Gate.On() {
+		v.seesAll, v.canUseData = true, c.cfg.Near(r, who) == nil
+		return v, nil
+	}
+	if err == nil && who.User == "" && who.Node == 0 {
+		err = errLoginRequired
+	}
+	v.seesAll, v.canUseData = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
+	return v, err
+}
+
+// withBrowserSecurity rejects cross-site request forgery, and sets headers that keep browsers from
+// loading resources from other origins.
+func withBrowserSecurity(next http.Handler) http.Handler {
+	next = http.NewCrossOriginProtection().Handler(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "same-origin")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("Cache-Control", "no-store")
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,131 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"net/url"
+	"reflect"
+	"regexp"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// templateFuncs holds the formatting functions of the page templates.
+var templateFuncs = template.FuncMap{
+	"number": formatNumber, "count": pluralize, "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": lagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitCommands,
+	"query": encodeQuery, "ms": func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
+	"moment": formatTimestamp, "upper": capitalize,
+}
+
+// formatNumber formats an integer with thousands separators.
+func formatNumber(n any) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+func pluralize(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return formatNumber(n) + " " + what + "s"
+}
+
+// formatBytes formats a byte count with a binary unit and at most three digits.
+func formatBytes(n any) string {
+	v := reflect.ValueOf(n).Convert(reflect.TypeFor[float64]()).Float()
+	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
+		if v < 1000 {
+			return threeDigits(v) + " " + unit
+		}
+		v /= 1024
+	}
+	return threeDigits(v) + " TiB"
+}
+
+func threeDigits(v float64) string {
+	if v >= 10 || v == float64(int(v)) {
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprintf("%.1f", v)
+}
+
+// formatRate formats records per second. A negative rate means unknown.
+func formatRate(v float64) string {
+	switch {
+	case v < 0:
+		return "–"
+	case v > 0 && v < 0.1:
+		return "< 0.1"
+	case v < 1000:
+		return threeDigits(v)
+	}
+	return formatNumber(int(v))
+}
+
+// formatDuration formats a duration in a single unit that suits its size.
+func formatDuration(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%.0f h", d.Hours())
+	}
+	return formatNumber(int(d.Hours()/24)) + " days"
+}
+
+func formatAge(d time.Duration) string { return formatDuration(d) + " ago" }
+
+func formatTimeOfDay(t time.Time) string { return t.UTC().Format("15:04:05") }
+
+// formatTimestamp formats a record timestamp (Unix milliseconds) in UTC.
+func formatTimestamp(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000")
+}
+
+// textSegment is a part of a sentence: either plain text or a shell command.
+type textSegment struct{ Text, Code string }
+
+var commandPattern = regexp.MustCompile(`\b(?:mrctl|multiraftd) (?:--?)?[a-z].*?(?:\. |; |, then |, or |$)`)
+
+// splitCommands splits a sentence into plain text and mrctl or multiraftd commands.
+func splitCommands(sentence string) (all []textSegment) {
+	rest := 0
+	for _, at := range commandPattern.FindAllStringIndex(sentence, -1) {
+		typed := sentence[at[0]:at[1]]
+		for _, end := range []string{". ", "; ", ", then ", ", or "} {
+			typed = strings.TrimSuffix(typed, end)
+		}
+		all = append(all, textSegment{Text: sentence[rest:at[0]]}, textSegment{Code: typed})
+		rest = at[0] + len(typed)
+	}
+	return append(all, textSegment{Text: sentence[rest:]})
+}
+
+// capitalize makes the first letter uppercase, unless s starts with a command.
+func capitalize(s string) string {
+	if s == "" || commandPattern.MatchString(s) && commandPattern.FindStringIndex(s)[0] == 0 {
+		return s
+	}
+	first, n := utf8.DecodeRuneInString(s)
+	return string(unicode.ToUpper(first)) + s[n:]
+}
+
+// encodeQuery builds a URL query from name and value pairs. It omits empty values.
+func encodeQuery(pairs ...any) template.URL {
+	v := url.Values{}
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if value := fmt.Sprint(pairs[i+1]); value != "" {
+			v.Set(fmt.Sprint(pairs[i]), value)
+		}
+	}
+	return template.URL(v.Encode())
+}

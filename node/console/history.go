@@ -1,0 +1,180 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/api"
+)
+
+const (
+	sampleInterval = 10 * time.Second
+	eventsMax      = 50
+	ratesMax       = 60              // 10 minutes of samples
+	sampleGapMin   = 3 * time.Second // minimum time between two samples that yield a rate
+	sampleGapMax   = time.Minute
+)
+
+// event is an entry in the list of recent cluster events.
+type event struct {
+	At   time.Time
+	What string
+	Bad  bool
+}
+
+// sample holds the end offsets and leaders of Raft groups at one time.
+type sample struct {
+	at     time.Time
+	groups []api.Standing // sorted by group ID
+}
+
+// history holds the recent events and append rates that this node has observed.
+type history struct {
+	mu             sync.Mutex
+	events         []event   // oldest first
+	localSamples   [2]sample // the last two samples of local replicas, newest first
+	clusterSamples [2]sample // the last two samples of all groups, newest first
+	rates          []float64 // records per second of the local partitions, oldest first
+	alive          map[raftcore.NodeID]bool
+	starts         map[raftcore.NodeID]uint64
+	disks          map[raftcore.NodeID]multiraftv1.DiskSpace
+}
+
+// updateHistory samples the node's local state and records the changes. It queries no other node.
+func (c *Console) updateHistory(now time.Time) {
+	here, l := sample{now, c.cfg.Services.StandingHere()}, &c.history
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recordNodeChanges(c, now)
+	// Otherwise the node has just started.
+	if before := l.localSamples[0]; 2*len(before.groups) > len(here.groups) {
+		l.recordLeaderChanges(before.groups, here.groups, now)
+		l.rates = append(l.rates, recordRate(before, here))
+		l.rates = l.rates[max(0, len(l.rates)-ratesMax):]
+	}
+	l.localSamples = [2]sample{here, l.localSamples[0]}
+}
+
+func (l *history) add(at time.Time, bad bool, format string, args ...any) {
+	l.events = append(l.events, event{at, fmt.Sprintf(format, args...), bad})
+	l.events = slices.Clone(l.events[max(0, len(l.events)-eventsMax):])
+}
+
+// recordNodeChanges records nodes that joined, left, restarted or changed reachability.
+func (l *history) recordNodeChanges(c *Console, now time.Time) {
+	alive, starts, nodes := map[raftcore.NodeID]bool{}, map[raftcore.NodeID]uint64{}, c.cfg.Meta().Nodes()
+	if len(nodes) == 0 {
+		return // the node has just started and has no metadata yet
+	}
+	for _, n := range nodes {
+		id := raftcore.NodeID(n.GetNodeId())
+		alive[id], starts[id] = id == c.cfg.Node || c.cfg.Alive(id), n.GetStartNumber()
+		was, known := l.alive[id]
+		switch {
+		case l.alive == nil:
+		case !known:
+			l.add(now, false, "node %d joined the cluster", id)
+		case starts[id] > l.starts[id]:
+			l.add(now, false, "node %d restarted", id)
+		case was && !alive[id]:
+			l.add(now, true, "node %d became unreachable", id)
+		case !was && alive[id]:
+			l.add(now, false, "node %d is reachable again", id)
+		}
+	}
+	for id := range l.alive {
+		if _, ok := alive[id]; !ok {
+			l.add(now, false, "node %d was removed", id)
+		}
+	}
+	l.alive, l.starts = alive, starts
+}
+
+// recordLeaderChanges records one event for each pair of old and new leader node.
+func (l *history) recordLeaderChanges(before, now []api.Standing, at time.Time) {
+	type move struct{ from, to raftcore.NodeID }
+	moves := map[move]int{}
+	for _, g := range now {
+		if was, ok := findGroup(before, g.Group); ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
+			moves[move{was.Leader, g.Leader}]++
+		}
+	}
+	var all []move
+	for m := range moves {
+		all = append(all, m)
+	}
+	slices.SortFunc(all, func(a, b move) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to)) })
+	for _, m := range all {
+		switch n := moves[m]; {
+		case m.to == 0:
+			l.add(at, true, "%s became leaderless (previous leader: node %d)", pluralize(n, "Raft group"), m.from)
+		case m.from == 0:
+			l.add(at, false, "node %d became the leader of %s", m.to, pluralize(n, "leaderless Raft group"))
+		default:
+			l.add(at, false, "leadership of %s moved from node %d to node %d", pluralize(n, "Raft group"), m.from, m.to)
+		}
+	}
+}
+
+// recordDiskChanges records disks whose free space level has changed.
+func (l *history) recordDiskChanges(nodes []nodeStats, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.disks == nil {
+		l.disks = map[raftcore.NodeID]multiraftv1.DiskSpace{}
+	}
+	for _, n := range nodes {
+		id, space := raftcore.NodeID(n.GetNodeId()), n.Answer.GetDiskSpace()
+		if space == multiraftv1.DiskSpace_DISK_SPACE_UNSPECIFIED {
+			continue
+		}
+		if was := max(l.disks[id], multiraftv1.DiskSpace_DISK_SPACE_ENOUGH); space > was {
+			l.add(now, true, "the disk of node %d is nearly full", id)
+		} else if space < was {
+			l.add(now, false, "the disk of node %d has more free space again", id)
+		}
+		l.disks[id] = space
+	}
+}
+
+// addClusterSample stores a sample of all groups, and returns an earlier sample for computing
+// rates.
+func (l *history) addClusterSample(now sample) (before sample) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range slices.Concat(l.clusterSamples[:], l.localSamples[:]) {
+		if apart := now.at.Sub(s.at); apart >= sampleGapMin && apart <= sampleGapMax {
+			before = s
+			break
+		}
+	}
+	if now.at.Sub(l.clusterSamples[0].at) >= sampleGapMin {
+		l.clusterSamples[1] = l.clusterSamples[0]
+	}
+	l.clusterSamples[0] = now
+	return before
+}
+
+// recordRate returns the records appended per second between two samples.
+func recordRate(before, now sample) (all float64) {
+	for _, g := range now.groups {
+		if was, ok := findGroup(before.groups, g.Group); ok {
+			all += float64(max(g.End-was.End, 0))
+		}
+	}
+	return all / now.at.Sub(before.at).Seconds()
+}
+
+// snapshot returns copies of the events, newest first, and of the rates.
+func (l *history) snapshot() ([]event, []float64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	events := slices.Clone(l.events)
+	slices.Reverse(events)
+	return events, slices.Clone(l.rates)
+}

@@ -1,0 +1,66 @@
+package console
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// offsetSpec is a position in a partition, as entered by a user.
+type offsetSpec struct {
+	kind offsetKind
+	n    int64 // an offset, Unix milliseconds or a number of records, depending on kind
+}
+
+type offsetKind int
+
+const (
+	atNewest offsetKind = iota
+	atStart
+	atEnd
+	atOffset
+	atTime
+	atShift // relative to the committed offset
+)
+
+const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
+
+// parseOffsetSpec parses user input. An empty string selects the newest records.
+func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
+	switch strings.ToLower(strings.TrimSpace(s)) {
+	case "", "newest":
+		return offsetSpec{}, nil
+	case "start":
+		return offsetSpec{kind: atStart}, nil
+	case "end":
+		return offsetSpec{kind: atEnd}, nil
+	}
+	s = strings.TrimSpace(strings.TrimPrefix(s, "@"))
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+		if s[0] == '+' || s[0] == '-' {
+			return offsetSpec{atShift, n}, nil
+		}
+		return offsetSpec{atOffset, n}, nil
+	}
+	if d, err := time.ParseDuration(s); err == nil {
+		return offsetSpec{atTime, now.Add(-d.Abs()).UnixMilli()}, nil
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", "2006-01-02"} {
+		if t, err := time.Parse(layout, s); err == nil {
+			return offsetSpec{atTime, t.UnixMilli()}, nil
+		}
+	}
+	return offsetSpec{}, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, offsetSpecHelp))
+}
+
+// String describes the position, as a suffix for "Showing the first N records".
+func (p offsetSpec) String() string {
+	switch p.kind {
+	case atOffset:
+		return " from offset " + formatNumber(p.n)
+	case atTime:
+		return " stored since " + formatTimestamp(p.n) + " UTC"
+	}
+	return ""
+}

@@ -1,0 +1,108 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/api"
+)
+
+// clusterStats summarizes all nodes and topics. It is compact, since there may be thousands.
+type clusterStats struct {
+	Nodes      []nodeStats
+	Topics     []topic // sorted by name
+	Leaderless int     // partitions without a leader
+	Rate       float64 // records per second
+	Bytes      int64
+	groups     []api.Standing // sorted by group ID
+}
+
+type nodeStats struct {
+	*metav1.Node
+	Up     bool
+	Self   bool
+	Leads  int
+	Answer *multiraftv1.NodeStatusResponse // nil if the node did not respond
+}
+
+// topic holds the totals of a topic's partitions.
+type topic struct {
+	Name       string
+	Partitions int
+	Leaderless int
+	Records    int64
+	Bytes      int64
+	Rate       float64   // records per second; negative if not known yet
+	Lag        *groupLag // the consumer group with the highest lag; set only when needed
+}
+
+// fetchStats queries all nodes and summarizes the nodes and topics.
+func (c *Console) fetchStats(ctx context.Context) (*clusterStats, error) {
+	now := sample{at: time.Now()}
+	found, meta := c.cfg.Services.Survey(ctx), c.cfg.Meta()
+	now.groups = found.Groups
+	before := c.history.addClusterSample(now)
+	f := &clusterStats{groups: found.Groups, Topics: make([]topic, 0, len(meta.TopicsByName()))}
+	leads := map[raftcore.NodeID]int{}
+	for _, g := range found.Groups {
+		leads[g.Leader]++
+	}
+	for _, t := range meta.TopicsByName() {
+		sum := f.sumTopic(t, before, now)
+		f.Topics = append(f.Topics, sum)
+		f.Leaderless += sum.Leaderless
+		f.Bytes += sum.Bytes
+		f.Rate += max(sum.Rate, 0)
+	}
+	for _, n := range meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		f.Nodes = append(f.Nodes, nodeStats{Node: n, Up: found.Nodes[id] != nil, Self: id == c.cfg.Node, Leads: leads[id], Answer: found.Nodes[id]})
+	}
+	c.history.recordDiskChanges(f.Nodes, time.Now())
+	return f, nil
+}
+
+// sumTopic totals a topic's partitions, and derives its rate from two samples.
+func (f *clusterStats) sumTopic(t *metav1.Topic, before, now sample) topic {
+	all := topic{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}
+	seconds := now.at.Sub(before.at).Seconds()
+	for _, p := range t.GetPartitions() {
+		id := raftcore.GroupID(p.GetGroupId())
+		st, ok := findGroup(now.groups, id)
+		if !ok || st.Leader == 0 {
+			all.Leaderless++
+		}
+		all.Records += st.End - st.Start
+		all.Bytes += st.Bytes
+		if was, known := findGroup(before.groups, id); known && ok {
+			all.Rate = max(all.Rate, 0) + float64(max(st.End-was.End, 0))/seconds
+		}
+	}
+	return all
+}
+
+func findGroup(all []api.Standing, g raftcore.GroupID) (api.Standing, bool) {
+	i, ok := slices.BinarySearchFunc(all, g, func(st api.Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) })
+	if !ok {
+		return api.Standing{}, false
+	}
+	return all[i], true
+}
+
+// DiskWide returns the width of the disk usage bar, from 0 to 60.
+func (n nodeStats) DiskWide() svgLength {
+	return svgLength(60 * (1 - float64(n.Answer.GetDiskFreeBytes())/float64(max(n.Answer.GetDiskBytes(), 1))))
+}
+
+// DiskLow reports whether the node rejects appends for lack of disk space.
+func (n nodeStats) DiskLow() bool {
+	return n.Answer.GetDiskSpace() > multiraftv1.DiskSpace_DISK_SPACE_ENOUGH
+}
+
+// Draining reports whether the node's replicas are being moved to other nodes.
+func (n nodeStats) Draining() bool { return n.GetState() == metav1.NodeState_NODE_STATE_DRAINING }

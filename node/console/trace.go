@@ -1,0 +1,146 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// Layout and limits of a trace diagram. Lengths are in SVG user units.
+const (
+	barsLeft       = 230 // x of the start of the time axis; span names are to its left
+	barsWidth      = 535
+	rowHeight      = 20
+	spansMax       = 200
+	indentDepthMax = 8
+)
+
+// traceDiagram is the waterfall diagram of one traced append.
+type traceDiagram struct {
+	ID, Topic, Partition, Offset string
+	Took                         string
+	Quorum                       string // the nodes whose fsyncs formed the majority
+	Bars                         []bar
+	High                         int
+	Marks                        []axisTick
+}
+
+type bar struct {
+	Name, Node, Took    string
+	Indent, X, Y, Width svgLength
+	Color               uint64 // 0 to 4, chosen by node
+	// Position of the duration label: "after", "before" or "inside" the bar.
+	Place  string
+	Failed string
+}
+
+// TextY returns the y coordinate of the text in the bar's row.
+func (b bar) TextY() svgLength { return b.Y + 10 }
+
+// Before returns the x coordinate where a label to the left of the bar ends.
+func (b bar) Before() svgLength { return b.X - 4 }
+
+// Inside returns the x coordinate where a label inside the bar ends.
+func (b bar) Inside() svgLength { return b.X + b.Width - 5 }
+
+// After returns the x coordinate where a label to the right of the bar starts.
+func (b bar) After() svgLength { return b.X + b.Width + 4 }
+
+type axisTick struct {
+	X    svgLength
+	Text string
+}
+
+type span struct {
+	*multiraftv1.TraceSpan
+	node uint64
+}
+
+func (c *Console) trace(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+	d := traceDiagram{ID: strings.ToLower(r.FormValue("id")), Topic: r.FormValue("topic"), Partition: r.FormValue("partition"), Offset: r.FormValue("offset")}
+	// This call checks that the visitor may see traces.
+	if _, err := c.admin.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
+		return nil, err
+	}
+	var spans []span
+	for _, answer := range c.cfg.Services.Spans(r.Context(), d.ID) {
+		for _, s := range answer.GetSpans() {
+			spans = append(spans, span{s, answer.GetNodeId()})
+		}
+	}
+	d.layout(spans[:min(len(spans), spansMax)])
+	return &view{page: "trace", title: "Append trace", autoRefresh: true, data: d}, nil
+}
+
+// layout adds one bar per span, with children below their parent.
+func (d *traceDiagram) layout(spans []span) {
+	if len(spans) == 0 {
+		return
+	}
+	slices.SortStableFunc(spans, func(a, b span) int { return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano()) })
+	begin, end := spans[0].GetStartUnixNano(), int64(0)
+	known, below := map[string]bool{}, map[string][]span{}
+	for _, s := range spans {
+		known[string(s.GetSpanId())] = true
+		end = max(end, s.GetEndUnixNano())
+	}
+	for _, s := range spans {
+		parent := string(s.GetParentSpanId())
+		if !known[parent] {
+			parent = ""
+		}
+		below[parent] = append(below[parent], s)
+	}
+	scale := barsWidth / float64(max(end-begin, 1))
+	var add func(parent string, depth int)
+	add = func(parent string, depth int) {
+		all := below[parent]
+		delete(below, parent) // untrusted clients can supply parent IDs that form a cycle
+		for _, s := range all {
+			d.addBar(s, depth, begin, scale)
+			add(string(s.GetSpanId()), depth+1)
+		}
+	}
+	add("", 0)
+	d.Took, d.High = formatNanos(end-begin), len(d.Bars)*rowHeight+24
+	for i := range 5 {
+		d.Marks = append(d.Marks, axisTick{svgLength(barsLeft + barsWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
+	}
+}
+
+func (d *traceDiagram) addBar(s span, depth int, begin int64, scale float64) {
+	b := bar{Name: s.GetName(), Node: fmt.Sprintf("node %d", s.node), Took: formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()), Color: (s.node - 1) % 5,
+		Indent: svgLength(min(depth, indentDepthMax) * 10), Y: svgLength(len(d.Bars)*rowHeight + 22), Failed: s.GetFailure()}
+	b.X = svgLength(barsLeft + float64(s.GetStartUnixNano()-begin)*scale)
+	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
+	switch b.Place = "after"; {
+	case b.Width > barsWidth/2:
+		b.Place = "inside"
+	case b.After() > barsLeft+barsWidth-40:
+		b.Place = "before"
+	}
+	for _, a := range s.GetAttributes() {
+		if a.GetKey() == trace.AttrQuorum {
+			d.Quorum = strings.ReplaceAll(a.GetText(), ",", ", ")
+		}
+	}
+	d.Bars = append(d.Bars, b)
+}
+
+// formatNanos formats a span duration in microseconds or milliseconds.
+func formatNanos(nanos int64) string {
+	d := time.Duration(nanos)
+	switch {
+	case d < time.Millisecond:
+		return fmt.Sprintf("%d µs", d.Microseconds())
+	case d < 100*time.Millisecond:
+		return fmt.Sprintf("%.2f ms", float64(d)/1e6)
+	}
+	return fmt.Sprintf("%.0f ms", float64(d)/1e6)
+}
