@@ -5,79 +5,82 @@ import (
 	"sync"
 )
 
-// Cache runs functions on goroutines that have run others before. protoactor's own dispatcher makes a goroutine whenever an
-// actor has something to do; its stack begins small, and a third of the time that a replica took with one record was
-// copying it to a larger one.
+// Cache is a dispatcher that reuses idle goroutines, with no limit on concurrency. It runs all
+// actors except partition replicas.
 //
-// It is the dispatcher of the actors that are no partitions', and runs as many at a time as have something to do.
+// protoactor's default dispatcher starts a new goroutine whenever an actor has work. Growing that
+// goroutine's small stack costs a third of the time that a replica needs for one record.
 type Cache struct {
 	mu     sync.Mutex
-	free   []chan func() // one each, with room for one
+	idle   []chan func() // one channel of capacity 1 per idle goroutine
 	closed bool
 }
 
 const (
-	handsFree = 64 // wait for more to do; the others end
-	// Throughput is after how many messages an actor lets others run, as protoactor's own dispatcher has it.
+	idleGoroutinesMax = 64 // further goroutines exit when they become idle
+	// Throughput is the number of messages after which an actor yields, as in protoactor's default
+	// dispatcher.
 	Throughput = 300
 )
 
-// Schedule is part of actor.Dispatcher.
+// Schedule implements actor.Dispatcher.
 func (h *Cache) Schedule(f func()) {
 	h.mu.Lock()
-	n := len(h.free)
+	n := len(h.idle)
 	if n == 0 {
 		h.mu.Unlock()
 		go h.work(f)
 		return
 	}
-	next := h.free[n-1] // the last one: its stack is in a processor's cache
-	h.free = h.free[:n-1]
+	next := h.idle[n-1] // the most recently used stack is likely still in the CPU cache
+	h.idle = h.idle[:n-1]
 	h.mu.Unlock()
 	next <- f
 }
 
-// Throughput is part of actor.Dispatcher.
+// Throughput implements actor.Dispatcher.
 func (h *Cache) Throughput() int { return Throughput }
 
 func (h *Cache) work(f func()) {
 	next := make(chan func(), 1)
 	for f != nil {
 		f()
-		if !h.wait(next) {
+		if !h.markIdle(next) {
 			return
 		}
 		f = <-next
 	}
 }
 
-// wait puts a goroutine among those that wait for more to do, unless there are enough.
-func (h *Cache) wait(next chan func()) bool {
+// markIdle adds a goroutine to the idle list. It returns false if the goroutine should exit
+// instead.
+func (h *Cache) markIdle(next chan func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed || len(h.free) >= handsFree {
+	if h.closed || len(h.idle) >= idleGoroutinesMax {
 		return false
 	}
-	h.free = append(h.free, next)
+	h.idle = append(h.idle, next)
 	return true
 }
 
-// Close ends those that wait, and the others when they have nothing to do any more.
+// Close ends the idle goroutines. Busy goroutines exit when their function returns.
 func (h *Cache) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
-	for _, next := range h.free {
+	for _, next := range h.idle {
 		close(next)
 	}
-	h.free = nil
+	h.idle = nil
 }
 
-// Yielding is the LogWriter's dispatcher: those who send to peers run first. A processor that has begun an fsync is back for Go
-// only after some time, and the way to a follower's disk is longer than the one to ours.
+// Yielding is the LogWriter's dispatcher. It yields first, so that the goroutines that send to
+// peers run before the fsync starts. Go takes a while to reclaim a CPU from a blocking fsync, and
+// the path to a follower's disk is longer than the path to the local one.
 type Yielding struct{ *Cache }
 
-// Schedule is part of actor.Dispatcher.
+// Schedule implements actor.Dispatcher.
 func (a Yielding) Schedule(f func()) {
 	a.Cache.Schedule(func() {
 		runtime.Gosched()

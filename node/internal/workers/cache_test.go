@@ -6,40 +6,40 @@ import (
 	"testing/synctest"
 )
 
-func handsOf(t *testing.T) *Cache {
+func newTestCache(t *testing.T) *Cache {
 	h := new(Cache)
 	t.Cleanup(h.Close)
 	return h
 }
 
-func TestHandsRunAllAtOnceAndAgainOnTheSameGoroutines(t *testing.T) {
+func TestCacheReusesGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := handsOf(t)
+		h := newTestCache(t)
 		for range 3 {
 			var met sync.WaitGroup
-			met.Add(handsFree)
-			for range handsFree {
+			met.Add(idleGoroutinesMax)
+			for range idleGoroutinesMax {
 				h.Schedule(func() {
 					met.Done()
-					met.Wait() // all are here at the same time
+					met.Wait() // returns only if all functions run concurrently
 				})
 			}
 			synctest.Wait()
-			if len(h.free) != handsFree {
-				t.Fatalf("%d wait for more to do, want %d", len(h.free), handsFree)
+			if len(h.idle) != idleGoroutinesMax {
+				t.Fatalf("%d wait for more to do, want %d", len(h.idle), idleGoroutinesMax)
 			}
 		}
-		waiting := h.free[0]
-		h.Schedule(func() { h.Schedule(func() {}) }) // the last two
+		waiting := h.idle[0]
+		h.Schedule(func() { h.Schedule(func() {}) }) // uses the last two idle goroutines
 		synctest.Wait()
-		if len(h.free) != handsFree || h.free[0] != waiting {
-			t.Errorf("%d wait for more to do, the first of them another one: %v", len(h.free), h.free[0] != waiting)
+		if len(h.idle) != idleGoroutinesMax || h.idle[0] != waiting {
+			t.Errorf("%d wait for more to do, the first of them another one: %v", len(h.idle), h.idle[0] != waiting)
 		}
 	})
 }
 
-func TestHandsEndWhenTheyAreClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // which fails when a goroutine is left
+func TestCacheCloseEndsGoroutines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // synctest fails if a goroutine is leaked
 		h, go1, ran := new(Cache), make(chan struct{}), 0
 		h.Schedule(func() {})
 		synctest.Wait()
@@ -49,10 +49,10 @@ func TestHandsEndWhenTheyAreClosed(t *testing.T) {
 		h.Close()
 		close(go1)
 		synctest.Wait()
-		h.Schedule(func() { ran++ }) // what an actor still has to do
+		h.Schedule(func() { ran++ }) // work that is scheduled after Close still runs
 		synctest.Wait()
-		if ran != 2 || len(h.free) != 0 {
-			t.Errorf("%d ran, want 2; %d wait", ran, len(h.free))
+		if ran != 2 || len(h.idle) != 0 {
+			t.Errorf("%d ran, want 2; %d wait", ran, len(h.idle))
 		}
 	})
 }

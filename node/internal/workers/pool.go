@@ -6,35 +6,35 @@ import (
 	"time"
 )
 
-// Pool is the dispatcher of the replicas of partitions: at most so many run at a time, the others wait in line.
+// Pool is the dispatcher for partition replicas. It limits how many run concurrently and queues the
+// rest. It holds goroutines only while there is work.
 //
-// With a goroutine each, as protoactor's own dispatcher has it, 10,000 replicas that all have something to do at a tick
-// stand in Go's run queues before whoever else must run: the LogWriter, whose commit changes goroutines six times, got
-// six commits a second, and with everything that waited for them groups lost their leaders faster than they found new
-// ones. Now that who is not a replica competes with a few.
-//
-// It has goroutines only as long as there is something to run.
+// protoactor's default dispatcher gives each actor a goroutine. On a tick, 10,000 busy replicas
+// would then fill Go's run queues ahead of every other actor. The LogWriter, whose commit switches
+// goroutines six times, would manage only about six commits per second, and Raft groups would lose
+// leaders faster than they elect them. With a Pool, other actors compete with only a few replicas.
 type Pool struct {
-	hands *Cache
-	most  int           // at work, while they get on
-	stuck time.Duration // without anybody getting on, until one more comes
+	cache        *Cache
+	limit        int           // maximum number of workers, unless they stall
+	stallTimeout time.Duration // time without progress after which a worker is added
 
 	mu       sync.Mutex
 	working  int
-	taken    uint64   // from the line
-	line     []func() // who came while the ones before were taken
-	before   []func() // before[next:] go first
+	dequeued uint64   // total functions dequeued, to detect stalls
+	incoming []func() // functions queued behind those in draining
+	draining []func() // draining[next:] is the front of the queue
 	next     int
 	watching bool
 }
 
 const (
-	crewPerProcessor = 4
-	crewStuck        = 20 * time.Millisecond // a fifth of a tick
-	crewMax          = 1000                  // of 10,000 threads that Go lets a process have
-	// crewSliceNanos is how long one may keep a processor before others get it; Go itself would let it have 10 ms. Much
-	// less makes the LogWriter commit so often that its commits are small.
-	crewSliceNanos = 1e6
+	workersPerCPU       = 4
+	stallTimeoutDefault = 20 * time.Millisecond // a fifth of a tick
+	workersMax          = 1000                  // well below Go's limit of 10,000 threads
+	// timeSliceNanos is how long a worker runs before it yields the CPU; Go would preempt it only
+	// after 10 ms. A much shorter slice makes the LogWriter commit so often that its batches are
+	// small.
+	timeSliceNanos = 1e6
 )
 
 // epoch is the origin of time slices. time.Since reads only the monotonic clock, so it is cheaper
@@ -43,80 +43,82 @@ var epoch = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
 func NewPool(h *Cache) *Pool {
-	return &Pool{hands: h, most: crewPerProcessor * runtime.GOMAXPROCS(0), stuck: crewStuck}
+	return &Pool{cache: h, limit: workersPerCPU * runtime.GOMAXPROCS(0), stallTimeout: stallTimeoutDefault}
 }
 
-// Schedule is part of actor.Dispatcher.
+// Schedule implements actor.Dispatcher.
 func (c *Pool) Schedule(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.working < c.most {
+	if c.working < c.limit {
 		c.working++
-		c.hands.Schedule(func() { c.work(f) })
+		c.cache.Schedule(func() { c.work(f) })
 		return
 	}
-	c.line = append(c.line, f)
+	c.incoming = append(c.incoming, f)
 	if !c.watching {
 		c.watching = true
-		go c.watch()
+		go c.watchForStall()
 	}
 }
 
-// Throughput is part of actor.Dispatcher: after so many messages a replica lets others run.
+// Throughput implements actor.Dispatcher. A replica yields after this many messages.
 func (c *Pool) Throughput() int { return Throughput }
 
 func (c *Pool) work(f func()) {
-	for began := time.Since(epoch); f != nil; f = c.take() {
+	for began := time.Since(epoch); f != nil; f = c.nextOrExit() {
 		f()
-		if now := time.Since(epoch); now-began > crewSliceNanos {
+		if now := time.Since(epoch); now-began > timeSliceNanos {
 			runtime.Gosched()
 			began = time.Since(epoch)
 		}
 	}
 }
 
-// take returns who is next in line, or nil, and then the caller has left the crew.
-func (c *Pool) take() func() {
+// nextOrExit returns the next queued function. If there is none, it removes the calling worker from
+// the pool and returns nil.
+func (c *Pool) nextOrExit() func() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.first()
+	f := c.dequeue()
 	if f == nil {
 		c.working--
 	}
 	return f
 }
 
-// first removes and returns who is next in line; nil: nobody is.
-func (c *Pool) first() func() {
-	if c.next == len(c.before) {
-		c.before, c.line, c.next = c.line, c.before[:0], 0
+// dequeue removes and returns the next queued function, or nil. The caller must hold c.mu.
+func (c *Pool) dequeue() func() {
+	if c.next == len(c.draining) {
+		c.draining, c.incoming, c.next = c.incoming, c.draining[:0], 0
 	}
-	if len(c.before) == 0 {
+	if len(c.draining) == 0 {
 		return nil
 	}
-	f := c.before[c.next]
-	c.before[c.next] = nil
+	f := c.draining[c.next]
+	c.draining[c.next] = nil
 	c.next++
-	c.taken++
+	c.dequeued++
 	return f
 }
 
-// watch looks after the line while there is one. Replicas read from the disk: when all that run wait for a slow one, others
+// watchForStall runs while the queue is not empty, and adds a worker whenever the queue has not
+// moved for stallTimeout. Otherwise, if all workers blocked on a slow disk, the queued replicas
 // would miss their heartbeats.
-func (c *Pool) watch() {
-	t := time.NewTicker(c.stuck)
+func (c *Pool) watchForStall() {
+	t := time.NewTicker(c.stallTimeout)
 	defer t.Stop()
 	for last := uint64(0); ; {
 		<-t.C
 		c.mu.Lock()
-		if c.taken == last && c.working < crewMax {
-			if f := c.first(); f != nil {
+		if c.dequeued == last && c.working < workersMax {
+			if f := c.dequeue(); f != nil {
 				c.working++
-				c.hands.Schedule(func() { c.work(f) })
+				c.cache.Schedule(func() { c.work(f) })
 			}
 		}
-		last = c.taken
-		if c.watching = c.next < len(c.before) || len(c.line) > 0; !c.watching {
+		last = c.dequeued
+		if c.watching = c.next < len(c.draining) || len(c.incoming) > 0; !c.watching {
 			c.mu.Unlock()
 			return
 		}

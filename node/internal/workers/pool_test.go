@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-func TestACrewRunsAFewAtATime(t *testing.T) {
-	c := NewPool(handsOf(t))
-	c.stuck = time.Hour
+func TestPoolLimitsConcurrency(t *testing.T) {
+	c := NewPool(newTestCache(t))
+	c.stallTimeout = time.Hour
 	var done sync.WaitGroup
 	var running, most, ran atomic.Int32
 	const jobs = 10_000
@@ -28,17 +28,17 @@ func TestACrewRunsAFewAtATime(t *testing.T) {
 		})
 	}
 	done.Wait()
-	if n := int(most.Load()); n > c.most || n < 2 {
-		t.Errorf("%d ran at a time, of a crew of %d", n, c.most)
+	if n := int(most.Load()); n > c.limit || n < 2 {
+		t.Errorf("%d ran at a time, of a crew of %d", n, c.limit)
 	}
 	if ran.Load() != jobs {
 		t.Errorf("%d of %d ran", ran.Load(), jobs)
 	}
 }
 
-func TestACrewTakesThoseInLineInOrder(t *testing.T) {
-	c := &Pool{hands: handsOf(t), most: 1, stuck: time.Hour}
-	for round := range 100 { // with whoever ran last in the round before on the way home, or gone
+func TestPoolRunsQueueInOrder(t *testing.T) {
+	c := &Pool{cache: newTestCache(t), limit: 1, stallTimeout: time.Hour}
+	for round := range 100 { // the previous round's worker may or may not have exited yet
 		var order []int
 		ended := make(chan struct{})
 		c.Schedule(func() {
@@ -58,17 +58,17 @@ func TestACrewTakesThoseInLineInOrder(t *testing.T) {
 	}
 }
 
-func TestOthersRunWhileTheWholeCrewWaitsForTheDisk(t *testing.T) {
+func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	t.Parallel()
-	c := NewPool(handsOf(t))
+	c := NewPool(newTestCache(t))
 	disk, ran := make(chan struct{}), make(chan struct{})
 	var back sync.WaitGroup
-	back.Add(2 * c.most)
-	for range 2 * c.most {
+	back.Add(2 * c.limit)
+	for range 2 * c.limit {
 		c.Schedule(func() { <-disk; back.Done() })
 	}
 	c.Schedule(func() { close(ran) })
-	<-ran // though nobody has come back, and nobody else comes
+	<-ran // although all workers are blocked and nothing else is scheduled
 	close(disk)
 	back.Wait()
 }
