@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// informedMax is how long ago a node may have had the latest rules and still go by them. So it is also how long a rule that was taken back
-// can be obeyed at most, by a node that hears nothing.
-const informedMax = 30 * time.Second
+// aclStalenessMax is how long a node may keep using its ACLs after it last confirmed that they are
+// current. It therefore also bounds how long a disconnected node can honor a revoked ACL.
+const aclStalenessMax = 30 * time.Second
 
 func (c *Config) validateAccess(bad func(string, ...any)) {
 	for _, a := range c.Admins {
@@ -51,47 +51,53 @@ func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 	return access.NewGate(cfg)
 }
 
-// asksRules says whether clients may come without a certificate, since they can log in otherwise. While the node only supposes that rules
-// are asked, as the gate does after a start, they may not: the connection would stay when it turns out that none are.
-func (h *host) asksRules() bool {
+// authorizationEnabled reports whether authorization is known to be enabled. Clients may then
+// connect without a certificate, because they can authenticate in other ways. It returns false
+// while the gate merely assumes authorization after a start, because such a connection would stay
+// open if authorization turned out to be disabled.
+func (h *nodeState) authorizationEnabled() bool {
 	return h.started.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
 }
 
-// proven says whether the node can prove to the others which one it is.
-func (h *host) proven() bool { return h.certs.client.Proves(uint64(h.self.NodeID)) }
+// hasNodeCert reports whether the node's certificate proves its node ID to other nodes.
+func (h *nodeState) hasNodeCert() bool { return h.certs.client.Proves(uint64(h.self.NodeID)) }
 
-// loginHeader is how the node logs in with a user's password, before it can prove that it is a node; empty = it has none.
-func (c *Config) loginHeader() string {
+// basicAuthHeader returns the Authorization header for Config.User, or "" if no user is set. A node
+// authenticates with it until it has a certificate for its node ID.
+func (c *Config) basicAuthHeader() string {
 	if c.User == "" {
 		return ""
 	}
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(c.User+":"+c.Password))
 }
 
-// loggedIn returns a context for calls to other nodes.
-func (c *Config) loggedIn(ctx context.Context) context.Context {
-	if header := c.loginHeader(); header != "" {
+// withCredentials adds the credentials of Config.User, if any, to a context for calls to other
+// nodes.
+func (c *Config) withCredentials(ctx context.Context) context.Context {
+	if header := c.basicAuthHeader(); header != "" {
 		return metadata.AppendToOutgoingContext(ctx, "authorization", header)
 	}
 	return ctx
 }
 
-// foundsAccess says that nobody can log in yet: the first user is on its way.
-func (h *host) foundsAccess() bool {
+// bootstrappingAccess reports whether a new cluster is still creating its first user, so that no
+// client can log in yet.
+func (h *nodeState) bootstrappingAccess() bool {
 	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
 }
 
-// startAccess says in one line whether rules are asked, once that is known.
+// startAccess starts the goroutines that create the first user of a new cluster and that log
+// whether authorization is enabled.
 func (n *Node) startAccess() {
 	if n.cfg.Authorization {
-		n.loops.Go(func() { n.security.foundAccess(n.life) })
+		n.loops.Go(func() { n.security.bootstrapAccess(n.loopCtx) })
 	}
-	n.loops.Go(func() { n.sayAccess(n.life) })
+	n.loops.Go(func() { n.logAuthorization(n.loopCtx) })
 }
 
-func (n *Node) sayAccess(ctx context.Context) {
+func (n *Node) logAuthorization(ctx context.Context) {
 	if n.Ready(ctx) != nil {
-		return // it ends, and says why
+		return // the node is stopping, and the cause is reported elsewhere
 	}
 	if n.gate.On() {
 		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))

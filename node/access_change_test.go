@@ -21,28 +21,29 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// guardedLive is a cluster of three nodes with authorization, and somebody who asks each of them on a connection that stays open.
-type guardedLive struct {
-	*live
+// authCluster is a three-node cluster with authorization, and one long-lived client connection to
+// each node.
+type authCluster struct {
+	*liveCluster
 	access multiraftv1.AccessServiceClient
 	conns  map[raftcore.NodeID]*grpc.ClientConn
 }
 
-func startGuardedLive(t *testing.T) *guardedLive {
-	l, o := startLive(t), newOffice(t)
+func startAuthCluster(t *testing.T) *authCluster {
+	l, o := startLiveCluster(t), newTestCA(t)
 	for id := range raftcore.NodeID(3) {
 		l.Stop(id + 1)
 		cfg := l.Configs[id+1]
 		host, _, err := net.SplitHostPort(cfg.PeerAddr)
 		must(t, err)
-		cfg.ClientTLS = o.node(id+1, host)
+		cfg.ClientTLS = o.nodeCert(id+1, host)
 		cfg.PeerTLS, cfg.Admins = cfg.ClientTLS, []string{"User:root"}
 		l.Configs[id+1] = cfg
 	}
 	l.Start(1, 2, 3)
-	admin := o.client("root")
-	l.authorize(admin, l.clientAddr(1))
-	g := &guardedLive{live: l, conns: map[raftcore.NodeID]*grpc.ClientConn{}}
+	admin := o.clientTLS("root")
+	l.enableAuthorization(admin, l.clientAddr(1))
+	g := &authCluster{liveCluster: l, conns: map[raftcore.NodeID]*grpc.ClientConn{}}
 	g.access = multiraftv1.NewAccessServiceClient(g.connect(l.clientAddr(1), admin))
 	nobody := admin.Clone()
 	nobody.Certificates = nil
@@ -53,45 +54,45 @@ func startGuardedLive(t *testing.T) *guardedLive {
 	return g
 }
 
-func (g *guardedLive) connect(addr string, with *tls.Config) *grpc.ClientConn {
+func (g *authCluster) connect(addr string, with *tls.Config) *grpc.ClientConn {
 	g.t.Helper()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(with)))
 	g.must(err)
-	g.whole.Cleanup(func() { g.must(conn.Close()) })
+	g.rootT.Cleanup(func() { g.must(conn.Close()) })
 	return conn
 }
 
-func keysOf(t *testing.T, password string) (all []*multiraftv1.PasswordKeys) {
+func scramKeys(t *testing.T, password string) (all []*multiraftv1.PasswordKeys) {
 	t.Helper()
 	k, err := scram.SHA256.New(password)
 	must(t, err)
 	return append(all, &multiraftv1.PasswordKeys{Mechanism: string(scram.SHA256), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
 }
 
-var reads = []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}
+var adaReadACL = []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}
 
-// asks has ada, whose password is the one that she was made with, ask a node for the topic.
-func (g *guardedLive) asks(id raftcore.NodeID) codes.Code {
+// describeAsAda describes the topic on one node as user ada, with her initial password.
+func (g *authCluster) describeAsAda(id raftcore.NodeID) codes.Code {
 	ctx := metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("ada:secret")))
 	_, err := multiraftv1.NewLogServiceClient(g.conns[id]).Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
 	return status.Code(err)
 }
 
-// allEnd waits until each running node responds to ada with a status code.
-func (g *guardedLive) allEnd(what string, in codes.Code) {
+// awaitCodeOnAllNodes waits until every running node responds to ada with the given status code.
+func (g *authCluster) awaitCodeOnAllNodes(what string, in codes.Code) {
 	g.t.Helper()
 	began := time.Now()
 	for id := range g.Nodes { // in any order
-		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, in, what), func() bool { return g.asks(id) == in })
+		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, in, what), func() bool { return g.describeAsAda(id) == in })
 	}
 	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))
 }
 
-func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
+func TestRevocationReachesOpenConnections(t *testing.T) {
 	t.Parallel()
-	g := startGuardedLive(t)
+	g := startAuthCluster(t)
 	create := func() error {
-		_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret"), Rules: reads})
+		_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: adaReadACL})
 		return err
 	}
 	rules := func(add, remove []*multiraftv1.AccessRule) error {
@@ -99,7 +100,7 @@ func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
 		return err
 	}
 	password := func(p string) error {
-		_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: keysOf(t, p)})
+		_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: scramKeys(t, p)})
 		return err
 	}
 	var leader raftcore.NodeID
@@ -109,46 +110,46 @@ func TestWhatIsTakenBackIsRefusedOnEveryNodeAndOnOpenConnections(t *testing.T) {
 		then codes.Code
 	}{
 		{"a user is made", create, codes.OK},
-		{"a rule is removed", func() error { return rules(nil, reads) }, codes.PermissionDenied},
-		{"a rule is added", func() error { return rules(reads, nil) }, codes.OK},
+		{"a rule is removed", func() error { return rules(nil, adaReadACL) }, codes.PermissionDenied},
+		{"a rule is added", func() error { return rules(adaReadACL, nil) }, codes.OK},
 		{"the password is changed", func() error { return password("other") }, codes.Unauthenticated},
 		{"the password is as before", func() error { return password("secret") }, codes.OK},
 		{"a rule is removed, and the leader stops", func() error {
-			leader = g.board(1, raftcore.MetadataGroup).Leader
+			leader = g.replicaStatus(1, raftcore.MetadataGroup).Leader
 			defer g.Stop(leader)
-			return rules(nil, reads)
+			return rules(nil, adaReadACL)
 		}, codes.PermissionDenied},
 		{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
-		{"a rule is added after that", func() error { return rules(reads, nil) }, codes.OK},
+		{"a rule is added after that", func() error { return rules(adaReadACL, nil) }, codes.OK},
 		{"the user is deleted", func() error {
 			_, err := g.access.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
 			return err
 		}, codes.Unauthenticated},
 	} {
 		must(t, step.do())
-		g.allEnd(step.what, step.then)
+		g.awaitCodeOnAllNodes(step.what, step.then)
 	}
 }
 
-// TestANodeThatWasDownAllowsNothingThatWasTakenBack: it starts with the rules as they were.
-func TestANodeThatWasDownAllowsNothingThatWasTakenBack(t *testing.T) {
+// A node that was down restarts with stale ACLs, and must not honor one that was revoked meanwhile.
+func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 	t.Parallel()
-	g := startGuardedLive(t)
-	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret"), Rules: reads})
+	g := startAuthCluster(t)
+	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: adaReadACL})
 	must(t, err)
-	g.allEnd("a user is made", codes.OK)
+	g.awaitCodeOnAllNodes("a user is made", codes.OK)
 	down := raftcore.NodeID(3)
-	if g.board(1, raftcore.MetadataGroup).Leader == down {
+	if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
 		down = 2
 	}
 	g.Stop(down)
-	_, err = g.access.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: reads})
+	_, err = g.access.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: adaReadACL})
 	must(t, err)
 	ctx, cancel := context.WithCancel(g.ctx)
 	asked := make(chan error, 1)
 	go func() {
 		for ctx.Err() == nil {
-			if code := g.asks(down); code == codes.OK {
+			if code := g.describeAsAda(down); code == codes.OK {
 				asked <- fmt.Errorf("it is allowed on a node that has just started")
 				return
 			}
@@ -156,7 +157,7 @@ func TestANodeThatWasDownAllowsNothingThatWasTakenBack(t *testing.T) {
 		asked <- nil
 	}()
 	g.Start(down)
-	g.allEnd("a node was down", codes.PermissionDenied)
+	g.awaitCodeOnAllNodes("a node was down", codes.PermissionDenied)
 	cancel()
 	must(t, <-asked)
 }

@@ -24,16 +24,16 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// office makes certificates of one CA.
-type office struct {
+// testCA issues node and client certificates.
+type testCA struct {
 	t   *testing.T
 	dir string
 	ca  *issue.Authority
 }
 
-func newOffice(t *testing.T) *office {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	o := &office{t: t, dir: t.TempDir()}
+	o := &testCA{t: t, dir: t.TempDir()}
 	var root issue.Pair
 	var err error
 	o.ca, root, err = issue.NewAuthority(time.Now().Add(time.Hour))
@@ -41,20 +41,20 @@ func newOffice(t *testing.T) *office {
 	return o
 }
 
-func (o *office) write(name string, p issue.Pair, err error) tlsfiles.Paths {
+func (o *testCA) write(name string, p issue.Pair, err error) tlsfiles.Paths {
 	o.t.Helper()
 	paths := tlsfiles.Paths{Cert: filepath.Join(o.dir, name+".crt"), Key: filepath.Join(o.dir, name+".key"), CA: filepath.Join(o.dir, "ca.crt")}
 	must(o.t, errors.Join(err, p.Write(paths.Cert, paths.Key)))
 	return paths
 }
 
-func (o *office) node(id raftcore.NodeID, hosts ...string) tlsfiles.Paths {
+func (o *testCA) nodeCert(id raftcore.NodeID, hosts ...string) tlsfiles.Paths {
 	p, err := o.ca.Node(uint64(id), hosts, o.ca.Until())
 	return o.write(fmt.Sprint("node-", id), p, err)
 }
 
-// client returns what somebody needs to connect who has a certificate of that name.
-func (o *office) client(name string) *tls.Config {
+// clientTLS returns a client TLS configuration with a new certificate for the given user.
+func (o *testCA) clientTLS(name string) *tls.Config {
 	o.t.Helper()
 	p, err := o.ca.Client(name, o.ca.Until())
 	paths := o.write("client-"+name, p, err)
@@ -67,8 +67,8 @@ func (o *office) client(name string) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, MinVersion: tls.VersionTLS13}
 }
 
-// changed starts a node again with other settings.
-func (l *live) changed(id raftcore.NodeID, change func(*Config)) {
+// restartWith restarts a node with a modified configuration.
+func (l *liveCluster) restartWith(id raftcore.NodeID, change func(*Config)) {
 	l.t.Helper()
 	l.Stop(id)
 	cfg := l.Configs[id]
@@ -77,42 +77,42 @@ func (l *live) changed(id raftcore.NodeID, change func(*Config)) {
 	l.Start(id)
 }
 
-func TestAClusterThatRunsGetsTLSAndThenAuthorizationWithoutAStop(t *testing.T) {
+func TestRollingEnableTLSAndAuthorization(t *testing.T) {
 	t.Parallel()
-	l, o := startLive(t), newOffice(t)
+	l, o := startLiveCluster(t), newTestCA(t)
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		host, _, err := net.SplitHostPort(l.Configs[id].PeerAddr)
 		must(t, err)
-		own := o.node(id, host)
-		l.changed(id, func(c *Config) {
+		own := o.nodeCert(id, host)
+		l.restartWith(id, func(c *Config) {
 			c.ClientTLS, c.PeerTLS, c.TLSOptional, c.Admins = own, own, true, []string{"User:root"}
 		})
-		l.append() // in plaintext, with one node or more that has nothing else
+		l.append() // the client still uses plaintext, which all nodes accept
 	}
 	addrs := clientAddrs(l.cluster)
-	admin := o.client("root")
+	admin := o.clientTLS("root")
 	must(t, l.client.Close())
 	l.client = openClient(t, client.Config{Addrs: addrs, TLS: admin})
 	for id := raftcore.NodeID(1); id <= 3; id++ {
-		l.changed(id, func(c *Config) { c.TLSOptional = false })
+		l.restartWith(id, func(c *Config) { c.TLSOptional = false })
 		l.append()
 	}
-	l.authorize(admin, l.Configs[1].ClientAddr)
+	l.enableAuthorization(admin, l.Configs[1].ClientAddr)
 	for _, n := range l.Nodes {
 		testkit.Eventually(l.t, "rules are asked everywhere", n.gate.On)
 	}
 	l.append()
-	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.client("stranger")})
+	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
 	must(t, err)
 	defer stranger.Close()
 	if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
 		t.Errorf("a stranger is told %v", err)
 	}
-	l.wantAll()
+	l.wantAllRecords()
 }
 
-// authorize turns authorization on, as whoever a certificate names.
-func (l *live) authorize(as *tls.Config, addr string) {
+// enableAuthorization turns authorization on, authenticated by a client certificate.
+func (l *liveCluster) enableAuthorization(as *tls.Config, addr string) {
 	l.t.Helper()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(as)))
 	l.must(err)
@@ -121,10 +121,10 @@ func (l *live) authorize(as *tls.Config, addr string) {
 	l.must(err)
 }
 
-func TestANewClusterWithAuthorizationAsksFromItsFirstMomentOn(t *testing.T) {
+func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 	t.Parallel()
 	ctx := testkit.Context(t)
-	n := startNode(t, authorized)
+	n := startNode(t, withAuthorization)
 	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
 		t.Errorf("nobody is told %v", err)
@@ -135,19 +135,19 @@ func TestANewClusterWithAuthorizationAsksFromItsFirstMomentOn(t *testing.T) {
 	}
 }
 
-// TestANodeThatJoinsLogsInUntilItHasACertificateOfItsOwn: which node it is the cluster says when it has joined.
-func TestANodeThatJoinsLogsInUntilItHasACertificateOfItsOwn(t *testing.T) {
+// A joining node cannot have a certificate for its node ID yet, because the cluster assigns the ID.
+func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 	t.Parallel()
-	o := newOffice(t)
-	first := startGuarded(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
-	own := o.node(0, "127.0.0.1")
+	o := newTestCA(t)
+	first := startAuthNode(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
+	own := o.nodeCert(0, "127.0.0.1")
 	cfg := Config{KV: store.NewMem(), ClientAddr: testkit.Addr(t), PeerAddr: testkit.Addr(t),
 		ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}
 	second, err := Start(t.Context(), cfg)
 	must(t, err)
 	defer second.Close()
 	must(t, second.Ready(t.Context()))
-	c, err := client.Open(client.Config{Addrs: []string{second.ClientAddr()}, TLS: o.client("root")})
+	c, err := client.Open(client.Config{Addrs: []string{second.ClientAddr()}, TLS: o.clientTLS("root")})
 	must(t, err)
 	defer c.Close()
 	if _, _, err := c.CreateTopic(t.Context(), "t", 1, 1); !errors.Is(err, client.NotAllowed) {

@@ -86,7 +86,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 		Sender: p.Sender, Tables: dispatch.NewTables(), Counters: p.RouterCounters,
 		Writer: actors.LogWriterConfig{OnFailure: p.OnFailure, CommitBytesMax: p.CommitBytesMax, Counters: p.ActorCounters},
 		Props:  props, PartitionProps: partitions, WriterProps: disk, MetadataKeep: p.MetadataKeep, Controller: p.Controller,
-		KnownSince: self.Known.Since, InformedMax: informedMax,
+		KnownSince: self.Known.Since, InformedMax: aclStalenessMax,
 	}
 	if p.Adjust != nil {
 		p.Adjust(&cfg)
@@ -103,10 +103,10 @@ func (n *Node) parts() Parts {
 		run, partitions, disk = &n.workers, workers.NewPool(&n.workers), workers.Yielding{Cache: &n.workers}
 	}
 	return Parts{
-		KV: n.kv, Sender: sender{n.peers}, Snapshots: sender{n.peers}, Space: &n.space, MetadataKeep: n.cfg.metadataKeep, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
-		OnFailure: n.storeFailed, Raise: n.raise, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: sender{n.peers}, Seed: n.self.Cluster},
-		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.ticks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.ticks(time.Minute), RaiseAfter: raiseAfter},
-		CacheBytes: n.budget.entries, Recent: n.recent, CommitBytesMax: n.budget.memtable / commitShare, RetentionTicks: n.cfg.retentionTicks,
+		KV: n.kv, Sender: transportSender{n.peers}, Snapshots: transportSender{n.peers}, Space: &n.space, MetadataKeep: n.cfg.metadataKeep, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
+		OnFailure: n.storeFailed, Raise: n.raiseVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peers}, Seed: n.self.Cluster},
+		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.ticks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.ticks(time.Minute), RaiseAfter: autoRaiseDelay},
+		CacheBytes: n.budget.partitionCache, Recent: n.recent, CommitBytesMax: n.budget.memtable / commitsPerMemtable, RetentionTicks: n.cfg.retentionTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
 		},

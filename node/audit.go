@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	auditLinesMax      = 4096                   // that wait for the file
-	auditInterval      = 100 * time.Millisecond // between two writes
-	auditComplaintTime = time.Minute            // between two warnings that it can't be written
+	auditLinesMax         = 4096                   // lines queued for writing
+	auditInterval         = 100 * time.Millisecond // time between two writes
+	auditErrorLogInterval = time.Minute            // minimum time between two logged write errors
 )
 
-// audit writes to a file of its own who was refused what, and what was done to the cluster. Nobody waits for it: what comes faster than
-// the disk takes it is lost, and counted.
-type audit struct {
-	path         string
-	log          *slog.Logger
-	node         atomic.Uint64 // 0 = it is not known yet
-	lines        chan auditLine
-	lost         atomic.Uint64
-	end, ended   chan struct{}
-	file         *os.File
-	complainedAt time.Time
+// auditLog writes denied requests and cluster changes to a file. It never blocks a request: lines
+// that arrive faster than the disk can write them are dropped and counted.
+type auditLog struct {
+	path          string
+	log           *slog.Logger
+	node          atomic.Uint64 // node ID; 0 until it is known
+	lines         chan auditLine
+	lost          atomic.Uint64
+	stop, stopped chan struct{}
+	file          *os.File
+	errorLoggedAt time.Time
 }
 
-// auditLine is one line of the file.
+// auditLine is the JSON form of one audit event.
 type auditLine struct {
 	Time     string          `json:"time"`
 	Node     uint64          `json:"node"`
@@ -41,9 +41,9 @@ type auditLine struct {
 	Why      string          `json:"why,omitempty"`
 }
 
-// openAudit opens the file, so that a node which can't write it says so at once.
-func openAudit(path string, log *slog.Logger) (*audit, error) {
-	a := &audit{path: path, log: log, lines: make(chan auditLine, auditLinesMax), end: make(chan struct{}), ended: make(chan struct{})}
+// openAudit opens the file immediately, so that a node that cannot write it fails at startup.
+func openAudit(path string, log *slog.Logger) (*auditLog, error) {
+	a := &auditLog{path: path, log: log, lines: make(chan auditLine, auditLinesMax), stop: make(chan struct{}), stopped: make(chan struct{})}
 	if err := a.reopen(); err != nil {
 		return nil, err
 	}
@@ -51,30 +51,31 @@ func openAudit(path string, log *slog.Logger) (*audit, error) {
 	return a, nil
 }
 
-// close writes what is left. What is noted later is nobody's.
-func (a *audit) close() {
-	close(a.end)
-	<-a.ended
+// close writes the queued lines and stops the writer. Events recorded later are discarded.
+func (a *auditLog) close() {
+	close(a.stop)
+	<-a.stopped
 }
 
-// reopen begins a new file where the one before has been moved away, as rotating does.
-func (a *audit) reopen() error {
+// reopen opens the file, unless the open file is still the one at a.path. This supports log
+// rotation.
+func (a *auditLog) reopen() error {
 	if a.file != nil {
 		was, err := a.file.Stat()
 		is, missing := os.Stat(a.path)
 		if err == nil && missing == nil && os.SameFile(was, is) {
 			return nil
 		}
-		_ = a.file.Close() // what was written is written
+		_ = a.file.Close() // writes are unbuffered, so nothing is lost
 	}
 	var err error
 	a.file, err = os.OpenFile(a.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	return err
 }
 
-// note is access.Config's Noted.
-func (a *audit) note(e access.Event) {
-	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.node.Load(), Who: nameOf(e.Who), From: e.Who.Host, What: e.Act, Decision: e.Decision}
+// record queues an event without blocking. It is the Noted callback of access.Config.
+func (a *auditLog) record(e access.Event) {
+	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.node.Load(), Who: callerName(e.Who), From: e.Who.Host, What: e.Act, Decision: e.Decision}
 	if e.Why != nil {
 		line.Why = e.Why.Error()
 	}
@@ -85,36 +86,36 @@ func (a *audit) note(e access.Event) {
 	}
 }
 
-func nameOf(who access.Caller) string {
+func callerName(who access.Caller) string {
 	if who.Node != 0 {
 		return fmt.Sprint("node ", who.Node)
 	}
 	return who.Principal()
 }
 
-// run writes lines until close.
-func (a *audit) run() {
-	defer close(a.ended)
+// run flushes the queue periodically until close is called.
+func (a *auditLog) run() {
+	defer close(a.stopped)
 	t := time.NewTicker(auditInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			a.write()
-		case <-a.end:
-			a.write()
-			_ = a.file.Close() // what was written is written
+			a.flush()
+		case <-a.stop:
+			a.flush()
+			_ = a.file.Close() // writes are unbuffered, so nothing is lost
 			return
 		}
 	}
 }
 
-// write writes what has come by now.
-func (a *audit) write() {
+// flush writes the queued lines to the file.
+func (a *auditLog) flush() {
 	var text []byte
 	n := len(a.lines)
 	for range n {
-		b, _ := json.Marshal(<-a.lines) // of text alone, so it never fails
+		b, _ := json.Marshal(<-a.lines) // cannot fail for strings and numbers
 		text = append(append(text, b...), '\n')
 	}
 	if n == 0 {
@@ -128,14 +129,14 @@ func (a *audit) write() {
 		return
 	}
 	a.lost.Add(uint64(n))
-	if now := time.Now(); now.Sub(a.complainedAt) >= auditComplaintTime {
-		a.complainedAt = now
+	if now := time.Now(); now.Sub(a.errorLoggedAt) >= auditErrorLogInterval {
+		a.errorLoggedAt = now
 		a.log.Error("cannot write to --audit-log: audit events are being lost", "file", a.path, "err", err)
 	}
 }
 
-// Each is part of counterSource.
-func (a *audit) Each(f func(name, label, value, help string, v uint64)) {
+// Each implements counterSource. The receiver may be nil.
+func (a *auditLog) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if a != nil {
 		lost = a.lost.Load()

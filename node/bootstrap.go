@@ -21,39 +21,41 @@ type DataError struct{ Reason string }
 // Error returns Reason.
 func (e *DataError) Error() string { return e.Reason }
 
-// founder founds a cluster together with the other nodes of the bootstrap set (rule 26):
+// bootstrapper creates a new cluster together with the other nodes of the bootstrap set (invariant
+// 26 in docs/invariants.md). The store passes through three states:
 //
-//	EMPTY ----> FOUNDING ----> FORMED
-//	  |  all answer, none is FORMED:  |  all show FOUNDING or FORMED with my UUID and hash:
-//	  |  the lowest id draws the UUID |  write FORMED and group 1's first batch together
-//	  |  when all are EMPTY, the
-//	  |  others adopt a FOUNDING one's
+//   - EMPTY to FOUNDING, when all nodes respond and none is FORMED. If all are EMPTY, the node with
+//     the lowest ID generates the cluster UUID. The others adopt it from a FOUNDING node.
+//   - FOUNDING to FORMED, when all nodes are FOUNDING or FORMED with the same UUID and bootstrap
+//     hash. The metadata group's initial state is written in the same batch.
 //
-// Each step is one synced batch, so that a crash continues where it was. Stricter than the rule in one point:
-// EMPTY is left only when every listed node has answered in the same round. Otherwise a wiped member could
-// adopt from one that lags in FOUNDING while another, out of reach, is FORMED and counts on what was wiped.
-type founder struct {
-	self  store.Node
-	kv    store.KV
-	peers map[raftcore.NodeID]string // the bootstrap set, without this node
-	probe func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
-	uuid  func() string
-	// raise keeps earlier builds out, before the store says that it is of a later version; nil = nobody has to.
+// Each step is one fsynced batch, so bootstrap resumes after a crash.
+//
+// A node leaves EMPTY only if every listed node responded in the same round, which is stricter than
+// the invariant. Otherwise a wiped member could adopt the UUID from a node that is still FOUNDING,
+// while an unreachable FORMED node relies on the wiped data.
+type bootstrapper struct {
+	self         store.Node
+	kv           store.KV
+	peers        map[raftcore.NodeID]string // the bootstrap set, without this node
+	probe        func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
+	newClusterID func() string
+	// raise locks older builds out before the store is marked with a newer version. It may be nil.
 	raise func(raftcore.Version) error
-	// saved is told each state that has become durable, so that Probe shows it.
-	saved func(store.Node)
-	log   *slog.Logger
+	// onSaved is called with each state once it is durable, so that Probe responses include it.
+	onSaved func(store.Node)
+	log     *slog.Logger
 }
 
-// probeInterval is the pause between two rounds; probeTimeout bounds one question.
+// probeInterval is the pause between two rounds of probes, and probeTimeout bounds one Probe call.
 const (
-	probeInterval = 100 * time.Millisecond
-	probeTimeout  = 2 * time.Second
-	reportEvery   = 50 // rounds between two reports of what is missing
+	probeInterval     = 100 * time.Millisecond
+	probeTimeout      = 2 * time.Second
+	progressLogRounds = 50 // rounds between two log lines about what the node is waiting for
 )
 
-// run returns when the store is FORMED.
-func (f *founder) run(ctx context.Context) error {
+// run repeats rounds of probes until the store is FORMED.
+func (f *bootstrapper) run(ctx context.Context) error {
 	for round := 0; f.self.State != raftv1.StoreState_STORE_STATE_FORMED; round++ {
 		waiting, err := f.round(ctx)
 		if err != nil {
@@ -62,7 +64,7 @@ func (f *founder) run(ctx context.Context) error {
 		if waiting == "" {
 			continue
 		}
-		if round%reportEvery == 0 {
+		if round%progressLogRounds == 0 {
 			f.log.Info("bootstrapping the cluster", "waiting", waiting)
 		}
 		select {
@@ -74,34 +76,34 @@ func (f *founder) run(ctx context.Context) error {
 	return nil
 }
 
-// round asks every peer and takes at most one step. waiting says what it could not do without; empty = it
-// took a step.
-func (f *founder) round(ctx context.Context) (waiting string, err error) {
-	answers := map[raftcore.NodeID]*raftv1.ProbeResponse{}
+// round probes every peer and makes at most one state transition. If it cannot make one yet,
+// waiting describes the reason.
+func (f *bootstrapper) round(ctx context.Context) (waiting string, err error) {
+	responses := map[raftcore.NodeID]*raftv1.ProbeResponse{}
 	for _, id := range sortedIDs(f.peers) {
-		answer, err := f.ask(ctx, id)
+		resp, err := f.probeNode(ctx, id)
 		if err != nil {
 			return fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peers[id], dial.Cause(err)), nil
 		}
-		if err := f.check(id, answer); err != nil {
+		if err := f.checkProbe(id, resp); err != nil {
 			return "", err
 		}
-		answers[id] = answer
+		responses[id] = resp
 	}
 	if f.self.State == raftv1.StoreState_STORE_STATE_FOUNDING {
-		return f.form(answers)
+		return f.formCluster(responses)
 	}
-	return f.found(answers)
+	return f.chooseClusterID(responses)
 }
 
-func (f *founder) ask(ctx context.Context, id raftcore.NodeID) (*raftv1.ProbeResponse, error) {
+func (f *bootstrapper) probeNode(ctx context.Context, id raftcore.NodeID) (*raftv1.ProbeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	return f.probe(ctx, f.peers[id])
 }
 
-// check refuses what can't be right whatever this node's state is.
-func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
+// checkProbe returns a *DataError if a peer's response shows that this node must not continue.
+func (f *bootstrapper) checkProbe(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	if a.GetNodeId() != uint64(id) {
 		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d", id, f.peers[id], a.GetNodeId())}
 	}
@@ -121,11 +123,11 @@ func (f *founder) check(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	return nil
 }
 
-// found leaves EMPTY.
-func (f *founder) found(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
+// chooseClusterID adopts or generates the cluster ID, and moves from EMPTY to FOUNDING.
+func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
 	next := f.self
 	for _, id := range sortedIDs(f.peers) {
-		if uuid := answers[id].GetClusterId(); uuid != "" {
+		if uuid := responses[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
 				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: choose one cluster to keep, and empty the data directories of the nodes that have the other ID", next.Cluster, uuid)}
 			}
@@ -136,28 +138,30 @@ func (f *founder) found(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (wait
 		if lowest := sortedIDs(f.peers); len(lowest) > 0 && lowest[0] < f.self.NodeID {
 			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet", lowest[0]), nil
 		}
-		next.Cluster = f.uuid()
+		next.Cluster = f.newClusterID()
 	}
 	next.State = raftv1.StoreState_STORE_STATE_FOUNDING
 	b := new(store.Batch)
 	return "", f.save(b, next)
 }
 
-// form leaves FOUNDING: the state and the metadata group's birth are one batch.
-func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
+// formCluster moves from FOUNDING to FORMED, and writes the metadata group's initial state in the
+// same batch.
+func (f *bootstrapper) formCluster(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
 	for _, id := range sortedIDs(f.peers) {
-		if answers[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
+		if responses[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
 			return fmt.Sprintf("node %d has not stored the cluster ID yet; the cluster starts when every node in --bootstrap has stored the ID", id), nil
 		}
 		members[raftcore.ReplicaID(id)] = id
-		version = min(version, raftcore.Version(answers[id].GetVersion()))
+		version = min(version, raftcore.Version(responses[id].GetVersion()))
 	}
 	next := f.self
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
-	if version.Has(raftcore.FeatureVersionedState) { // all founders know it: the cluster begins with it
+	// All initial nodes support this version, so the cluster starts with it.
+	if version.Has(raftcore.FeatureVersionedState) {
 		if f.raise != nil {
 			if err := f.raise(version); err != nil {
 				return "", err
@@ -168,13 +172,13 @@ func (f *founder) form(answers map[raftcore.NodeID]*raftv1.ProbeResponse) (waiti
 	return "", f.save(b, next)
 }
 
-func (f *founder) save(b *store.Batch, next store.Node) error {
+func (f *bootstrapper) save(b *store.Batch, next store.Node) error {
 	store.PutNode(b, next)
 	if err := f.kv.Commit(b, true); err != nil {
 		return err
 	}
 	f.self = next
-	f.saved(next)
+	f.onSaved(next)
 	f.log.Info("bootstrapping the cluster", "state", strings.TrimPrefix(next.State.String(), "STORE_STATE_"), "cluster", next.Cluster)
 	return nil
 }

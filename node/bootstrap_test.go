@@ -14,21 +14,21 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// founding is a set of stores that found a cluster in the test's own steps. A node that is down does not
-// answer, and takes no step.
-type founding struct {
-	t     *testing.T
-	set   map[raftcore.NodeID]string
-	kvs   map[raftcore.NodeID]*store.MemKV
-	nodes map[raftcore.NodeID]*founder
-	down  map[raftcore.NodeID]bool
-	drawn int
+// bootstrapFixture runs the bootstrap protocol on three in-memory stores, one step at a time. A
+// node that is down neither responds nor takes steps.
+type bootstrapFixture struct {
+	t            *testing.T
+	set          map[raftcore.NodeID]string
+	kvs          map[raftcore.NodeID]*store.MemKV
+	nodes        map[raftcore.NodeID]*bootstrapper
+	down         map[raftcore.NodeID]bool
+	idsGenerated int
 }
 
-func newFounding(t *testing.T) *founding {
-	f := &founding{
+func newBootstrapFixture(t *testing.T) *bootstrapFixture {
+	f := &bootstrapFixture{
 		t: t, set: map[raftcore.NodeID]string{1: "a:1", 2: "b:1", 3: "c:1"}, kvs: map[raftcore.NodeID]*store.MemKV{},
-		nodes: map[raftcore.NodeID]*founder{}, down: map[raftcore.NodeID]bool{},
+		nodes: map[raftcore.NodeID]*bootstrapper{}, down: map[raftcore.NodeID]bool{},
 	}
 	for id := range f.set {
 		f.kvs[id] = store.NewMem()
@@ -37,8 +37,8 @@ func newFounding(t *testing.T) *founding {
 	return f
 }
 
-// start reads the identity from the store, as a process that starts does.
-func (f *founding) start(id raftcore.NodeID) {
+// start simulates a process start: it reloads the node's identity from its store.
+func (f *bootstrapFixture) start(id raftcore.NodeID) {
 	f.t.Helper()
 	self, err := loadIdentity(f.kvs[id], Config{ID: id, Bootstrap: f.set})
 	if err != nil {
@@ -50,14 +50,14 @@ func (f *founding) start(id raftcore.NodeID) {
 			peers[other] = addr
 		}
 	}
-	f.nodes[id] = &founder{
-		self: self, kv: f.kvs[id], peers: peers, probe: f.probe, saved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
-		uuid: func() string { f.drawn++; return fmt.Sprintf("cluster-%d", f.drawn) },
+	f.nodes[id] = &bootstrapper{
+		self: self, kv: f.kvs[id], peers: peers, probe: f.probe, onSaved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
+		newClusterID: func() string { f.idsGenerated++; return fmt.Sprintf("cluster-%d", f.idsGenerated) },
 	}
 	f.down[id] = false
 }
 
-func (f *founding) probe(_ context.Context, addr string) (*raftv1.ProbeResponse, error) {
+func (f *bootstrapFixture) probe(_ context.Context, addr string) (*raftv1.ProbeResponse, error) {
 	for id, a := range f.set {
 		if a == addr && !f.down[id] {
 			self := f.nodes[id].self
@@ -67,19 +67,19 @@ func (f *founding) probe(_ context.Context, addr string) (*raftv1.ProbeResponse,
 	return nil, errors.New("down")
 }
 
-func (f *founding) step(id raftcore.NodeID) (waiting string, err error) {
+func (f *bootstrapFixture) step(id raftcore.NodeID) (waiting string, err error) {
 	if f.down[id] || f.formed(id) {
 		return "", nil
 	}
 	return f.nodes[id].round(context.Background())
 }
 
-func (f *founding) formed(id raftcore.NodeID) bool {
+func (f *bootstrapFixture) formed(id raftcore.NodeID) bool {
 	return f.nodes[id].self.State == raftv1.StoreState_STORE_STATE_FORMED
 }
 
-// settle steps everybody until nothing changes any more.
-func (f *founding) settle() {
+// settle runs enough rounds on all nodes for bootstrap to finish.
+func (f *bootstrapFixture) settle() {
 	f.t.Helper()
 	for range 20 {
 		for _, id := range []raftcore.NodeID{3, 1, 2} {
@@ -90,12 +90,12 @@ func (f *founding) settle() {
 	}
 }
 
-func (f *founding) wipe(id raftcore.NodeID) {
+func (f *bootstrapFixture) wipe(id raftcore.NodeID) {
 	f.kvs[id] = store.NewMem()
 	f.start(id)
 }
 
-func (f *founding) wantOneCluster() {
+func (f *bootstrapFixture) wantOneCluster() {
 	f.t.Helper()
 	for id := range f.set {
 		if !f.formed(id) || f.nodes[id].self.Cluster != f.nodes[1].self.Cluster {
@@ -113,19 +113,19 @@ func (f *founding) wantOneCluster() {
 	}
 }
 
-func TestThreeEmptyNodesFoundOneCluster(t *testing.T) {
-	f := newFounding(t)
+func TestBootstrapFormsOneCluster(t *testing.T) {
+	f := newBootstrapFixture(t)
 	f.settle()
 	f.wantOneCluster()
-	if f.drawn != 1 {
-		t.Fatalf("%d cluster ids drawn", f.drawn)
+	if f.idsGenerated != 1 {
+		t.Fatalf("%d cluster ids drawn", f.idsGenerated)
 	}
 }
 
-func TestACrashBetweenAnyTwoStepsContinues(t *testing.T) {
+func TestBootstrapResumesAfterCrash(t *testing.T) {
 	for crashAt := range 8 {
 		for id := range raftcore.NodeID(3) {
-			f := newFounding(t)
+			f := newBootstrapFixture(t)
 			for i := range crashAt {
 				if _, err := f.step(raftcore.NodeID(i%3) + 1); err != nil {
 					t.Fatal(err)
@@ -139,17 +139,17 @@ func TestACrashBetweenAnyTwoStepsContinues(t *testing.T) {
 	}
 }
 
-// powerless is a disk that loses power during every write.
-type powerless struct{ store.KV }
+// powerLossKV fails every commit, as if the power were lost during the write.
+type powerLossKV struct{ store.KV }
 
 var errPower = errors.New("power lost")
 
-func (powerless) Commit(*store.Batch, bool) error { return errPower }
+func (powerLossKV) Commit(*store.Batch, bool) error { return errPower }
 
-func TestACrashThatLosesTheStepThatWasBeingWrittenContinues(t *testing.T) {
-	f := newFounding(t)
+func TestBootstrapResumesAfterLostWrite(t *testing.T) {
+	f := newBootstrapFixture(t)
 	for _, id := range []raftcore.NodeID{1, 2, 3, 1, 2, 3} {
-		f.nodes[id].kv = powerless{f.kvs[id]}
+		f.nodes[id].kv = powerLossKV{f.kvs[id]}
 		if _, err := f.step(id); !errors.Is(err, errPower) {
 			t.Fatalf("node %d: %v: it wrote nothing, so nothing was interrupted", id, err)
 		}
@@ -162,9 +162,9 @@ func TestACrashThatLosesTheStepThatWasBeingWrittenContinues(t *testing.T) {
 	f.wantOneCluster()
 }
 
-func TestAWipedNodeNeverFoundsASecondCluster(t *testing.T) {
+func TestBootstrapRejectsWipedNode(t *testing.T) {
 	for _, wiped := range [][]raftcore.NodeID{{1}, {2}, {3}, {1, 2}, {1, 3}, {2, 3}} {
-		f := newFounding(t)
+		f := newBootstrapFixture(t)
 		f.settle()
 		first := f.nodes[1].self.Cluster
 		for _, id := range wiped {
@@ -180,14 +180,14 @@ func TestAWipedNodeNeverFoundsASecondCluster(t *testing.T) {
 				t.Fatalf("wiped %v: node %d wrote %+v", wiped, id, f.nodes[id].self)
 			}
 		}
-		if f.drawn != 1 {
+		if f.idsGenerated != 1 {
 			t.Fatalf("a second cluster beside %s", first)
 		}
 	}
 }
 
-func TestWipedNodesWaitWhileTheOneThatKnowsIsDown(t *testing.T) {
-	f := newFounding(t)
+func TestBootstrapWipedNodesWaitForMember(t *testing.T) {
+	f := newBootstrapFixture(t)
 	f.settle()
 	f.wipe(2)
 	f.wipe(3)
@@ -205,9 +205,10 @@ func TestWipedNodesWaitWhileTheOneThatKnowsIsDown(t *testing.T) {
 	}
 }
 
-func TestANodeThatLostItsDataDoesNotAdoptFromOneThatLagsBehind(t *testing.T) {
-	f := newFounding(t)
-	for _, id := range []raftcore.NodeID{1, 2, 3, 2, 3} { // 1 founds, 2 and 3 adopt and form; 1 is still founding
+func TestBootstrapWipedNodeIgnoresLaggingPeer(t *testing.T) {
+	f := newBootstrapFixture(t)
+	// Nodes 2 and 3 reach FORMED while node 1 is still FOUNDING.
+	for _, id := range []raftcore.NodeID{1, 2, 3, 2, 3} {
 		if _, err := f.step(id); err != nil {
 			t.Fatal(err)
 		}
@@ -226,21 +227,21 @@ func TestANodeThatLostItsDataDoesNotAdoptFromOneThatLagsBehind(t *testing.T) {
 	}
 }
 
-func TestADifferentBootstrapIsRefused(t *testing.T) {
-	f := newFounding(t)
+func TestBootstrapRejectsMismatchedList(t *testing.T) {
+	f := newBootstrapFixture(t)
 	f.nodes[2].self.Bootstrap = "1=a:1,2=b:1"
 	var data *DataError
 	if _, err := f.step(1); !errors.As(err, &data) {
 		t.Fatalf("%v", err)
 	}
-	f = newFounding(t)
+	f = newBootstrapFixture(t)
 	f.set[2], f.set[3] = f.set[3], f.set[2]
 	if _, err := f.step(1); !errors.As(err, &data) {
 		t.Fatalf("swapped addresses: %v", err)
 	}
 }
 
-func TestANodeThatIsStillFoundingNeedsNoBootstrapFlagToWaitForTheOthers(t *testing.T) {
+func TestBootstrapResumesWithoutFlag(t *testing.T) {
 	kv := store.NewMem()
 	b := new(store.Batch)
 	store.PutNode(b, store.Node{Cluster: "c-1", StoreID: "s-1", NodeID: 1, State: raftv1.StoreState_STORE_STATE_FOUNDING,
@@ -249,7 +250,7 @@ func TestANodeThatIsStillFoundingNeedsNoBootstrapFlagToWaitForTheOthers(t *testi
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	waits := slog.New(slog.NewTextHandler(cancelOn{"is unreachable", cancel}, nil))
+	waits := slog.New(slog.NewTextHandler(cancelOnLog{"is unreachable", cancel}, nil))
 	_, err := Start(ctx, Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits})
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("%v: it did not wait for the nodes that it founds the cluster with", err)
@@ -264,13 +265,13 @@ func TestANodeThatIsStillFoundingNeedsNoBootstrapFlagToWaitForTheOthers(t *testi
 	}
 }
 
-// cancelOn cancels when a text is logged.
-type cancelOn struct {
+// cancelOnLog is a log writer that calls cancel when a line contains text.
+type cancelOnLog struct {
 	text   string
 	cancel context.CancelFunc
 }
 
-func (c cancelOn) Write(line []byte) (int, error) {
+func (c cancelOnLog) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte(c.text)) {
 		c.cancel()
 	}

@@ -1,36 +1,38 @@
 package node
 
-// memoryFull is the memory from which on a node has the limits of one that may use all of its machine's: each room's
-// defaults. With less, each has its share of what there is.
-const memoryFull = 4 << 30
+// fullBudgetBytes is the memory size at or above which every component uses its default limits.
+// With less memory, the limits shrink proportionally.
+const fullBudgetBytes = 4 << 30
 
-// budget is what a node's rooms may hold, in bytes; 0 = what they have by default.
+// memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
+// component's default.
 //
-// Not here are limits of what is being worked on, whatever there is: a record, a batch, an entry and a frame are as large on
-// all nodes of a cluster, or one could not take what another one sends. They are why a share has a floor.
-type budget struct {
-	admitted  int // appends that have not ended, of the whole node
-	partition int // of it, for one partition
-	partial   int // messages that have begun and not ended, and what compressed ones inflate to, on each of the addresses
-	outflow   int // what clients have not taken
-	queue     int // what waits for one peer; a quarter on top for what is no append
-	memtable  int // of the store; up to four of them
-	blocks    int // the store's cache
-	entries   int // recent ones that are kept of one partition's log
-	recent    int // and of all partitions' logs
+// The maximum sizes of a record, batch, entry and frame are not part of the budget. They must be
+// equal on all nodes, or one node could not accept what another sends. Each budget therefore has a
+// minimum.
+type memoryBudget struct {
+	admitted       int // appends in flight on the whole node
+	partition      int // appends in flight for one partition
+	partial        int // partly received or decompressed messages, per listener
+	responses      int // responses that clients have not read yet
+	peerQueue      int // send queue of one peer; non-append messages may use a quarter more
+	memtable       int // one memtable of the store, which has up to four
+	blockCache     int // the store's block cache
+	partitionCache int // cached recent log entries of one partition
+	entryCache     int // cached recent log entries of all partitions
 }
 
-// budgetOf divides so many bytes; 0 = no limit is known.
-func budgetOf(bytes int64) budget {
-	if bytes <= 0 || bytes >= memoryFull {
-		return budget{}
+// budgetOf divides the given memory among the components. Zero means that no limit is known.
+func budgetOf(bytes int64) memoryBudget {
+	if bytes <= 0 || bytes >= fullBudgetBytes {
+		return memoryBudget{}
 	}
-	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryFull), floor) }
-	return budget{
-		admitted: part(256<<20, 32<<20), partition: part(64<<20, 16<<20), partial: part(128<<20, 40<<20), outflow: part(64<<20, 20<<20),
-		queue: part(64<<20, 16<<20), memtable: part(64<<20, 8<<20), blocks: part(64<<20, 4<<20), entries: part(16<<20, 1<<20), recent: part(128<<20, 16<<20),
+	part := func(full, floor int) int { return max(int(int64(full)*bytes/fullBudgetBytes), floor) }
+	return memoryBudget{
+		admitted: part(256<<20, 32<<20), partition: part(64<<20, 16<<20), partial: part(128<<20, 40<<20), responses: part(64<<20, 20<<20),
+		peerQueue: part(64<<20, 16<<20), memtable: part(64<<20, 8<<20), blockCache: part(64<<20, 4<<20), partitionCache: part(16<<20, 1<<20), entryCache: part(128<<20, 16<<20),
 	}
 }
 
-// commitShare is the part of a memtable that one commit of the log may take.
-const commitShare = 4
+// commitsPerMemtable limits one commit of the log writer to this fraction (1/n) of a memtable.
+const commitsPerMemtable = 4

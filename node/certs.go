@@ -8,22 +8,22 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// certs are a node's certificates, by address; nil Files = plaintext.
+// certs holds the certificates of the client and peer listeners. A nil field means plaintext.
 type certs struct{ client, peer *tlsfiles.Files }
 
-// certCounters count what became of certificate files that changed.
+// certCounters counts successful and failed reloads of certificate files.
 type certCounters struct{ client, peer tlsfiles.Counters }
 
-// Each is part of counterSource.
+// Each implements counterSource.
 func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c.client.Each("client", f)
 	c.peer.Each("peer", f)
 }
 
-// loadCerts reads all certificates, or reports every fault.
+// loadCerts loads the client and peer certificates, and returns a message for every problem.
 func (c *Config) loadCerts(counters *certCounters) (all certs, faults []string) {
 	var more []string
-	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.lenient, Logger: c.Logger, Counters: &counters.client})
+	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.clientCertOptional, Logger: c.Logger, Counters: &counters.client})
 	all.peer, more = tlsfiles.Load(tlsfiles.Config{Paths: c.PeerTLS, Name: "peer-tls", Mutual: true, Optional: c.TLSOptional, Logger: c.Logger, Counters: &counters.peer})
 	return all, append(faults, more...)
 }
@@ -43,6 +43,6 @@ func (c *Config) validateTLS(bad func(string, ...any)) {
 	}
 }
 
-func (h *host) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
+func (h *nodeState) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
 	return transport.Probe(ctx, addr, h.certs.peer)
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
-// newPaths makes a CA and a certificate of a node.
-func newPaths(t *testing.T, id uint64) tlsfiles.Paths {
+// newCertFiles writes a new CA and a certificate for node id.
+func newCertFiles(t *testing.T, id uint64) tlsfiles.Paths {
 	t.Helper()
 	dir := t.TempDir()
 	p := tlsfiles.Paths{Cert: filepath.Join(dir, "n.crt"), Key: filepath.Join(dir, "n.key"), CA: filepath.Join(dir, "ca.crt")}
@@ -34,8 +34,8 @@ func newPaths(t *testing.T, id uint64) tlsfiles.Paths {
 	return p
 }
 
-func TestAPeerAddressBeyondLoopbackNeedsTLSOrSaysInsecure(t *testing.T) {
-	secure := newPaths(t, 1)
+func TestPublicPeerAddrNeedsTLSOrInsecure(t *testing.T) {
+	secure := newCertFiles(t, 1)
 	for name, tc := range map[string]struct {
 		change func(*Config)
 		want   string
@@ -47,7 +47,7 @@ func TestAPeerAddressBeyondLoopbackNeedsTLSOrSaysInsecure(t *testing.T) {
 		"loopback":             {func(c *Config) { c.PeerAddr = "127.0.0.1:7081" }, ""},
 		"half of TLS":          {func(c *Config) { c.PeerTLS = secure; c.PeerTLS.CA = "" }, "--peer-tls-ca is missing: "},
 		"another node's":       {func(c *Config) { c.PeerTLS, c.ID = secure, 2 }, "certificate is bound to another node: issued for node IDs [1], not for node 2"},
-		"another's on clients": {func(c *Config) { c.PeerTLS, c.ClientTLS = secure, newPaths(t, 3) }, ""},
+		"another's on clients": {func(c *Config) { c.PeerTLS, c.ClientTLS = secure, newCertFiles(t, 3) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := Config{DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "0.0.0.0:7081", AdvertisePeer: "a:7081"}
@@ -60,7 +60,7 @@ func TestAPeerAddressBeyondLoopbackNeedsTLSOrSaysInsecure(t *testing.T) {
 	}
 }
 
-func TestWhoJoinsByTLSTriesAClientAddressToo(t *testing.T) {
+func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 	failed := status.Error(codes.Unavailable, "authentication handshake failed")
 	for name, tc := range map[string]struct {
 		secure      bool
@@ -74,17 +74,17 @@ func TestWhoJoinsByTLSTriesAClientAddressToo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			asked := ""
-			j := joiner{secure: tc.secure, log: slog.New(slog.DiscardHandler),
+			j := joiner{usesTLS: tc.secure, log: slog.New(slog.DiscardHandler),
 				probe: func(context.Context, string) (*raftv1.ProbeResponse, error) { return nil, failed },
 				join: func(_ context.Context, addr string, _ *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 					asked = addr
 					return &multiraftv1.JoinNodeResponse{}, tc.joined
 				}}
-			_, err := j.ask(t.Context(), "here")
+			_, err := j.tryJoin(t.Context(), "here")
 			if asked != tc.asked || (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("asked %q, got %v, want %q", asked, err, tc.want)
 			}
-			if final := j.refused(err) != nil; err != nil && final != (name == "refused") {
+			if final := j.fatalJoinError(err) != nil; err != nil && final != (name == "refused") {
 				t.Errorf("final: %v", final)
 			}
 		})

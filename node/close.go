@@ -40,7 +40,7 @@ func (n *Node) close() error {
 	go func() { ended <- errors.Join(n.closeServers(), n.stopCore()) }()
 	var storage *StorageError
 	if errors.As(n.Err(), &storage) {
-		// A handler that reads from the failed store may never return, and the store's writer neither.
+		// A handler that reads from the failed store, or the log writer, may never return.
 		select {
 		case err := <-ended:
 			errs = append(errs, err)
@@ -61,7 +61,7 @@ func (n *Node) close() error {
 	return errors.Join(append(errs, n.closeListeners())...)
 }
 
-// failedCloseTimeout bounds how long Close waits for what may hang on a failed store.
+// failedCloseTimeout bounds how long Close waits for goroutines that may hang on a failed store.
 const failedCloseTimeout = 3 * time.Second
 
 func (n *Node) stopCore() error {
@@ -92,7 +92,7 @@ func (n *Node) closeServers() (err error) {
 	return err
 }
 
-// closeListeners closes what no server has taken over; closing one again is no fault.
+// closeListeners closes any listeners that a server has not closed already.
 func (n *Node) closeListeners() error {
 	var errs []error
 	for _, l := range []net.Listener{n.clientLis, n.peerLis, n.httpLis} {

@@ -29,7 +29,7 @@ func (k brokenKV) Commit(b *store.Batch, sync bool) error {
 	}
 }
 
-func TestNothingOfANodeUsesItsStoreAfterClose(t *testing.T) {
+func TestCloseStopsAllStoreUse(t *testing.T) {
 	t.Parallel()
 	for name, fails := range map[string]bool{"a store that works": false, "a store that has failed": true} {
 		t.Run(name, func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestNothingOfANodeUsesItsStoreAfterClose(t *testing.T) {
 			n := startNode(t, func(cfg *Config) { cfg.KV = kv })
 			if fails {
 				close(kv.broken)
-				ask(n)
+				proposeMetadata(n)
 				<-n.Done()
 				if !errors.Is(n.Err(), errBroken) {
 					t.Errorf("the node says %v", n.Err())
@@ -49,9 +49,9 @@ func TestNothingOfANodeUsesItsStoreAfterClose(t *testing.T) {
 			if err := n.Close(); err != nil {
 				t.Fatal(err)
 			}
-			// A replica that lived would say that it does not lead, or that the outcome is unknown.
+			// A running replica would return a not-leader or unknown-outcome error instead.
 			select {
-			case res := <-ask(n):
+			case res := <-proposeMetadata(n):
 				if !errors.Is(res.Err, actors.ErrStopped) {
 					t.Fatalf("after Close a proposal ends with %+v", res)
 				}
@@ -62,13 +62,13 @@ func TestNothingOfANodeUsesItsStoreAfterClose(t *testing.T) {
 	}
 }
 
-type verdict chan actors.ProposeResult
+type proposeResults chan actors.ProposeResult
 
-// Proposed is part of actors.ProposeReply.
-func (a verdict) Proposed(r actors.ProposeResult) { a <- r }
+// Proposed implements actors.ProposeReply.
+func (a proposeResults) Proposed(r actors.ProposeResult) { a <- r }
 
-func ask(n *Node) verdict {
-	a := make(verdict, 1)
+func proposeMetadata(n *Node) proposeResults {
+	a := make(proposeResults, 1)
 	n.core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: []byte("x"), Reply: a}})
 	return a
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-func TestAClientThatCompressesAppendsAndReads(t *testing.T) {
+func TestGzipClientAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	const records = 200 // more than a host's offences
+	const records = 200 // more than the number of violations that one host is allowed
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})
 	must(t, err)
@@ -44,7 +44,7 @@ func TestAClientThatCompressesAppendsAndReads(t *testing.T) {
 	}
 }
 
-func TestAProgramAroundANodeHasTheCompressorsOfGRPC(t *testing.T) {
+func TestGzipCompressorWorksWhenEmbedded(t *testing.T) {
 	c := encoding.GetCompressor(gzip.Name)
 	var squeezed bytes.Buffer
 	w, err := c.Compress(&squeezed)

@@ -25,8 +25,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Limits of a node, in one place. recordBytesMaxDefault < appendBytesMax <= entryBytesMax, and an entry with
-// its overhead fits into a frame, which is below gRPC's maximum (rule 2); Validate checks what can be set.
+// Limits of a node. The sizes must nest (invariant 2 in docs/invariants.md): recordBytesMaxDefault
+// < appendBytesMax <= entryBytesMax, an entry with its overhead fits in a frame, and a frame fits
+// in a gRPC message. Validate checks the configurable limits.
 const (
 	recordBytesMaxDefault  = 4 << 20
 	recordBytesMaxLimit    = 7 << 20
@@ -39,8 +40,8 @@ const (
 	consumerSessionMax     = coordinator.SessionMillisMax * time.Millisecond
 	replaceAfterDefault    = 5 * time.Minute
 	joinAddrsMax           = 16
-	electionTicks          = 10 // ticks, and so heartbeats, per election timeout
-	bootstrapNodesMax      = 5  // voters of the metadata group
+	electionTicks          = 10 // ticks, and thus heartbeats, per election timeout
+	bootstrapNodesMax      = 5  // each becomes a voter of the metadata group
 )
 
 // Config configures a node. [Start] reads the fields once; later changes have no effect.
@@ -146,9 +147,10 @@ type Config struct {
 	// measurements. A shorter interval costs more when there are many consumer groups. The default
 	// is 10 seconds.
 	LagInterval time.Duration
-	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it is
-	// removed, in groups whose partitions the coordinator assigns: those of the Go client and of Kafka's
-	// consumer protocol. Give all nodes the same value, from 6 s to 30 min. 0 = 45 s.
+	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it
+	// is removed. It applies to groups whose partitions the coordinator assigns: Go client groups
+	// and groups that use Kafka's consumer protocol. Use the same value on all nodes, from 6
+	// seconds to 30 minutes. The default is 45 seconds.
 	ConsumerSessionTimeout time.Duration
 	// Version is the build version that the node reports. The default is "devel".
 	Version string
@@ -175,10 +177,10 @@ type Config struct {
 	// and every other actor gets its own goroutine.
 	Dispatcher actor.Dispatcher
 
-	lenient        func() bool // tlsfiles.Config's, of ClientTLS
-	metadataKeep   actors.Keep // zero = the router's default; tests want less
-	groupSeries    int         // 0 = groupSeriesMax; tests want less
-	retentionTicks int         // ticks between retention checks; 0 = the default, tests want fewer
+	clientCertOptional func() bool // the Lenient callback of tlsfiles.Config, for ClientTLS
+	metadataKeep       actors.Keep // metadata log retention, for tests; zero means the default
+	groupSeries        int         // overrides groupSeriesMax in tests
+	retentionTicks     int         // ticks between retention checks, for tests; 0 means the default
 }
 
 // UsageError reports an invalid [Config]. Faults has one message for each problem.
@@ -262,8 +264,8 @@ func (c *Config) validateAddrs(bad func(string, ...any)) {
 	for _, a := range []struct{ flag, addr, advertise string }{
 		{"client", c.ClientAddr, c.AdvertiseClient}, {"peer", c.PeerAddr, c.AdvertisePeer},
 	} {
-		if told := cmp.Or(a.advertise, a.addr); isEveryAddr(told) {
-			bad("--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s", a.flag, told)
+		if advertised := cmp.Or(a.advertise, a.addr); isWildcardAddr(advertised) {
+			bad("--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s", a.flag, advertised)
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.PeerAddr); err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
@@ -333,8 +335,8 @@ func checkAddr(addr string) error {
 	return nil
 }
 
-// isEveryAddr says whether addr is right to listen on and of no use to others.
-func isEveryAddr(addr string) bool {
+// isWildcardAddr reports whether addr has a wildcard host, which other hosts cannot dial.
+func isWildcardAddr(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
 }
@@ -402,7 +404,7 @@ func ParseBootstrap(s string) (map[raftcore.NodeID]string, error) {
 	return set, nil
 }
 
-// parseContacts reads a stored set, which may be empty.
+// parseContacts parses a stored list of peer addresses. Unlike ParseBootstrap, it accepts "".
 func parseContacts(s string) (map[raftcore.NodeID]string, error) {
 	if s == "" {
 		return map[raftcore.NodeID]string{}, nil
@@ -410,7 +412,8 @@ func parseContacts(s string) (map[raftcore.NodeID]string, error) {
 	return ParseBootstrap(s)
 }
 
-// bootstrapHash is what Probe shows of a bootstrap set; nil for none.
+// bootstrapHash returns the hash that identifies a bootstrap set in Probe responses, or nil for an
+// empty set.
 func bootstrapHash(set string) []byte {
 	if set == "" {
 		return nil

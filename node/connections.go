@@ -7,17 +7,18 @@ import (
 	"runtime/debug"
 )
 
-// Clients' connections may take so much of what the process has. One in gRPC, with its buffers and goroutines, takes up to
-// connectionBytes. The other files are the store's.
+// Client connections may use only a fraction of the process's memory and file descriptors; the
+// store needs the remaining descriptors. One gRPC connection, with its buffers and goroutines, uses
+// up to connectionBytes.
 const (
-	connectionBytes       = 128 << 10
-	connectionMemoryShare = 8 // an eighth
-	connectionFilesShare  = 2
+	connectionBytes         = 128 << 10
+	connectionMemoryDivisor = 8 // an eighth of the memory
+	connectionFilesDivisor  = 2
 )
 
-// connectionsMax is how many connections clients may have; 0 = as many as a server has by default.
+// connectionsMax returns the limit on client connections. Zero selects the server's default.
 func (c *Config) connectionsMax() int {
-	memory, files := systemRoom()
+	memory, files := systemLimits()
 	if limit := debug.SetMemoryLimit(-1); c.MemoryBytes > 0 {
 		memory = uint64(c.MemoryBytes)
 	} else if limit < math.MaxInt64 {
@@ -26,18 +27,19 @@ func (c *Config) connectionsMax() int {
 	return cmp.Or(c.ClientConnectionsMax, connectionsFor(memory, files))
 }
 
-// connectionsFor is how many connections fit; 0 = nobody knows.
+// connectionsFor returns how many connections fit in the given memory and open file limit, or 0 if
+// either is unknown.
 func connectionsFor(memory, files uint64) int {
 	if memory == 0 || files == 0 {
 		return 0
 	}
-	return int(max(1, min(memory/connectionMemoryShare/connectionBytes, files/connectionFilesShare)))
+	return int(max(1, min(memory/connectionMemoryDivisor/connectionBytes, files/connectionFilesDivisor)))
 }
 
-// checkConnections refuses more connections than there may be files: the store would find none left.
+// checkConnections rejects a connection limit that would leave the store too few file descriptors.
 func (c *Config) checkConnections() error {
-	_, files := systemRoom()
-	if most := files / connectionFilesShare; files > 0 && uint64(c.ClientConnectionsMax) > most {
+	_, files := systemLimits()
+	if most := files / connectionFilesDivisor; files > 0 && uint64(c.ClientConnectionsMax) > most {
 		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, files)}}
 	}
 	return nil

@@ -2,8 +2,8 @@ package node
 
 import "syscall"
 
-// systemRoom returns how many bytes of memory the machine has, and how many files the process may open; 0 = nobody knows.
-func systemRoom() (memory, files uint64) {
+// systemLimits returns the machine's memory in bytes and the open file limit. Zero means unknown.
+func systemLimits() (memory, files uint64) {
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
 		memory = uint64(info.Totalram) * uint64(info.Unit)

@@ -2,5 +2,5 @@
 
 package node
 
-// systemRoom returns that nobody knows how many bytes of memory there are, and how many files the process may open.
-func systemRoom() (memory, files uint64) { return 0, 0 }
+// systemLimits returns zeros, because the memory size and open file limit are read only on Linux.
+func systemLimits() (memory, files uint64) { return 0, 0 }

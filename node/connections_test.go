@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheLimitOfConnectionsFollowsFromMemoryAndOpenFiles(t *testing.T) {
+func TestConnectionLimitFromMemoryAndFiles(t *testing.T) {
 	for _, c := range []struct {
 		memory, files uint64
 		want          int
@@ -25,8 +25,8 @@ func TestTheLimitOfConnectionsFollowsFromMemoryAndOpenFiles(t *testing.T) {
 	}
 }
 
-func TestMoreConnectionsThanOpenFilesAreRefusedAtTheStart(t *testing.T) {
-	if _, files := systemRoom(); files == 0 || files > 1<<40 {
+func TestStartRejectsConnectionsOverFileLimit(t *testing.T) {
+	if _, files := systemLimits(); files == 0 || files > 1<<40 {
 		t.Skip("this system has no limit of open files")
 	}
 	_, err := Start(t.Context(), Config{ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClientConnectionsMax: 1 << 40})

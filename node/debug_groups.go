@@ -18,24 +18,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// pages are those of the HTTP address.
-type pages struct {
-	*host
-	figures      *figures
+// httpHandlers serves the endpoints of the HTTP address.
+type httpHandlers struct {
+	*nodeState
+	nodeMetrics  *nodeMetrics
 	registration *registration
-	console      atomic.Pointer[console.Console] // nil = the node has no replicas yet
+	console      atomic.Pointer[console.Console] // nil until the node has started its replicas
 }
 
-// The pages on groups: /debug/groups lists the replicas here, by what they show to everybody; /debug/groups/ID is
-// one replica's own account, for which it is asked through its mailbox. Both are text, or, with ?format=json or
-// Accept: application/json, the JSON of multiraft.v1's messages.
-func (p *pages) debugGroups(mux *http.ServeMux) {
-	mux.HandleFunc("GET /debug/groups", p.started503(p.only(p.overview, p.groupsPage)))
-	mux.HandleFunc("GET /debug/groups/{id}", p.started503(p.only(p.overview, p.groupPage)))
+// registerDebugGroups adds the debug endpoints for Raft groups. /debug/groups lists the published
+// status of all local replicas. /debug/groups/ID queries one replica through its mailbox for
+// details. Both return text, or multiraft.v1 messages as JSON if the request has ?format=json or
+// Accept: application/json.
+func (p *httpHandlers) registerDebugGroups(mux *http.ServeMux) {
+	mux.HandleFunc("GET /debug/groups", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.groupsPage)))
+	mux.HandleFunc("GET /debug/groups/{id}", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.groupPage)))
 }
 
-// started503 refuses what needs replicas while there are none yet.
-func (p *pages) started503(page http.HandlerFunc) http.HandlerFunc {
+// requireStarted responds with status 503 until the node has started its replicas.
+func (p *httpHandlers) requireStarted(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.started.Load() {
 			http.Error(w, "cannot show Raft groups: the node is still starting or has not joined a cluster", http.StatusServiceUnavailable)
@@ -45,7 +46,7 @@ func (p *pages) started503(page http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func (p *pages) groupsPage(w http.ResponseWriter, r *http.Request) {
+func (p *httpHandlers) groupsPage(w http.ResponseWriter, r *http.Request) {
 	all := p.services.Replicas(r.Context())
 	if wantsJSON(r) {
 		writeJSON(w, &multiraftv1.DescribeGroupResponse{Replicas: all})
@@ -54,13 +55,13 @@ func (p *pages) groupsPage(w http.ResponseWriter, r *http.Request) {
 	writeTable(w, func(t io.Writer) {
 		fmt.Fprintln(t, "GROUP\tHOLDS\tROLE\tLEADER\tTERM\tLAST\tCOMMIT\tAPPLIED\tMAILBOX\tQUIET\tLAGGING\tFAILURE")
 		for _, st := range all {
-			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.holds(st.GetGroupId()), roleName(st), orDash(st.GetLeader()),
-				st.GetTerm(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetMailboxMessages(), yes(st.GetQuiet()), lagging(st), textOrDash(st.GetFailure()))
+			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.groupName(st.GetGroupId()), roleName(st), orDash(st.GetLeader()),
+				st.GetTerm(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetMailboxMessages(), yesNo(st.GetQuiet()), formatLagging(st), textOrDash(st.GetFailure()))
 		}
 	})
 }
 
-func (p *pages) groupPage(w http.ResponseWriter, r *http.Request) {
+func (p *httpHandlers) groupPage(w http.ResponseWriter, r *http.Request) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
 		http.Error(w, fmt.Sprintf("the Raft group ID must be a number, not %q", r.PathValue("id")), http.StatusBadRequest)
@@ -78,8 +79,8 @@ func (p *pages) groupPage(w http.ResponseWriter, r *http.Request) {
 	writeTable(w, func(t io.Writer) { p.writeGroup(t, st) })
 }
 
-func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
-	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.holds(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
+func (p *httpHandlers) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
+	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.groupName(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
 	if st.GetFailure() != "" {
 		fmt.Fprintf(t, "failed\t%s\n", st.GetFailure())
 	}
@@ -87,8 +88,8 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), orDash(st.GetLeader()))
 	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n", st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
 	fmt.Fprintf(t, "records\toffsets %d to %d (exclusive), %d bytes\n", st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes())
-	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n", st.GetMailboxMessages(), yes(st.GetQuiet()), yes(st.GetStalled()))
-	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n", st.GetVoters(), st.GetLearners(), yes(st.GetJoint()))
+	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n", st.GetMailboxMessages(), yesNo(st.GetQuiet()), yesNo(st.GetStalled()))
+	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n", st.GetVoters(), st.GetLearners(), yesNo(st.GetJoint()))
 	if d == nil {
 		fmt.Fprintln(t, "\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
@@ -96,15 +97,16 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", orDash(d.GetVote()), d.GetGeneration())
 	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
-	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yes(d.GetSnapshotReceiving()))
+	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")
 	for _, m := range d.GetMembers() {
-		if m.GetState() == multiraftv1.MemberState_MEMBER_STATE_UNSPECIFIED { // only a leader knows more
-			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yes(m.GetVoter()))
+		// Only a leader tracks the progress of members.
+		if m.GetState() == multiraftv1.MemberState_MEMBER_STATE_UNSPECIFIED {
+			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()))
 			continue
 		}
-		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yes(m.GetVoter()), memberState(m), m.GetMatch(), m.GetNext(),
-			yes(m.GetActive()), yes(m.GetPaused()), m.GetInflight(), orDash(m.GetPendingSnapshot()))
+		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()), memberState(m), m.GetMatch(), m.GetNext(),
+			yesNo(m.GetActive()), yesNo(m.GetPaused()), m.GetInflight(), orDash(m.GetPendingSnapshot()))
 	}
 	fmt.Fprintln(t, "\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range d.GetEntries() {
@@ -116,8 +118,8 @@ func (p *pages) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	}
 }
 
-// holds says what a group is for.
-func (p *pages) holds(g uint64) string {
+// groupName returns "TOPIC/PARTITION", "metadata" or "deleted" for a Raft group.
+func (p *httpHandlers) groupName(g uint64) string {
 	if raftcore.GroupID(g) == raftcore.MetadataGroup {
 		return "metadata"
 	}
@@ -136,7 +138,7 @@ func memberState(m *multiraftv1.MemberProgress) string {
 	return strings.ToLower(strings.TrimPrefix(m.GetState().String(), "MEMBER_STATE_"))
 }
 
-func lagging(st *multiraftv1.ReplicaStatus) string {
+func formatLagging(st *multiraftv1.ReplicaStatus) string {
 	if len(st.GetLagging()) == 0 {
 		return "-"
 	}
@@ -157,7 +159,7 @@ func textOrDash(s string) string {
 	return s
 }
 
-func yes(b bool) string {
+func yesNo(b bool) string {
 	if b {
 		return "yes"
 	}
@@ -175,12 +177,12 @@ func writeJSON(w http.ResponseWriter, m proto.Message) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(append(data, '\n')) // the client has gone: nobody to tell
+	_, _ = w.Write(append(data, '\n')) // fails only if the client has disconnected
 }
 
 func writeTable(w http.ResponseWriter, text func(io.Writer)) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	text(t)
-	_ = t.Flush() // as in writeJSON
+	_ = t.Flush() // fails only if the client has disconnected
 }

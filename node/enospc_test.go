@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A disk that fills up unnoticed, as by another process between two looks.
-func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testing.T) {
+// The disk fills up before the monitor notices, as when another process writes between two polls.
+func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	testkit.Long(t, "fills a file system")
 	t.Parallel()
 	if os.Geteuid() != 0 {
@@ -36,11 +36,11 @@ func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testin
 	})
 	peer := testkit.Addr(t)
 	dir := filepath.Join(disk, "data")
-	n, c := startUnaware(ctx, t, dir, peer)
+	n, c := startWithFakeFreeSpace(ctx, t, dir, peer)
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
 		t.Fatal(errors.Join(err, n.Close()))
 	}
-	acked := fillUp(ctx, t, n, c)
+	acked := appendUntilFailure(ctx, t, n, c)
 	var failed *StorageError
 	if !errors.As(n.Err(), &failed) || !errors.Is(n.Err(), syscall.ENOSPC) {
 		t.Errorf("the node ended with %v, want a storage failure for lack of space", n.Err())
@@ -51,12 +51,12 @@ func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testin
 	if acked < 32 {
 		t.Fatalf("only %d records were stored: %v", acked, failed)
 	}
-	// The failed store holds its directory until the process ends: what it left is looked at in a copy.
+	// The failed store keeps its directory locked until the process exits, so restart from a copy.
 	copied := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
-	n, c = startUnaware(ctx, t, copied, peer)
+	n, c = startWithFakeFreeSpace(ctx, t, copied, peer)
 	r, err := c.NewReader(ctx, "t", client.ReadConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -77,8 +77,9 @@ func TestADiskThatIsFullBeforeAnybodyNoticesEndsTheNodeAndLosesNothing(t *testin
 	}
 }
 
-// startUnaware starts a node that takes its disk for an empty one; small, so that its reserve is.
-func startUnaware(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
+// startWithFakeFreeSpace starts a node whose disk monitor always sees free space. The reported
+// total is small, to keep the reserve file small.
+func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
 	t.Helper()
 	plenty := func(string) (uint64, uint64, error) { return 1 << 40, 1 << 20, nil }
 	n, err := Start(ctx, Config{ID: 1, DataDir: dir, Bootstrap: map[raftcore.NodeID]string{1: peer}, ClientAddr: testkit.Addr(t), PeerAddr: peer,
@@ -96,8 +97,8 @@ func startUnaware(ctx context.Context, t *testing.T, dir, peer string) (*Node, *
 	return n, c
 }
 
-// fillUp appends until the node has failed, and returns how many records were acknowledged.
-func fillUp(ctx context.Context, t *testing.T, n *Node, c *client.Client) (acked int) {
+// appendUntilFailure appends until the node fails, and returns the number of acknowledged records.
+func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Client) (acked int) {
 	t.Helper()
 	for n.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -119,7 +120,7 @@ func fillUp(ctx context.Context, t *testing.T, n *Node, c *client.Client) (acked
 	return acked
 }
 
-// ignoreInUse lets pass that something still hung on the failed store.
+// ignoreInUse ignores ErrStoreInUse, which is expected after a storage failure.
 func ignoreInUse(err error) error {
 	if errors.Is(err, ErrStoreInUse) {
 		return nil

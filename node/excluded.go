@@ -13,8 +13,9 @@ import (
 // lost. Earlier builds refuse the directory too, since they do not know the file.
 const excludedFile = "EXCLUDED-BY-RECOVERY"
 
-// diskIsOld stops a node after a peer has reported that the cluster was recovered without its disk.
-func (r *registration) diskIsOld(peer uint64) {
+// failExcluded marks the data directory as excluded and fails the node. It is called when a peer
+// reports that the cluster was recovered without this node's data.
+func (r *registration) failExcluded(peer uint64) {
 	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a disaster recovery. This node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
@@ -25,7 +26,7 @@ func (r *registration) diskIsOld(peer uint64) {
 	r.fail(&DataError{reason})
 }
 
-// checkExcluded refuses a data directory that has excludedFile.
+// checkExcluded returns a *DataError if dir contains excludedFile.
 func checkExcluded(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, excludedFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil

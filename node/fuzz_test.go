@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// FuzzParseBootstrap: a set that parses has one canonical text, which parses to the same set: nodes compare
-// its hash before they found a cluster. With it, a configuration is valid or says what is wrong.
+// FuzzParseBootstrap checks that a parsed set has one canonical form that parses to the same set,
+// because nodes compare its hash during bootstrap. It also validates a Config with that set.
 func FuzzParseBootstrap(f *testing.F) {
 	for _, s := range []string{
 		"1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083", "2=b:1,1=a:1", "1=a:1", "1=[::1]:1", "01=a:1", "", ",", "1=a:1,", "1=a:1,1=b:1", "0=a:1", "1", "=a:1",
@@ -36,14 +36,14 @@ func FuzzParseBootstrap(f *testing.F) {
 			t.Errorf("%q is %v", s, set)
 		}
 		for id, addr := range set {
-			checkFounding(t, Config{ID: id, DataDir: "d", ClientAddr: "127.0.0.1:0", PeerAddr: addr, Insecure: true, Bootstrap: set})
+			checkBootstrapConfig(t, Config{ID: id, DataDir: "d", ClientAddr: "127.0.0.1:0", PeerAddr: addr, Insecure: true, Bootstrap: set})
 			break
 		}
 	})
 }
 
-// checkFounding: what is valid can be founded with.
-func checkFounding(t *testing.T, c Config) {
+// checkBootstrapConfig checks that Validate either returns a *UsageError or accepts a usable set.
+func checkBootstrapConfig(t *testing.T, c Config) {
 	if err := c.Validate(); err != nil {
 		var usage *UsageError
 		if !errors.As(err, &usage) || len(usage.Faults) == 0 {

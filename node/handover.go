@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// transfersMax bounds how many groups are handed over at the same time.
+// transfersMax bounds the number of concurrent leadership transfers.
 const transfersMax = 256
 
 // HandoverError reports that [Node.Handover] could not transfer every leadership. Groups lists the
@@ -46,7 +46,7 @@ func (n *Node) Handover(ctx context.Context) error {
 	begin, moved := time.Now(), 0
 	var last error
 	for {
-		led := n.led()
+		led := n.transferableGroups()
 		if len(led) == 0 {
 			n.cfg.Logger.Info("leadership handed over", "node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
 			return nil
@@ -59,9 +59,9 @@ func (n *Node) Handover(ctx context.Context) error {
 				last = err
 			}
 		}
-		select { // followers that lag may have caught up with the next heartbeat
+		select { // wait one heartbeat, so that lagging followers can catch up
 		case <-ctx.Done():
-			return &HandoverError{n.led(), errors.Join(last, ctx.Err())}
+			return &HandoverError{n.transferableGroups(), errors.Join(last, ctx.Err())}
 		case <-n.done:
 			return n.Err()
 		case <-time.After(n.cfg.ElectionTimeout / electionTicks):
@@ -69,8 +69,9 @@ func (n *Node) Handover(ctx context.Context) error {
 	}
 }
 
-// led returns the groups that this node leads and that another voter could.
-func (n *Node) led() (led []raftcore.GroupID) {
+// transferableGroups returns the Raft groups that this node leads and that have another voter that
+// is alive and not shutting down.
+func (n *Node) transferableGroups() (led []raftcore.GroupID) {
 	t, live, self := n.core.Table(), n.core.Liveness(), n.ID()
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
 	for _, g := range t.Groups() {
@@ -82,10 +83,10 @@ func (n *Node) led() (led []raftcore.GroupID) {
 	return led
 }
 
-// transfer hands groups over and waits for the end of each. It returns how many are led elsewhere, and one of the
-// reasons why others are not.
+// transfer starts a leadership transfer for each group and waits for the results. It returns the
+// number of successful transfers and the last error.
 func (n *Node) transfer(ctx context.Context, groups []raftcore.GroupID) (moved int, last error) {
-	ends := make(transferEnds, len(groups))
+	ends := make(transferResults, len(groups))
 	for _, g := range groups {
 		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Transfer{Reply: ends}})
 	}
@@ -104,8 +105,8 @@ func (n *Node) transfer(ctx context.Context, groups []raftcore.GroupID) (moved i
 	return moved, last
 }
 
-// transferEnds has a slot for the end of each transfer.
-type transferEnds chan error
+// transferResults collects the results of leadership transfers. It needs one slot per transfer.
+type transferResults chan error
 
-// Transferred is part of actors.TransferReply.
-func (e transferEnds) Transferred(_ raftcore.NodeID, err error) { e <- err }
+// Transferred implements actors.TransferReply.
+func (e transferResults) Transferred(_ raftcore.NodeID, err error) { e <- err }

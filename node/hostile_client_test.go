@@ -34,8 +34,9 @@ func itemOf(topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
 	return &multiraftv1.AppendItem{TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
-// appends are sent in both ways, which must answer alike.
-func (s *stranger) appends() (all []hostileCase) {
+// appendCases sends each invalid append through both AppendOnce and the Append stream, which must
+// respond alike.
+func (s *hostileClient) appendCases() (all []hostileCase) {
 	add := func(input string, it func() *multiraftv1.AppendItem) {
 		all = append(all,
 			hostileCase{"LogService.AppendOnce", input, s.toFollower, func() error {
@@ -83,8 +84,9 @@ func (s *stranger) appends() (all []hostileCase) {
 	return all
 }
 
-// appendInStream sends items in one message of a stream, and returns how the first of them ended, or the stream.
-func (s *stranger) appendInStream(items ...*multiraftv1.AppendItem) error {
+// appendInStream sends items in one message of an Append stream. It returns the error of the first
+// item, or of the stream.
+func (s *hostileClient) appendInStream(items ...*multiraftv1.AppendItem) error {
 	for i, it := range items {
 		if it == nil {
 			items[i] = &multiraftv1.AppendItem{}
@@ -118,11 +120,11 @@ func (s *stranger) appendInStream(items ...*multiraftv1.AppendItem) error {
 	return st.Err()
 }
 
-func (s *stranger) reads() (all []hostileCase) {
-	add := func(input string, spoil func(*multiraftv1.ReadRequest)) {
+func (s *hostileClient) readCases() (all []hostileCase) {
+	add := func(input string, mutate func(*multiraftv1.ReadRequest)) {
 		all = append(all, hostileCase{"LogService.Read", input, s.toFollower, func() error {
 			req := &multiraftv1.ReadRequest{TopicId: s.topic, From: &multiraftv1.ReadRequest_Offset{}}
-			spoil(req)
+			mutate(req)
 			rpc, err := s.log().Read(s.ctx, req)
 			for err == nil {
 				_, err = rpc.Recv()
@@ -171,7 +173,7 @@ func (s *stranger) reads() (all []hostileCase) {
 	return all
 }
 
-func (s *stranger) admins() (all []hostileCase) {
+func (s *hostileClient) adminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
 		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
 	}
@@ -222,12 +224,12 @@ func (s *stranger) admins() (all []hostileCase) {
 		})
 	}
 	status("groups that are not there", []uint64{4711, math.MaxUint64})
-	status("one group 100000 times", bytesOfOnes(metadata.GroupsMax))
-	status("one group 100001 times", bytesOfOnes(metadata.GroupsMax+1))
-	return append(all, s.registrations()...)
+	status("one group 100000 times", sliceOfOnes(metadata.GroupsMax))
+	status("one group 100001 times", sliceOfOnes(metadata.GroupsMax+1))
+	return append(all, s.registerCases()...)
 }
 
-func bytesOfOnes(n int) []uint64 {
+func sliceOfOnes(n int) []uint64 {
 	ones := make([]uint64, n)
 	for i := range ones {
 		ones[i] = 1
@@ -235,12 +237,12 @@ func bytesOfOnes(n int) []uint64 {
 	return ones
 }
 
-func (s *stranger) registrations() (all []hostileCase) {
-	add := func(input string, spoil func(*multiraftv1.RegisterNodeRequest)) {
+func (s *hostileClient) registerCases() (all []hostileCase) {
+	add := func(input string, mutate func(*multiraftv1.RegisterNodeRequest)) {
 		all = append(all, hostileCase{"AdminService.RegisterNode", input, s.toFollower, func() error {
 			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.other), StoreId: s.storeOf(s.other), StartNumber: s.header(s.other).GetStartNumber(), BootId: s.header(s.other).GetBootId(),
 				ClientAddr: s.clientAddr(s.other), PeerAddr: s.peerAddr(s.other)}
-			spoil(req)
+			mutate(req)
 			_, err := s.admin().RegisterNode(s.ctx, req)
 			return err
 		}})

@@ -13,17 +13,17 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func shaking(h *raftv1.Handshake) *raftv1.ExchangeRequest {
+func handshakeRequest(h *raftv1.Handshake) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: h}}
 }
 
-func framed(f *raftv1.Frame) *raftv1.ExchangeRequest {
+func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}
 }
 
-// exchange opens an Exchange with node to, sends messages, and returns how it ends, should it end: it is given up
-// after the answer to the last.
-func (s *stranger) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
+// exchange opens an Exchange stream to a node, sends the messages, and returns the error that ends
+// the stream. For a single message it returns after the first response.
+func (s *hostileClient) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	stream, err := s.peer(to).Exchange(ctx)
@@ -35,7 +35,7 @@ func (s *stranger) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (
 			return err
 		}
 	}
-	if len(ms) == 1 { // a handshake alone: refused or answered
+	if len(ms) == 1 { // a lone handshake is either rejected or acknowledged
 		_, err = stream.Recv()
 		return err
 	}
@@ -45,24 +45,24 @@ func (s *stranger) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (
 	return err
 }
 
-func (s *stranger) shake(to raftcore.NodeID, h *raftv1.Handshake) error {
-	return s.exchange(to, shaking(h))
+func (s *hostileClient) sendHandshake(to raftcore.NodeID, h *raftv1.Handshake) error {
+	return s.exchange(to, handshakeRequest(h))
 }
 
-// as is the handshake that a node sends to another.
-func (s *stranger) as(from, to raftcore.NodeID) *raftv1.Handshake {
+// validHandshake returns the handshake that node from would send to node to.
+func (s *hostileClient) validHandshake(from, to raftcore.NodeID) *raftv1.Handshake {
 	return &raftv1.Handshake{Header: s.header(from), StoreId: s.storeOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}
 }
 
-func (s *stranger) handshakes() (all []hostileCase) {
+func (s *hostileClient) handshakeCases() (all []hostileCase) {
 	add := func(input string, send func() error) {
 		all = append(all, hostileCase{"RaftService.Exchange", input, s.toFollower, send})
 	}
-	shake := func(input string, spoil func(*raftv1.Handshake)) {
+	shake := func(input string, mutate func(*raftv1.Handshake)) {
 		add(input, func() error {
-			h := s.as(s.other, s.follower)
-			spoil(h)
-			return s.shake(s.follower, h)
+			h := s.validHandshake(s.other, s.follower)
+			mutate(h)
+			return s.sendHandshake(s.follower, h)
 		})
 	}
 	shake("a handshake without header", func(h *raftv1.Handshake) { h.Header = nil })
@@ -88,9 +88,9 @@ func (s *stranger) handshakes() (all []hostileCase) {
 			if err != nil {
 				return err
 			}
-			h := s.as(s.other, s.follower)
+			h := s.validHandshake(s.other, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 100+id, math.MaxUint64, "another"
-			if err := stream.Send(shaking(h)); err != nil {
+			if err := stream.Send(handshakeRequest(h)); err != nil {
 				return err
 			}
 			if _, last = stream.Recv(); last != nil {
@@ -101,18 +101,18 @@ func (s *stranger) handshakes() (all []hostileCase) {
 	})
 	after := func(input string, ms ...*raftv1.ExchangeRequest) {
 		add(input, func() error {
-			h := s.as(s.other, s.follower)
+			h := s.validHandshake(s.other, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 99, 5, "another"
-			return s.exchange(s.follower, append([]*raftv1.ExchangeRequest{shaking(h)}, ms...)...)
+			return s.exchange(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
 	}
 	add("nothing in the first message", func() error { return s.exchange(s.follower, &raftv1.ExchangeRequest{}) })
-	add("a frame before the handshake", func() error { return s.exchange(s.follower, framed(&raftv1.Frame{Header: s.header(s.leader)})) })
-	after("a second handshake", shaking(&raftv1.Handshake{}))
+	add("a frame before the handshake", func() error { return s.exchange(s.follower, frameRequest(&raftv1.Frame{Header: s.header(s.leader)})) })
+	after("a second handshake", handshakeRequest(&raftv1.Handshake{}))
 	after("nothing in a later message", &raftv1.ExchangeRequest{})
-	after("a frame without header", framed(&raftv1.Frame{}))
-	after("a frame of another node", framed(&raftv1.Frame{Header: s.header(s.leader)}))
-	after("a frame of 100000 empty envelopes", framed(&raftv1.Frame{Envelopes: emptyEnvelopes(100_000)}))
+	after("a frame without header", frameRequest(&raftv1.Frame{}))
+	after("a frame of another node", frameRequest(&raftv1.Frame{Header: s.header(s.leader)}))
+	after("a frame of 100000 empty envelopes", frameRequest(&raftv1.Frame{Envelopes: emptyEnvelopes(100_000)}))
 	return all
 }
 
@@ -124,10 +124,10 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 	return es
 }
 
-// frame sends a frame as node from, in its own incarnation: such a handshake is valid, and takes the place of
-// the node's Exchange until it comes back, for which this waits.
-func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
-	header, up := s.gone, s.Nodes[from] != nil
+// sendFrame sends a frame with the current identity of node from. The handshake is valid, so it
+// displaces that node's real Exchange stream. sendFrame waits until the real node has reconnected.
+func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) error {
+	header, up := s.stoppedHeader, s.Nodes[from] != nil
 	if up {
 		header = s.header(from)
 	}
@@ -136,7 +136,7 @@ func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 		return err
 	}
 	f.Header = header
-	for _, m := range []*raftv1.ExchangeRequest{shaking(&raftv1.Handshake{Header: header, StoreId: s.storeOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}), framed(f)} {
+	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}), frameRequest(f)} {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
@@ -144,7 +144,7 @@ func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
-	for err == nil { // the end, or the node has its Exchange back already
+	for err == nil { // read until the stream ends or the real node displaces it
 		_, err = stream.Recv()
 	}
 	if up {
@@ -153,39 +153,39 @@ func (s *stranger) frame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 	return nil
 }
 
-// framer adds cases of frames with one envelope or heartbeat, between the leader and the follower.
-type framer struct {
-	*stranger
+// frameCaseBuilder adds cases that send a frame with one envelope or heartbeat.
+type frameCaseBuilder struct {
+	*hostileClient
 	all *[]hostileCase
 }
 
-// asLeader sends the follower an envelope that the leader could send, but for what spoil does.
-func (f framer) asLeader(input string, spoil func(*raftv1.Envelope)) {
-	f.envelope(input, f.toLeader, f.toFollower, spoil)
+// asLeader adds a case that sends the follower an envelope from the leader, modified by mutate.
+func (f frameCaseBuilder) asLeader(input string, mutate func(*raftv1.Envelope)) {
+	f.envelope(input, f.toLeader, f.toFollower, mutate)
 }
 
-func (f framer) asFollower(input string, spoil func(*raftv1.Envelope)) {
-	f.envelope(input, f.toFollower, f.toLeader, spoil)
+func (f frameCaseBuilder) asFollower(input string, mutate func(*raftv1.Envelope)) {
+	f.envelope(input, f.toFollower, f.toLeader, mutate)
 }
 
-func (f framer) asOther(input string, spoil func(*raftv1.Envelope)) {
-	f.envelope(input, func() raftcore.NodeID { return f.other }, f.toFollower, spoil)
+func (f frameCaseBuilder) asOther(input string, mutate func(*raftv1.Envelope)) {
+	f.envelope(input, func() raftcore.NodeID { return f.other }, f.toFollower, mutate)
 }
 
-func (f framer) envelope(input string, from, to func() raftcore.NodeID, spoil func(*raftv1.Envelope)) {
+func (f frameCaseBuilder) envelope(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.between(from(), to()), f.board(to(), hostileGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), hostileGroup)
 		e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
-		spoil(e)
-		return f.frame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
+		mutate(e)
+		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 }
 
-func (f framer) heartbeat(input string, from, to func() raftcore.NodeID, spoil func(*raftv1.GroupHeartbeat)) {
+func (f frameCaseBuilder) heartbeat(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.between(from(), to()), f.board(to(), hostileGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), hostileGroup)
 		e := &raftv1.GroupHeartbeat{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
-		spoil(e)
-		return f.frame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})
+		mutate(e)
+		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})
 	}})
 }

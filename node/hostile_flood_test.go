@@ -18,8 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// hostileFull asks for floods as large as they come. A plain run takes fewer, which show the same. How much of what
-// others get done is left, `make chaos ARGS=strangers` measures: here the floods are in the nodes' own process.
+// hostileFull selects full-size floods. The smaller default floods exercise the same limits. These
+// floods share a process with the nodes, so use `make chaos ARGS=strangers` to measure their effect
+// on throughput.
 var hostileFull = os.Getenv("HOSTILE_FULL") != ""
 
 func fullOr[T any](full, plain T) T {
@@ -29,19 +30,21 @@ func fullOr[T any](full, plain T) T {
 	return plain
 }
 
-// givenBackBytesMax is what may be left when a flood is over: buffers that are kept, records of those who go on.
-const givenBackBytesMax = 24 << 20
+// residualHeapBytesMax is how much the heap may have grown after a flood, for pooled buffers and
+// the records of the well-behaved client.
+const residualHeapBytesMax = 24 << 20
 
-// flood is one way to use up a node. run makes it, calls hold while it is at its worst, and takes it down.
+// flood is one way to exhaust a node's resources. run starts the flood, calls hold at its peak, and
+// stops it.
 type flood struct {
-	name    string
-	heapMax int64 // MiB that it may cost all three nodes and itself, at its worst
-	run     func(l *live, hold func())
+	name       string
+	heapMiBMax int64 // peak heap growth allowed for the three nodes and the flood itself
+	run        func(l *liveCluster, hold func())
 }
 
 func floods() []flood {
 	return []flood{
-		{"connections that never say what they want", 64, floodSilence},
+		{"connections that never say what they want", 64, floodSilentConnections},
 		{"a million unknown groups in frames", 64, floodUnknownGroups},
 		{"frames of which everything is refused", 64, floodRefusedFrames},
 		{"10000 streams on one connection", 64, floodOneConnection},
@@ -49,53 +52,54 @@ func floods() []flood {
 		{"connections", 128, floodConnections},
 		{"streams that are opened and reset", 64, floodResets},
 		{"requests that never end, on both addresses", 384, floodUnfinished},
-		{"requests of empty elements", 256, floodElements},
-		{"small requests that inflate", 256, floodInflated},
+		{"requests of empty elements", 256, floodEmptyItems},
+		{"small requests that inflate", 256, floodCompressionBombs},
 		{"readers that take nothing", 128, floodSlowReaders},
-		{"append streams whose results nobody takes", fullOr[int64](320, 128), floodDeafAppends},
+		{"append streams whose results nobody takes", fullOr[int64](320, 128), floodUnreadAppendResults},
 		{"headers", 64, floodHeaders},
 		{"pings", 64, floodPings},
 	}
 }
 
-func TestFloodsCostBoundedMemoryAndOthersGoOn(t *testing.T) {
+func TestFloodsUseBoundedMemory(t *testing.T) {
 	testkit.Long(t, "floods")
 	// The store is on disk so that records do not count as heap. The floods take most of the CPU.
-	l := startLive(t, onDisk(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
-	l.stuff()
-	l.others(func() {})
-	before := liveBytes()
+	l := startLiveCluster(t, onDisk(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
+	l.fillBigTopic()
+	l.runNormalClient(func() {})
+	before := liveHeapBytes()
 	for i, f := range floods() {
-		l.floodHost = fmt.Sprintf("127.0.1.%d", i+1) // what one host has used up is not the next one's concern
+		// A new host for each flood, because limits are per host.
+		l.floodHost = fmt.Sprintf("127.0.1.%d", i+1)
 		t.Run(f.name, func(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
-			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
+			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveHeapBytes()-before < residualHeapBytesMax })
 			began := time.Now()
 			var cost int64
 			held := false
 			f.run(l, func() {
-				cost = (liveBytes() - before) >> 20
-				l.others(func() { cost, held = max(cost, (liveBytes()-before)>>20), true })
+				cost = (liveHeapBytes() - before) >> 20
+				l.runNormalClient(func() { cost, held = max(cost, (liveHeapBytes()-before)>>20), true })
 			})
 			if !held {
 				t.Fatal("the flood was never at its worst")
 			}
-			if cost > f.heapMax {
-				t.Errorf("it cost %d MiB, at most %d are allowed", cost, f.heapMax)
+			if cost > f.heapMiBMax {
+				t.Errorf("it cost %d MiB, at most %d are allowed", cost, f.heapMiBMax)
 			}
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
-	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveBytes()-before < givenBackBytesMax })
-	t.Logf("%d MiB before the floods, %d after them", before>>20, liveBytes()>>20)
-	l.settled()
-	l.wantAll()
+	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveHeapBytes()-before < residualHeapBytesMax })
+	t.Logf("%d MiB before the floods, %d after them", before>>20, liveHeapBytes()>>20)
+	l.awaitSettled()
+	l.wantAllRecords()
 }
 
-// notShed wants that the limits keep nobody out who stays within his share, at the node that is flooded.
-func (l *live) notShed() {
+// wantNotShed checks that the flooded node does not reject a client that stays within its limits.
+func (l *liveCluster) wantNotShed() {
 	l.t.Helper()
 	log := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1)))
 	for range 10 {
@@ -106,9 +110,9 @@ func (l *live) notShed() {
 	}
 }
 
-// others lets a client that means well append, one record after the other and over a connection that it makes
-// now, and read them back.
-func (l *live) others(look func()) {
+// runNormalClient opens a new client, appends records one by one, calls measure, and reads them
+// back.
+func (l *liveCluster) runNormalClient(measure func()) {
 	l.t.Helper()
 	const appends = 20
 	cl, err := client.Open(client.Config{Addrs: []string{l.clientAddr(1), l.clientAddr(2), l.clientAddr(3)}})
@@ -120,17 +124,17 @@ func (l *live) others(look func()) {
 	for range appends {
 		l.append()
 	}
-	look()
-	l.notShed()
-	l.wantAll()
+	measure()
+	l.wantNotShed()
+	l.wantAllRecords()
 }
 
-// stuff stores some MiB in a topic of its own, for those who read.
-func (l *live) stuff() {
+// fillBigTopic stores 20 MiB in the topic "big", for the floods that read.
+func (l *liveCluster) fillBigTopic() {
 	l.t.Helper()
 	id, _, err := l.client.CreateTopic(l.ctx, "big", 1, 3)
 	l.must(err)
-	l.big = id
+	l.bigTopic = id
 	p, err := l.client.NewProducer(l.ctx, "big", client.ProducerConfig{})
 	l.must(err)
 	for range 20 {
@@ -140,8 +144,8 @@ func (l *live) stuff() {
 	l.must(p.Close(l.ctx))
 }
 
-// raws connects many times, and closes the connections in the end.
-func (l *live) raws(n int, addr string, settings ...http2.Setting) (all []*guardtest.Client, end func()) {
+// dialRawMany opens n raw HTTP/2 connections from floodHost. The returned function closes them.
+func (l *liveCluster) dialRawMany(n int, addr string, settings ...http2.Setting) (all []*guardtest.Client, end func()) {
 	l.t.Helper()
 	for range n {
 		c, err := guardtest.Dial(l.ctx, l.floodHost, addr, settings...)
@@ -155,8 +159,8 @@ func (l *live) raws(n int, addr string, settings ...http2.Setting) (all []*guard
 	}
 }
 
-// each runs f for every connection at once.
-func each(all []*guardtest.Client, f func(c *guardtest.Client)) {
+// forEachConn runs f concurrently for all connections, and waits for it.
+func forEachConn(all []*guardtest.Client, f func(c *guardtest.Client)) {
 	var wg sync.WaitGroup
 	for _, c := range all {
 		wg.Go(func() { f(c) })
@@ -164,8 +168,8 @@ func each(all []*guardtest.Client, f func(c *guardtest.Client)) {
 	wg.Wait()
 }
 
-// again repeats f, beside what the caller does, until end.
-func again(ctx context.Context, f func(context.Context)) (end func()) {
+// repeatInBackground calls f in a loop until the returned function is called.
+func repeatInBackground(ctx context.Context, f func(context.Context)) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {

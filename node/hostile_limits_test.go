@@ -19,14 +19,14 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-func TestBothAddressesSayWhatTheyTake(t *testing.T) {
+func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 	t.Parallel()
-	l := startLive(t)
+	l := startLiveCluster(t)
 	for addr, want := range map[string]map[http2.SettingID]uint32{
 		l.clientAddr(1): {http2.SettingMaxConcurrentStreams: 1000, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 64 << 10},
 		l.peerAddr(1):   {http2.SettingMaxConcurrentStreams: 16, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 8 << 20},
 	} {
-		c := l.raw(addr)
+		c := l.dialRaw(addr)
 		l.must(c.Await(l.ctx, func(seen *guardtest.Seen) bool {
 			if len(seen.Settings) == 0 {
 				return false
@@ -41,30 +41,32 @@ func TestBothAddressesSayWhatTheyTake(t *testing.T) {
 	}
 }
 
-// bomb is a compressor as a program may link one that embeds a node: whatever comes in, zeros come out, for ever.
-type bomb struct{ inflated atomic.Int64 }
+// bombCompressor decompresses any input to endless zeros. It stands for a compressor that a program
+// embedding a node might register.
+type bombCompressor struct{ inflated atomic.Int64 }
 
-func (*bomb) Name() string { return "bomb" }
-func (*bomb) Compress(w io.Writer) (io.WriteCloser, error) {
+func (*bombCompressor) Name() string { return "bomb" }
+func (*bombCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
 	return nil, fmt.Errorf("a bomb does not shrink")
 }
-func (b *bomb) Decompress(io.Reader) (io.Reader, error) { return b, nil }
-func (b *bomb) Read(p []byte) (int, error) {
+func (b *bombCompressor) Decompress(io.Reader) (io.Reader, error) { return b, nil }
+func (b *bombCompressor) Read(p []byte) (int, error) {
 	clear(p)
 	b.inflated.Add(int64(len(p)))
 	return len(p), nil
 }
 
-var theBomb = new(bomb)
+var registeredBomb = new(bombCompressor)
 
-func init() { encoding.RegisterCompressor(theBomb) } // gRPC's registry is global, and wants it before any server
+// gRPC's registry is global, and must be set up before any server starts.
+func init() { encoding.RegisterCompressor(registeredBomb) }
 
-func TestAMessageThatInflatesEndsAtTheLimit(t *testing.T) {
+func TestDecompressionStopsAtLimit(t *testing.T) {
 	t.Parallel()
-	l := startLive(t)
+	l := startLiveCluster(t)
 	for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
-		before := theBomb.inflated.Load()
-		c := l.raw(addr)
+		before := registeredBomb.inflated.Load()
+		c := l.dialRaw(addr)
 		id, err := c.Open(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
 		l.must(err)
 		l.must(c.Send(id, append(guardtest.Prefix(true, 20), make([]byte, 20)...), true))
@@ -75,29 +77,30 @@ func TestAMessageThatInflatesEndsAtTheLimit(t *testing.T) {
 			}
 			return end != ""
 		}))
-		if n := theBomb.inflated.Load() - before; n < 16<<20 || n > 32<<20 {
+		if n := registeredBomb.inflated.Load() - before; n < 16<<20 || n > 32<<20 {
 			t.Errorf("%s: %d MiB were inflated", path, n>>20)
 		}
 	}
 	l.append()
 }
 
-func TestAHeartbeatBeyondTheLogTakesOutThatReplicaAndNoOther(t *testing.T) {
+func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 	t.Parallel()
-	l := startLive(t)
-	s := &stranger{live: l, conns: map[string]*grpc.ClientConn{}}
-	s.leader, s.follower = l.leads()
-	before := l.settled()
+	l := startLiveCluster(t)
+	s := &hostileClient{liveCluster: l, conns: map[string]*grpc.ClientConn{}}
+	s.leader, s.follower = l.leaderAndFollower()
+	before := l.awaitSettled()
 	victim, group := l.Nodes[s.follower], hostileGroup
 	shown := func(g raftcore.GroupID) *actors.Status {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
 		}
-		return &actors.Status{} // between two replicas
+		return &actors.Status{} // the old replica is gone and the new one has not started
 	}
 	first := shown(group).Replica
-	for l.counter(s.follower, "raft_quarantines_total", "") == 0 { // a frame is lost when the leader's node takes its Exchange back too soon
-		s.beyond(victim)
+	// Retry, because the frame is lost if the real leader reconnects too soon.
+	for l.counter(s.follower, "raft_quarantines_total", "") == 0 {
+		s.sendCommitBeyondLog(victim)
 	}
 	if shown(raftcore.MetadataGroup).Failure != "" {
 		t.Error("the metadata group's replica has failed too")
@@ -109,20 +112,20 @@ func TestAHeartbeatBeyondTheLogTakesOutThatReplicaAndNoOther(t *testing.T) {
 		now := shown(group)
 		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
 	})
-	after := l.settled()
+	after := l.awaitSettled()
 	if after[group].Applied < before[group].Applied+20 {
 		t.Errorf("from %+v to %+v", before[group], after[group])
 	}
-	l.wantAll()
+	l.wantAllRecords()
 }
 
-// beyond tells a node, as its leader, of a commit that its log does not have.
-func (s *stranger) beyond(victim *Node) {
+// sendCommitBeyondLog sends the victim a leader heartbeat whose commit index is beyond its log.
+func (s *hostileClient) sendCommitBeyondLog(victim *Node) {
 	s.t.Helper()
 	h, _ := victim.core.Table().Hosted(hostileGroup)
 	b := h.Board.Load()
 	lead, _ := s.Nodes[s.leader].core.Table().Hosted(hostileGroup)
 	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(hostileGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
 		Term: b.Term, Commit: 1 << 40}}}
-	s.must(s.frame(s.leader, s.follower, f))
+	s.must(s.sendFrame(s.leader, s.follower, f))
 }

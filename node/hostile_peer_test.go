@@ -10,24 +10,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// farAhead is more than a term may be ahead, with room for an election meanwhile.
-const farAhead = 1<<32 + 1000
+// termJumpTooLarge exceeds the allowed term increase, even if an election happens meanwhile.
+const termJumpTooLarge = 1<<32 + 1000
 
-// between makes the header of a message from one node's replica of the partition to another's.
-func (s *stranger) between(from, to raftcore.NodeID) *raftv1.Header {
+// replicaHeader returns the header of a message between the partition's replicas on two nodes.
+func (s *hostileClient) replicaHeader(from, to raftcore.NodeID) *raftv1.Header {
 	h := s.header(from)
-	h.GroupId, h.FromReplica, h.ToReplica = uint64(hostileGroup), uint64(s.board(from, hostileGroup).Replica), uint64(s.board(to, hostileGroup).Replica)
+	h.GroupId, h.FromReplica, h.ToReplica = uint64(hostileGroup), uint64(s.replicaStatus(from, hostileGroup).Replica), uint64(s.replicaStatus(to, hostileGroup).Replica)
 	return h
 }
 
-// headerRows are what is wrong with a header, whichever canonical RPC it comes with.
-func (s *stranger) headerRows() []struct {
-	input string
-	spoil func(*raftv1.Header)
+// invalidHeaders lists header errors that apply to AppendEntries, RequestVote and InstallSnapshot
+// alike.
+func (s *hostileClient) invalidHeaders() []struct {
+	input  string
+	mutate func(*raftv1.Header)
 } {
 	return []struct {
-		input string
-		spoil func(*raftv1.Header)
+		input  string
+		mutate func(*raftv1.Header)
 	}{
 		{"another cluster", func(h *raftv1.Header) { h.ClusterId = "another" }},
 		{"from node 0", func(h *raftv1.Header) { h.FromNode = 0 }},
@@ -51,17 +52,17 @@ func (s *stranger) headerRows() []struct {
 	}
 }
 
-// beat is an AppendEntries of the partition's leader that asks for nothing.
-func (s *stranger) beat(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
-	h, b := s.between(from, s.follower), s.board(s.follower, hostileGroup)
+// emptyAppend returns an AppendEntries request without entries that matches the follower's log.
+func (s *hostileClient) emptyAppend(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
+	h, b := s.replicaHeader(from, s.follower), s.replicaStatus(s.follower, hostileGroup)
 	return &raftv1.AppendEntriesRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), PrevLogIndex: uint64(b.Last), PrevLogTerm: b.Term}
 }
 
-func (s *stranger) appendEntries() (all []hostileCase) {
-	add := func(input string, from func() raftcore.NodeID, spoil func(*raftv1.AppendEntriesRequest)) {
+func (s *hostileClient) appendEntriesCases() (all []hostileCase) {
+	add := func(input string, from func() raftcore.NodeID, mutate func(*raftv1.AppendEntriesRequest)) {
 		all = append(all, hostileCase{"RaftService.AppendEntries", input, s.toFollower, func() error {
-			req := s.beat(from())
-			spoil(req)
+			req := s.emptyAppend(from())
+			mutate(req)
 			resp, err := s.peer(s.follower).AppendEntries(s.ctx, req)
 			if err == nil && resp.GetSuccess() {
 				return errors.New("it succeeded")
@@ -70,16 +71,16 @@ func (s *stranger) appendEntries() (all []hostileCase) {
 		}})
 	}
 	add("no header", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Header = nil })
-	for _, row := range s.headerRows() {
+	for _, row := range s.invalidHeaders() {
 		add(row.input, s.toLeader, func(r *raftv1.AppendEntriesRequest) {
-			row.spoil(r.GetHeader())
+			row.mutate(r.GetHeader())
 			r.LeaderId = r.GetHeader().GetFromReplica()
 		})
 	}
 	add("a leader that is not the sender", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.LeaderId++ })
 	add("term 0", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term = 0 })
 	add("term 2^64-1", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term = math.MaxUint64 })
-	add("a term 2^32+1 ahead", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term += farAhead })
+	add("a term 2^32+1 ahead", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term += termJumpTooLarge })
 	add("an earlier term", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term, r.PrevLogTerm = r.GetTerm()-1, 1 })
 	add("index 2^64-1", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex = math.MaxUint64 })
 	add("an index without a term", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm = 0 })
@@ -118,12 +119,12 @@ func emptyEntries(n int) []*raftv1.LogEntry {
 	return es
 }
 
-func (s *stranger) requestVotes() (all []hostileCase) {
-	add := func(input string, spoil func(*raftv1.RequestVoteRequest)) {
+func (s *hostileClient) requestVoteCases() (all []hostileCase) {
+	add := func(input string, mutate func(*raftv1.RequestVoteRequest)) {
 		all = append(all, hostileCase{"RaftService.RequestVote", input, s.toFollower, func() error {
-			b := s.beat(s.leader)
+			b := s.emptyAppend(s.leader)
 			req := &raftv1.RequestVoteRequest{Header: b.GetHeader(), Term: b.GetTerm() + 1, CandidateId: b.GetLeaderId(), LastLogIndex: b.GetPrevLogIndex(), LastLogTerm: b.GetPrevLogTerm()}
-			spoil(req)
+			mutate(req)
 			resp, err := s.peer(s.follower).RequestVote(s.ctx, req)
 			if err == nil && resp.GetVoteGranted() {
 				return errors.New("the vote was granted")
@@ -132,9 +133,9 @@ func (s *stranger) requestVotes() (all []hostileCase) {
 		}})
 	}
 	add("no header", func(r *raftv1.RequestVoteRequest) { r.Header = nil })
-	for _, row := range s.headerRows() {
+	for _, row := range s.invalidHeaders() {
 		add(row.input, func(r *raftv1.RequestVoteRequest) {
-			row.spoil(r.GetHeader())
+			row.mutate(r.GetHeader())
 			r.CandidateId = r.GetHeader().GetFromReplica()
 		})
 	}
@@ -143,7 +144,7 @@ func (s *stranger) requestVotes() (all []hostileCase) {
 	add("term 2^64-1, by transfer", func(r *raftv1.RequestVoteRequest) {
 		r.Term, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer = math.MaxUint64, math.MaxUint64, math.MaxUint64, true
 	})
-	add("a term 2^32+1 ahead", func(r *raftv1.RequestVoteRequest) { r.Term += farAhead })
+	add("a term 2^32+1 ahead", func(r *raftv1.RequestVoteRequest) { r.Term += termJumpTooLarge })
 	add("an earlier term", func(r *raftv1.RequestVoteRequest) { r.Term, r.LastLogTerm = r.GetTerm()-2, 1 })
 	add("index 2^64-1", func(r *raftv1.RequestVoteRequest) { r.LastLogIndex = math.MaxUint64 })
 	add("an index without a term", func(r *raftv1.RequestVoteRequest) { r.LastLogTerm = 0 })
@@ -162,27 +163,27 @@ func (s *stranger) requestVotes() (all []hostileCase) {
 	return all
 }
 
-// casesWithoutOther are those of a node that is down: nobody holds an Exchange for it, or takes it back before a
-// large frame has arrived.
-func (s *stranger) casesWithoutOther() (all []hostileCase) {
-	h := s.between(s.leader, s.follower)
-	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.goneReplica, ToReplica: h.GetToReplica(), Term: s.board(s.follower, hostileGroup).Term}
-	s.entriesAt(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
+// stoppedNodeCases returns cases that impersonate a stopped node. That node has no Exchange stream,
+// and cannot reconnect while a large frame is in transit.
+func (s *hostileClient) stoppedNodeCases() (all []hostileCase) {
+	h := s.replicaHeader(s.leader, s.follower)
+	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplica, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, hostileGroup).Term}
+	s.setAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, hostileCase{"RaftService.Exchange", "entries above the limit", s.toFollower, func() error {
-		return s.frame(s.other, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
+		return s.sendFrame(s.other, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 	for _, row := range []struct {
-		input string
-		spoil func(*raftv1.Header)
+		input  string
+		mutate func(*raftv1.Header)
 	}{
 		{"a lower start number of a node that is down", func(h *raftv1.Header) { h.StartNumber = 1 }},
 		{"the same start number with another boot id, of a node that is down", func(h *raftv1.Header) { h.BootId = bytes.Repeat([]byte{7}, 16) }},
 	} {
 		header := func() *raftv1.Header {
-			h := s.between(s.leader, s.follower)
-			h.FromNode, h.StartNumber, h.BootId = s.gone.GetFromNode(), s.gone.GetStartNumber(), s.gone.GetBootId()
-			row.spoil(h)
+			h := s.replicaHeader(s.leader, s.follower)
+			h.FromNode, h.StartNumber, h.BootId = s.stoppedHeader.GetFromNode(), s.stoppedHeader.GetStartNumber(), s.stoppedHeader.GetBootId()
+			row.mutate(h)
 			return h
 		}
 		all = append(all,
@@ -195,22 +196,22 @@ func (s *stranger) casesWithoutOther() (all []hostileCase) {
 				return err
 			}},
 			hostileCase{"RaftService.InstallSnapshot", row.input, s.toFollower, func() error {
-				return s.install(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
+				return s.sendSnapshot(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
 			}},
 			hostileCase{"RaftService.Exchange", row.input, s.toFollower, func() error {
-				return s.shake(s.follower, &raftv1.Handshake{Header: frameHeader(header()), StoreId: s.storeOf(s.other), ToNode: uint64(s.follower), Version: uint32(raftcore.VersionKnown)})
+				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: frameHeader(header()), StoreId: s.storeOf(s.other), ToNode: uint64(s.follower), Version: uint32(raftcore.VersionKnown)})
 			}})
 	}
 	return all
 }
 
-// frameHeader is a header as frames and handshakes have it.
+// frameHeader returns h without the group and replica fields, as used in frames and handshakes.
 func frameHeader(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{ClusterId: h.GetClusterId(), FromNode: h.GetFromNode(), StartNumber: h.GetStartNumber(), BootId: h.GetBootId()}
 }
 
-// storeOf is the UUID of a node's store, which Probe tells anybody.
-func (s *stranger) storeOf(id raftcore.NodeID) string {
+// storeOf returns a node's store ID. It is not secret, because Probe returns it to any caller.
+func (s *hostileClient) storeOf(id raftcore.NodeID) string {
 	for _, n := range s.Nodes {
 		if rec, ok := n.core.Table().Meta.Node(id); ok {
 			return rec.GetStoreId()

@@ -19,14 +19,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// hostileRow is a row of testdata/hostile.md: what a node does about something that a stranger sends.
+// hostileRow is a row of testdata/hostile.md: the expected reaction of a node to one invalid input.
 type hostileRow struct {
-	code, reason   string // of the answer; no code: it is dropped without one
-	counter, label string // that goes up; no counter: none is promised
-	entry          bool   // it reaches a log, and is refused there by the state machine
+	code, reason   string // expected status; an empty code means that there is no response
+	counter, label string // the counter that must increase, if any
+	reachesLog     bool   // the input enters a Raft log and is rejected on apply
 }
 
-// hostileCase sends it. at is the node that gets it.
+// hostileCase sends the input of one hostileRow. at returns the node that receives it.
 type hostileCase struct {
 	rpc, input string
 	at         func() raftcore.NodeID
@@ -37,10 +37,10 @@ func (c hostileCase) name() string { return c.rpc + ": " + c.input }
 
 var (
 	hostileLine = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
-	quoted      = regexp.MustCompile("`([^`]+)`")
+	backquoted  = regexp.MustCompile("`([^`]+)`")
 )
 
-// hostileRows reads the committed table, by RPC and input.
+// hostileRows parses testdata/hostile.md, keyed by RPC and input.
 func hostileRows(t *testing.T) map[string]hostileRow {
 	t.Helper()
 	page, err := os.ReadFile("testdata/hostile.md")
@@ -58,16 +58,16 @@ func hostileRows(t *testing.T) map[string]hostileRow {
 			t.Errorf("testdata/hostile.md has two rows for %s", name)
 		}
 		answer, counted, _ := strings.Cut(cells[3], "counted as")
-		row := hostileRow{entry: cells[4] != "-"}
-		row.code, row.reason = twoOf(answer)
-		row.counter, row.label = twoOf(counted)
+		row := hostileRow{reachesLog: cells[4] != "-"}
+		row.code, row.reason = firstTwoCodeSpans(answer)
+		row.counter, row.label = firstTwoCodeSpans(counted)
 		rows[name] = row
 	}
 	return rows
 }
 
-func twoOf(s string) (first, second string) {
-	found := quoted.FindAllStringSubmatch(s, 2)
+func firstTwoCodeSpans(s string) (first, second string) {
+	found := backquoted.FindAllStringSubmatch(s, 2)
 	if len(found) > 0 {
 		first = found[0][1]
 	}
@@ -77,8 +77,8 @@ func twoOf(s string) (first, second string) {
 	return first, second
 }
 
-// answered says what came of a call: its code as docs have it, and its reason.
-func answered(err error) (code, reason string) {
+// codeAndReason returns the gRPC status code name and the ErrorInfo reason of err.
+func codeAndReason(err error) (code, reason string) {
 	st := status.Convert(err)
 	for _, d := range st.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -88,8 +88,8 @@ func answered(err error) (code, reason string) {
 	return st.Code().String(), reason
 }
 
-// run does what the case says, and returns what came of it other than its row says.
-func (s *stranger) run(c hostileCase, row hostileRow) error {
+// run sends a case's input, and returns an error if the reaction differs from row.
+func (s *hostileClient) run(c hostileCase, row hostileRow) error {
 	at, counted, term := c.at(), uint64(0), s.term()
 	if row.counter != "" {
 		counted = s.counter(at, row.counter, row.label)
@@ -98,14 +98,14 @@ func (s *stranger) run(c hostileCase, row hostileRow) error {
 	switch {
 	case row.code != "":
 		err := c.send()
-		code, reason := answered(err)
+		code, reason := codeAndReason(err)
 		if !strings.EqualFold(strings.ReplaceAll(row.code, "_", ""), code) || reason != row.reason {
 			return fmt.Errorf("%s %s (%v), want %s %s", code, reason, err, row.code, row.reason)
 		}
 		testkit.Eventually(s.t, "it is counted, or another term has begun", func() bool { return goesUp() || s.term() != term })
 	case row.counter == "":
 		return errors.New("the row promises nothing")
-	default: // A frame may be lost with its Exchange, which the node that it claims to come from takes back.
+	default: // Resend, because the frame is lost if the impersonated node reconnects first.
 		for !goesUp() && s.term() == term {
 			s.must(c.send())
 			tries := 0
@@ -118,14 +118,15 @@ func (s *stranger) run(c hostileCase, row hostileRow) error {
 	return nil
 }
 
-// runAll runs cases, each between two looks at every hash chain and before an append of somebody who means well.
-func (s *stranger) runAll(t *testing.T, cases []hostileCase, rows map[string]hostileRow) (refused, unchanged int) {
+// runAll runs each case, compares the hash chains before and after it, and then checks that a
+// normal append still works.
+func (s *hostileClient) runAll(t *testing.T, cases []hostileCase, rows map[string]hostileRow) (refused, unchanged int) {
 	for _, c := range cases {
 		row, ok := rows[c.name()]
 		if !ok {
 			counted := s.refusals(c.at())
 			err := c.send()
-			code, reason := answered(err)
+			code, reason := codeAndReason(err)
 			t.Errorf("testdata/hostile.md has no row for %s, which was answered %s %s (%v), and counted as %s", c.name(), code, reason, err, s.refusalsSince(c.at(), counted))
 			continue
 		}
@@ -136,7 +137,7 @@ func (s *stranger) runAll(t *testing.T, cases []hostileCase, rows map[string]hos
 			defer func() { s.t = outer }()
 			before, after := s.runInOneTerm(c, row)
 			refused++
-			if !row.entry {
+			if !row.reachesLog {
 				s.wantUnchanged(before, after)
 				unchanged++
 			}
@@ -146,13 +147,14 @@ func (s *stranger) runAll(t *testing.T, cases []hostileCase, rows map[string]hos
 	return refused, unchanged
 }
 
-// runInOneTerm runs a case, and returns how the cluster stood before and after it. What a case says of the leader is wrong
-// once another node leads, as after a write for which a busy disk took longer than an election: then it is run again.
-func (s *stranger) runInOneTerm(c hostileCase, row hostileRow) (before, after state) {
+// runInOneTerm runs a case and returns the group statuses before and after it. If the case fails
+// and the term has changed, as can happen on a busy disk, the case assumed the wrong leader and is
+// run again.
+func (s *hostileClient) runInOneTerm(c hostileCase, row hostileRow) (before, after groupStatuses) {
 	for {
-		before = s.led()
+		before = s.awaitOriginalLeader()
 		err := s.run(c, row)
-		after = s.settled()
+		after = s.awaitSettled()
 		if err == nil {
 			return before, after
 		}
@@ -163,8 +165,8 @@ func (s *stranger) runInOneTerm(c hostileCase, row hostileRow) (before, after st
 	}
 }
 
-// refusals are a node's counters of what was refused.
-func (l *live) refusals(id raftcore.NodeID) map[string]uint64 {
+// refusals returns a node's *_refused_total counters.
+func (l *liveCluster) refusals(id raftcore.NodeID) map[string]uint64 {
 	all := map[string]uint64{}
 	for _, s := range l.Nodes[id].counterSources() {
 		s.Each(func(name, _, value, _ string, count uint64) {
@@ -176,7 +178,7 @@ func (l *live) refusals(id raftcore.NodeID) map[string]uint64 {
 	return all
 }
 
-func (l *live) refusalsSince(id raftcore.NodeID, before map[string]uint64) (up []string) {
+func (l *liveCluster) refusalsSince(id raftcore.NodeID, before map[string]uint64) (up []string) {
 	for name, count := range l.refusals(id) {
 		if count > before[name] {
 			up = append(up, name)
@@ -186,7 +188,7 @@ func (l *live) refusalsSince(id raftcore.NodeID, before map[string]uint64) (up [
 	return up
 }
 
-// services are those that a node serves to anybody.
+// services lists the gRPC services of a node.
 var services = []struct {
 	name string
 	desc grpc.ServiceDesc
@@ -199,7 +201,7 @@ var services = []struct {
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
 }
 
-func TestEveryRPCHasItsRowsInTheCommittedTable(t *testing.T) {
+func TestHostileTableCoversEveryRPC(t *testing.T) {
 	rows := hostileRows(t)
 	for _, s := range services {
 		var methods []string
@@ -210,7 +212,7 @@ func TestEveryRPCHasItsRowsInTheCommittedTable(t *testing.T) {
 			methods = append(methods, m.StreamName)
 		}
 		for _, m := range methods {
-			for _, input := range []string{notAMessage, tooLong, inflated} {
+			for _, input := range []string{inputMalformed, inputTooLarge, inputCompressionBomb} {
 				if _, ok := rows[fmt.Sprintf("%s.%s: %s", s.name, m, input)]; !ok {
 					t.Errorf("testdata/hostile.md has no row for %s.%s: %s", s.name, m, input)
 				}
@@ -219,21 +221,22 @@ func TestEveryRPCHasItsRowsInTheCommittedTable(t *testing.T) {
 	}
 }
 
-func TestWhatStrangersSendIsAnsweredAsTheCommittedTableSaysAndChangesNothing(t *testing.T) {
+func TestHostileInputMatchesTable(t *testing.T) {
 	testkit.Long(t, "hundreds of invalid requests, each between two appends")
 	rows := hostileRows(t)
 	total := len(rows)
-	l := startLive(t)
-	s := newStranger(l)
+	l := startLiveCluster(t)
+	s := newHostileClient(l)
 	refused, unchanged := s.runAll(t, s.cases(), rows)
-	// The rest needs a node that is down: while it is up, only its own incarnation may speak for it.
-	s.otherGoes()
-	more, moreUnchanged := s.runAll(t, s.casesWithoutOther(), rows)
+	// The remaining cases impersonate a stopped node. A running node's own stream would take
+	// precedence.
+	s.stopOther()
+	more, moreUnchanged := s.runAll(t, s.stoppedNodeCases(), rows)
 	l.Start(s.other)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 	}
-	l.wantAll()
+	l.wantAllRecords()
 	for id := range l.Nodes {
 		if n := l.counter(id, "router_replicas_failed_total", "") + l.counter(id, "raft_quarantines_total", ""); n != 0 {
 			t.Errorf("node %d: %d replicas have failed", id, n)

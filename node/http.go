@@ -15,68 +15,69 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// httpServer serves what operators and their tools ask for.
-func (p *pages) httpServer() (*http.Server, error) {
-	metrics, err := p.figures.metricsHandler()
+// httpServer builds the server for health probes, metrics, the HTTP API, the debug endpoints and
+// the web console.
+func (p *httpHandlers) httpServer() (*http.Server, error) {
+	metrics, err := p.nodeMetrics.metricsHandler()
 	if err != nil {
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, p.Err()) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answer(w, p.registration.unready()) })
-	figures := func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, p.Err()) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, p.registration.notReadyReason()) })
+	serveMetrics := func(w http.ResponseWriter, r *http.Request) {
 		if !p.opened.Load() {
-			answer(w, errOpening)
+			writeProbeResult(w, errOpening)
 			return
 		}
 		metrics.ServeHTTP(w, r)
 	}
 	if !p.cfg.MetricsOpen {
-		figures = p.only(p.overview, figures)
+		serveMetrics = p.requirePermission(p.mayDescribeAll, serveMetrics)
 	}
-	mux.HandleFunc("GET /metrics", figures)
-	mux.Handle("/v1/", p.uses(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.api().ServeHTTP(w, r) })))
-	p.debugGroups(mux)
-	mux.HandleFunc("/", p.people)
+	mux.HandleFunc("GET /metrics", serveMetrics)
+	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.api().ServeHTTP(w, r) })))
+	p.registerDebugGroups(mux)
+	mux.HandleFunc("/", p.serveConsole)
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} { // in any order
-		mux.HandleFunc("GET /debug/pprof/"+path, p.only(p.operates, page))
+		mux.HandleFunc("GET /debug/pprof/"+path, p.requirePermission(p.mayAlterCluster, page))
 	}
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mux.ServeHTTP(patient{w}, r) })
-	conns := &httpConns{open: map[net.Conn]uint64{}}
-	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.state, ConnContext: withConn}, nil
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mux.ServeHTTP(deadlineWriter{w}, r) })
+	conns := &httpConnLimiter{open: map[net.Conn]uint64{}}
+	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.onStateChange, ConnContext: withConn}, nil
 }
 
-// people shows the page for people.
-func (p *pages) people(w http.ResponseWriter, r *http.Request) {
+// serveConsole serves the web console, or status 503 while the node is starting.
+func (p *httpHandlers) serveConsole(w http.ResponseWriter, r *http.Request) {
 	if c := p.console.Load(); c != nil {
 		c.ServeHTTP(w, r)
 		return
 	}
-	w.Header().Set("Refresh", "2") // a browser asks again
-	answer(w, cmp.Or(p.registration.unready(), errOpening))
+	w.Header().Set("Refresh", "2") // makes the browser retry
+	writeProbeResult(w, cmp.Or(p.registration.notReadyReason(), errOpening))
 }
 
-// newConsole makes the page for people; nil without an HTTP address.
-func (p *pages) newConsole() *console.Console {
+// newConsole creates the web console. It returns nil if HTTP is disabled.
+func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpLis == nil {
 		return nil
 	}
-	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.services, Gate: p.gate, Near: p.near,
+	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.services, Gate: p.gate, Near: p.checkLocalClient,
 		Meta:  func() *metadata.State { return p.core.Table().Meta },
 		Alive: func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
-		Who:   func(r *http.Request) (access.Caller, error) { return p.services.Caller(shown(r)) },
+		Who:   func(r *http.Request) (access.Caller, error) { return p.services.Caller(requestCredentials(r)) },
 	})
 }
 
-// api is what curl asks. It is there once the services are.
-func (h *host) api() http.Handler {
+// api returns the handler of the HTTP API. Call it only after the services have been created.
+func (h *nodeState) api() http.Handler {
 	h.apiOnce.Do(func() { h.apiHandler = httpapi.New(h.services.Inside()) })
 	return h.apiHandler
 }
 
 var errOpening = errors.New("the node is still opening its store (the data on disk); after a crash, this includes replaying the write-ahead log")
 
-func answer(w http.ResponseWriter, err error) {
+func writeProbeResult(w http.ResponseWriter, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

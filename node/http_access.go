@@ -19,112 +19,115 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// handshakeRecord is the first byte of a client that speaks TLS. No request of HTTP begins with it.
-const handshakeRecord = 0x16
+// tlsHandshakeByte is the first byte that a TLS client sends. No HTTP request starts with it.
+const tlsHandshakeByte = 0x16
 
-// eitherListener takes TLS and plaintext, told apart by what a client says first: probes and scrapers go on as they are when a node gets
-// certificates.
-type eitherListener struct {
+// optionalTLSListener accepts both TLS and plaintext, and distinguishes them by the client's first
+// byte. Health probes and scrapers therefore keep working when TLS is enabled on a node.
+type optionalTLSListener struct {
 	net.Listener
-	files *tlsfiles.Files // nil = plaintext alone
+	files *tlsfiles.Files // nil means plaintext only
 }
 
-// Accept is part of net.Listener.
-func (l eitherListener) Accept() (net.Conn, error) {
+// Accept implements net.Listener.
+func (l optionalTLSListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil || l.files == nil {
 		return c, err
 	}
-	return &eitherConn{Conn: c, files: l.files}, nil
+	return &optionalTLSConn{Conn: c, files: l.files}, nil
 }
 
-// eitherConn finds out what its client speaks when it is first read from, by which time the server has set a deadline.
-type eitherConn struct {
+// optionalTLSConn detects TLS on the first Read, by which time the server has set a deadline.
+type optionalTLSConn struct {
 	net.Conn
-	files   *tlsfiles.Files
-	first   []byte // read, and not yet given to the server; nil = nothing was read
-	secured atomic.Pointer[tls.Conn]
-	failed  error
+	files     *tlsfiles.Files
+	peeked    []byte // bytes read but not yet returned; nil before the first Read
+	tlsConn   atomic.Pointer[tls.Conn]
+	detectErr error
 }
 
-// Read is part of net.Conn.
-func (c *eitherConn) Read(b []byte) (int, error) {
-	if c.first == nil {
-		c.failed = c.open()
+// Read implements net.Conn.
+func (c *optionalTLSConn) Read(b []byte) (int, error) {
+	if c.peeked == nil {
+		c.detectErr = c.detectTLS()
 	}
-	if c.failed != nil {
-		return 0, c.failed
+	if c.detectErr != nil {
+		return 0, c.detectErr
 	}
-	if t := c.secured.Load(); t != nil {
+	if t := c.tlsConn.Load(); t != nil {
 		return t.Read(b)
 	}
 	return c.readPlain(b)
 }
 
-func (c *eitherConn) readPlain(b []byte) (int, error) {
-	if len(c.first) == 0 {
+func (c *optionalTLSConn) readPlain(b []byte) (int, error) {
+	if len(c.peeked) == 0 {
 		return c.Conn.Read(b)
 	}
-	n := copy(b, c.first)
-	c.first = c.first[n:]
+	n := copy(b, c.peeked)
+	c.peeked = c.peeked[n:]
 	return n, nil
 }
 
-// Write is part of net.Conn.
-func (c *eitherConn) Write(b []byte) (int, error) {
-	if t := c.secured.Load(); t != nil {
+// Write implements net.Conn.
+func (c *optionalTLSConn) Write(b []byte) (int, error) {
+	if t := c.tlsConn.Load(); t != nil {
 		return t.Write(b)
 	}
 	return c.Conn.Write(b)
 }
 
-// Close is part of net.Conn. It says TLS's goodbye: an answer may end by it.
-func (c *eitherConn) Close() error {
-	if t := c.secured.Load(); t != nil {
+// Close implements net.Conn. It sends the TLS close_notify alert, which may mark the end of a
+// response.
+func (c *optionalTLSConn) Close() error {
+	if t := c.tlsConn.Load(); t != nil {
 		return t.Close()
 	}
 	return c.Conn.Close()
 }
 
-func (c *eitherConn) open() error {
-	c.first = make([]byte, 1)
-	if _, err := io.ReadFull(c.Conn, c.first); err != nil || c.first[0] != handshakeRecord {
+func (c *optionalTLSConn) detectTLS() error {
+	c.peeked = make([]byte, 1)
+	if _, err := io.ReadFull(c.Conn, c.peeked); err != nil || c.peeked[0] != tlsHandshakeByte {
 		return err
 	}
 	cfg := c.files.Server().Clone()
 	cfg.NextProtos = []string{"http/1.1"}
-	if cfg.ClientAuth == tls.RequireAndVerifyClientCert { // who has none can log in, or see what everybody may
+	// Clients without a certificate may use a password or the public endpoints.
+	if cfg.ClientAuth == tls.RequireAndVerifyClientCert {
 		cfg.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	t := tls.Server(&restored{c}, cfg)
+	t := tls.Server(&replayConn{c}, cfg)
 	if err := t.Handshake(); err != nil {
 		if !errors.Is(err, io.EOF) {
 			c.files.Complain(hostOf(c.Conn), err)
 		}
 		return err
 	}
-	c.secured.Store(t)
+	c.tlsConn.Store(t)
 	return nil
 }
 
-// restored is an eitherConn's own connection, with the byte again by which it was found to be TLS.
-type restored struct{ *eitherConn }
+// replayConn is the raw connection under the TLS layer. It replays the byte that detectTLS
+// consumed.
+type replayConn struct{ *optionalTLSConn }
 
-// Read is part of net.Conn.
-func (r *restored) Read(b []byte) (int, error) { return r.readPlain(b) }
+// Read implements net.Conn.
+func (r *replayConn) Read(b []byte) (int, error) { return r.readPlain(b) }
 
-// Write is part of net.Conn.
-func (r *restored) Write(b []byte) (int, error) { return r.Conn.Write(b) }
+// Write implements net.Conn.
+func (r *replayConn) Write(b []byte) (int, error) { return r.Conn.Write(b) }
 
-// Close is part of net.Conn.
-func (r *restored) Close() error { return r.Conn.Close() }
+// Close implements net.Conn.
+func (r *replayConn) Close() error { return r.Conn.Close() }
 
-// sever ends a connection without waiting for its client.
-func sever(c net.Conn) {
-	if either, ok := c.(*eitherConn); ok {
-		c = either.Conn
+// closeImmediately closes a connection without the TLS shutdown, which could block on the client.
+func closeImmediately(c net.Conn) {
+	if conn, ok := c.(*optionalTLSConn); ok {
+		c = conn.Conn
 	}
-	_ = c.Close() // the server notices
+	_ = c.Close() // the HTTP server cleans up when its next read fails
 }
 
 func hostOf(c net.Conn) string {
@@ -137,24 +140,24 @@ func hostOf(c net.Conn) string {
 
 type connKey struct{}
 
-// withConn is an http.Server's ConnContext.
+// withConn stores the connection in the request context. It is used as http.Server.ConnContext.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// shown is what the sender of a request shows of who it is.
-func shown(r *http.Request) api.Shown {
+// requestCredentials returns the Authorization header, remote host and TLS state of a request.
+func requestCredentials(r *http.Request) api.Shown {
 	s := api.Shown{Login: r.Header.Get("Authorization")}
 	raw, ok := r.Context().Value(connKey{}).(net.Conn)
 	if !ok {
 		return s
 	}
 	s.Host = hostOf(raw)
-	either, ok := raw.(*eitherConn)
+	conn, ok := raw.(*optionalTLSConn)
 	if !ok {
 		return s
 	}
-	if t := either.secured.Load(); t != nil {
+	if t := conn.tlsConn.Load(); t != nil {
 		s.Encrypted = true
 		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 {
 			s.Cert = certs[0]
@@ -163,61 +166,65 @@ func shown(r *http.Request) api.Shown {
 	return s
 }
 
-// uses lets in who may use the cluster by HTTP, for whom the request's context then names. While no rules are asked that is whoever is on
-// this host, unless HTTPOpen says otherwise: this address is often open to more than clients. Pages of others in a browser are kept out.
-func (p *pages) uses(page http.Handler) http.HandlerFunc {
-	foreign := http.NewCrossOriginProtection()
+// authenticateAPI authenticates requests to the HTTP API and stores the caller in the request
+// context. While authorization is disabled, it admits only local clients unless HTTPOpen is set,
+// because the HTTP address is often more exposed than the client address. It always rejects unsafe
+// cross-origin browser requests.
+func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
+	crossOrigin := http.NewCrossOriginProtection()
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.started.Load() {
 			httpapi.Reject(w, r, errOpening.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		err := foreign.Check(r)
-		who, asked := access.Caller{Host: shown(r).Host}, p.gate.On()
-		if err == nil && !asked {
-			err = p.near(r, who)
+		err := crossOrigin.Check(r)
+		caller, authEnabled := access.Caller{Host: requestCredentials(r).Host}, p.gate.On()
+		if err == nil && !authEnabled {
+			err = p.checkLocalClient(r, caller)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
-		if asked {
-			who, err = p.services.Caller(shown(r))
+		if authEnabled {
+			caller, err = p.services.Caller(requestCredentials(r))
 		}
 		if err != nil {
-			refuse(w, who, err)
+			writeAuthError(w, caller, err)
 			return
 		}
-		page.ServeHTTP(w, r.WithContext(access.With(r.Context(), who)))
+		page.ServeHTTP(w, r.WithContext(access.With(r.Context(), caller)))
 	}
 }
 
-// proxied says that a proxy passes a request on: one on this host speaks for anybody.
-func proxied(r *http.Request) bool {
+// isProxied reports whether a proxy forwarded the request. A local proxy may relay remote clients.
+func isProxied(r *http.Request) bool {
 	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(h string) bool { return r.Header.Get(h) != "" })
 }
 
-// near refuses who is elsewhere, and a browser here that was sent by somebody else's name for this host.
-func (p *pages) near(r *http.Request, who access.Caller) error {
+// checkLocalClient rejects remote clients. It also rejects a local browser that used a foreign host
+// name, as in DNS rebinding.
+func (p *httpHandlers) checkLocalClient(r *http.Request, caller access.Caller) error {
 	if p.cfg.HTTPOpen {
 		return nil
 	}
-	if !isLoopback(who.Host) || proxied(r) {
+	if !isLoopback(caller.Host) || isProxied(r) {
 		return errors.New("the HTTP API serves only local clients while authorization is disabled: enable authorization, or start the node with --http-open")
 	}
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
 		host = r.Host
 	}
-	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // Validate has seen it
+	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // already checked by Validate
 	if !isLoopback(strings.Trim(host, "[]")) && host != own {
 		return fmt.Errorf("the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, enable authorization, or start the node with --http-open", host)
 	}
 	return nil
 }
 
-// only shows a page to who may see it, while rules are asked.
-func (p *pages) only(may func(context.Context) error, page http.HandlerFunc) http.HandlerFunc {
+// requirePermission serves page only to callers that pass the check may. It checks nothing while
+// authorization is disabled.
+func (p *httpHandlers) requirePermission(may func(context.Context) error, page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !p.started.Load() && p.cfg.Authorization:
@@ -227,33 +234,34 @@ func (p *pages) only(may func(context.Context) error, page http.HandlerFunc) htt
 			page(w, r)
 			return
 		}
-		who, err := p.services.Caller(shown(r))
-		ctx := access.With(r.Context(), who)
+		caller, err := p.services.Caller(requestCredentials(r))
+		ctx := access.With(r.Context(), caller)
 		if err == nil {
 			err = may(ctx)
 		}
 		if err != nil {
-			refuse(w, who, err)
+			writeAuthError(w, caller, err)
 			return
 		}
 		page(w, r.WithContext(ctx))
 	}
 }
 
-// refuse says why. Who has not logged in is asked to, which has browsers show a form.
-func refuse(w http.ResponseWriter, who access.Caller, err error) {
+// writeAuthError responds with 403, or with 401 if the caller has not logged in, which makes
+// browsers show a login prompt.
+func writeAuthError(w http.ResponseWriter, caller access.Caller, err error) {
 	code := http.StatusForbidden
-	if who.User == "" {
+	if caller.User == "" {
 		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
 		code = http.StatusUnauthorized
 	}
 	http.Error(w, err.Error(), code)
 }
 
-// overview is for pages that name topics and groups.
-func (p *pages) overview(ctx context.Context) error { return p.services.MayOverview(ctx) }
+// mayDescribeAll is the permission check for endpoints that list all topics and groups.
+func (p *httpHandlers) mayDescribeAll(ctx context.Context) error { return p.services.MayOverview(ctx) }
 
-// operates is for pages that show the process itself.
-func (p *pages) operates(ctx context.Context) error {
+// mayAlterCluster is the permission check for endpoints that expose the process, such as pprof.
+func (p *httpHandlers) mayAlterCluster(ctx context.Context) error {
 	return p.gate.May(ctx, acl.Alter, acl.TheCluster)
 }

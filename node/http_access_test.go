@@ -19,8 +19,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// authorized enables authorization, with root as the first user and admin.
-func authorized(cfg *Config) {
+// withAuthorization enables authorization, with root as the first user and admin.
+func withAuthorization(cfg *Config) {
 	cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "secret"
 }
 
@@ -29,16 +29,16 @@ func awaitFirstUser(t *testing.T, n *Node) {
 	testkit.Eventually(t, "the first user exists", func() bool { return n.core.Table().Meta.Access().Revision() > 0 })
 }
 
-// startGuarded starts a cluster of one node with TLS and authorization, whose first user is root.
-func startGuarded(t *testing.T, o *office, change func(*Config)) *Node {
+// startAuthNode starts a single-node cluster with TLS and authorization, whose first user is root.
+func startAuthNode(t *testing.T, o *testCA, change func(*Config)) *Node {
 	t.Helper()
-	n := startNode(t, authorized, func(cfg *Config) { cfg.ClientTLS = o.node(1, "127.0.0.1") }, change)
+	n := startNode(t, withAuthorization, func(cfg *Config) { cfg.ClientTLS = o.nodeCert(1, "127.0.0.1") }, change)
 	awaitFirstUser(t, n)
 	return n
 }
 
-// get asks for a page, and returns how that went; login is NAME:PASSWORD, or empty.
-func get(t *testing.T, with *tls.Config, url, login string) int {
+// getStatus sends a GET request and returns the status code. login is NAME:PASSWORD, or empty.
+func getStatus(t *testing.T, with *tls.Config, url, login string) int {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	must(t, err)
@@ -54,16 +54,16 @@ func get(t *testing.T, with *tls.Config, url, login string) int {
 	return resp.StatusCode
 }
 
-func TestPagesAreForWhoMaySeeThem(t *testing.T) {
+func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 	t.Parallel()
-	o := newOffice(t)
-	n := startGuarded(t, o, func(*Config) {})
+	o := newTestCA(t)
+	n := startAuthNode(t, o, func(*Config) {})
 	_, err := n.services.ChangeRules(access.AsNode(t.Context()), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{
 		{Principal: "User:ada", Operation: "describe", Kind: "cluster"}, {Principal: "User:ada", Operation: "describe", Kind: "topic", Name: "*"},
 		{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
 	}})
 	must(t, err)
-	nobody, root, ada, eve := o.client("nobody").Clone(), o.client("root"), o.client("ada"), o.client("eve")
+	nobody, root, ada, eve := o.clientTLS("nobody").Clone(), o.clientTLS("root"), o.clientTLS("ada"), o.clientTLS("eve")
 	nobody.Certificates = nil
 	for _, tc := range []struct {
 		who   string
@@ -79,23 +79,23 @@ func TestPagesAreForWhoMaySeeThem(t *testing.T) {
 		{"who may nothing", eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
 	} {
 		for path, want := range tc.want { // in any order
-			if got := get(t, tc.with, "https://"+n.HTTPAddr()+path, tc.login); got != want {
+			if got := getStatus(t, tc.with, "https://"+n.HTTPAddr()+path, tc.login); got != want {
 				t.Errorf("%s gets %d for %s, want %d", tc.who, got, path, want)
 			}
 		}
 	}
 	for path, want := range map[string]int{"/livez": 200, "/metrics": 401} { // in any order
-		if got := get(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
+		if got := getStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
 			t.Errorf("in plaintext %s is answered with %d, want %d", path, got, want)
 		}
 	}
 }
 
-func TestMetricsMayBeOpen(t *testing.T) {
+func TestMetricsOpenSkipsAuthentication(t *testing.T) {
 	t.Parallel()
-	n := startGuarded(t, newOffice(t), func(c *Config) { c.MetricsOpen = true })
+	n := startAuthNode(t, newTestCA(t), func(c *Config) { c.MetricsOpen = true })
 	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} { // in any order
-		if got := get(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
+		if got := getStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
 			t.Errorf("%s is answered with %d, want %d", path, got, want)
 		}
 	}
@@ -119,18 +119,18 @@ func auditLines(t *testing.T, file string, count int) (lines []auditLine) {
 	return lines
 }
 
-func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
+func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	t.Parallel()
-	o, file := newOffice(t), filepath.Join(t.TempDir(), "audit.log")
-	n := startGuarded(t, o, func(c *Config) { c.AuditLog = file })
-	nobody := o.client("nobody").Clone()
+	o, file := newTestCA(t), filepath.Join(t.TempDir(), "audit.log")
+	n := startAuthNode(t, o, func(c *Config) { c.AuditLog = file })
+	nobody := o.clientTLS("nobody").Clone()
 	nobody.Certificates = nil
 	if first := auditLines(t, file, 2); first[0].Who != "node 1" || first[0].What != "put user root" {
 		t.Errorf("it begins with %+v", first)
 	}
 	must(t, os.Rename(file, file+".1"))
-	get(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
-	get(t, o.client("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
+	getStatus(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
+	getStatus(t, o.clientTLS("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
 	root := access.With(t.Context(), access.Caller{User: "root", Host: "10.0.0.9"})
 	must(t, n.gate.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
 	_, err := n.services.ChangeRules(root, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}})
@@ -148,13 +148,13 @@ func TestRefusalsAndChangesGoToALogOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestLinesThatNoDiskTakesAreCounted(t *testing.T) {
+func TestAuditLogCountsLostLines(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "gone")
 	must(t, os.Mkdir(dir, 0o700))
 	a, err := openAudit(filepath.Join(dir, "audit.log"), new(Config).withDefaults().Logger)
 	must(t, err)
 	must(t, os.RemoveAll(dir))
-	a.note(access.Event{Who: access.Caller{Login: new(metav1.User)}, Act: "log in", Decision: access.Refused})
+	a.record(access.Event{Who: access.Caller{Login: new(metav1.User)}, Act: "log in", Decision: access.Refused})
 	a.close()
 	a.Each(func(name, _, _, _ string, lost uint64) {
 		if name != "audit_lines_lost_total" || lost != 1 {

@@ -7,30 +7,32 @@ import (
 	"time"
 )
 
-// Limits of the HTTP address. Whoever connects there takes file descriptors that clients, peers and the store need too.
+// Limits of the HTTP listener. Its connections use file descriptors that clients, peers and the
+// store also need.
 const (
-	httpHeaderTimeout  = 5 * time.Second  // for a client to send its request's header
-	httpIdleTimeout    = 30 * time.Second // between two requests of a connection
-	httpWriteTimeout   = 20 * time.Second // for a client to take something of what is written to it
+	httpHeaderTimeout  = 5 * time.Second  // for the client to send the request header
+	httpIdleTimeout    = 30 * time.Second // between two requests on a connection
+	httpWriteTimeout   = 20 * time.Second // for the client to accept one write
 	httpConnectionsMax = 128
 )
 
-// httpConns bounds how many connections are open. Above that the one that has asked nothing for longest is closed, so that
-// probes are answered however many others hold.
-type httpConns struct {
-	mu   sync.Mutex
-	open map[net.Conn]uint64 // since which turn it has no request under way; 0 = it has one
-	turn uint64
+// httpConnLimiter limits the number of open HTTP connections. Above the limit it closes the
+// connection that has been idle longest, so that idle connections cannot lock out health probes.
+type httpConnLimiter struct {
+	mu sync.Mutex
+	// The value of idleSeq when the connection became idle; 0 while it is active.
+	open    map[net.Conn]uint64
+	idleSeq uint64
 }
 
-// state is an http.Server's ConnState.
-func (h *httpConns) state(c net.Conn, s http.ConnState) {
+// onStateChange is used as http.Server.ConnState.
+func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch s {
 	case http.StateNew, http.StateIdle:
-		h.turn++
-		h.open[c] = h.turn
+		h.idleSeq++
+		h.open[c] = h.idleSeq
 	case http.StateActive:
 		h.open[c] = 0
 	default:
@@ -47,18 +49,20 @@ func (h *httpConns) state(c net.Conn, s http.ConnState) {
 	}
 	if oldest != nil {
 		delete(h.open, oldest)
-		sever(oldest)
+		closeImmediately(oldest)
 	}
 }
 
-// patient gives a client httpWriteTimeout for each write: a whole answer may take longer, as a profile does. Without a limit,
-// answers that nobody takes would gather in memory.
-type patient struct{ http.ResponseWriter }
+// deadlineWriter applies httpWriteTimeout to each write rather than to the whole response, because
+// a response such as a CPU profile may take longer. Without a timeout, unread responses would
+// accumulate in memory.
+type deadlineWriter struct{ http.ResponseWriter }
 
-func (p patient) Write(b []byte) (int, error) {
-	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(time.Now().Add(httpWriteTimeout)) // where it fails, so does the write
+func (p deadlineWriter) Write(b []byte) (int, error) {
+	// If this fails, the write fails too.
+	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(time.Now().Add(httpWriteTimeout))
 	return p.ResponseWriter.Write(b)
 }
 
-// Unwrap is for http.ResponseController.
-func (p patient) Unwrap() http.ResponseWriter { return p.ResponseWriter }
+// Unwrap lets http.ResponseController reach the underlying writer.
+func (p deadlineWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }

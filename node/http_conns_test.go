@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-func TestIdleConnectionsToTheHTTPAddressMakeRoomForOthers(t *testing.T) {
-	conns := &httpConns{open: map[net.Conn]uint64{}}
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(patient{w}, nil) }))
-	s.Config.ConnState = conns.state
+func TestHTTPEvictsIdleConnections(t *testing.T) {
+	conns := &httpConnLimiter{open: map[net.Conn]uint64{}}
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(deadlineWriter{w}, nil) }))
+	s.Config.ConnState = conns.onStateChange
 	s.Start()
 	defer s.Close()
 	var all []net.Conn
@@ -30,7 +30,7 @@ func TestIdleConnectionsToTheHTTPAddressMakeRoomForOthers(t *testing.T) {
 		}
 	}
 	held := 0
-	for _, c := range all { // each is answered or closed
+	for _, c := range all { // count the connections that are still open
 		_, _ = io.WriteString(c, "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
 		if n, err := c.Read(make([]byte, 1000)); n > 0 && err == nil {
 			held++

@@ -17,25 +17,28 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Where the store is in the data directory: its keys, and, once the cluster's version allows it, what was appended.
+// Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
+// appended entries, once the cluster version supports the journal.
 const (
 	storeDir   = "store"
 	journalDir = "journal"
 )
 
-// ofFileSystems are names that file systems put into their own root, which may be the data directory: what a check found, and
-// snapshots. NFS servers call a file that was removed while somebody had it open .nfs and a number.
-var ofFileSystems = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", ".nfs*"}
+// fileSystemEntries are names that file systems create themselves, such as fsck results and
+// snapshots. They appear if the data directory is a mount point. NFS renames a file that is deleted
+// while open to .nfs followed by a number.
+var fileSystemEntries = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", ".nfs*"}
 
-func ofFileSystem(name string) bool {
-	return slices.ContainsFunc(ofFileSystems, func(pattern string) bool {
+func isFileSystemEntry(name string) bool {
+	return slices.ContainsFunc(fileSystemEntries, func(pattern string) bool {
 		prefix, open := strings.CutSuffix(pattern, "*")
 		return name == pattern || open && strings.HasPrefix(name, prefix)
 	})
 }
 
-// openStore opens the data directory, which checkDataDir has let pass, or refuses it with a *DataError.
-func openStore(cfg Config, b budget, onFatal func(error), counters *store.Counters) (store.KV, error) {
+// openStore opens the store in a data directory that has passed checkDataDir. It returns a
+// *DataError or *StorageError on failure.
+func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
@@ -43,30 +46,30 @@ func openStore(cfg Config, b budget, onFatal func(error), counters *store.Counte
 		return nil, &DataError{fmt.Sprintf("cannot create the data directory: %v", err)}
 	}
 	kv, err := store.Open(store.PebbleOptions{
-		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtable, CacheBytes: int64(b.blocks),
+		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtable, CacheBytes: int64(b.blockCache),
 		Logf: func(format string, args ...any) {
 			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 		},
 	})
 	if err != nil {
-		return nil, refusedStore(err, cfg.DataDir, cfg.ID)
+		return nil, storeOpenError(err, cfg.DataDir, cfg.ID)
 	}
 	return kv, nil
 }
 
-// refusedStore says why the store in a data directory does not open.
-func refusedStore(err error, dir string, id raftcore.NodeID) error {
+// storeOpenError converts an error from opening the store to a *DataError or *StorageError.
+func storeOpenError(err error, dir string, id raftcore.NodeID) error {
 	switch {
 	case errors.Is(err, store.ErrLocked):
 		return &DataError{fmt.Sprintf("data directory %s is in use by another process", dir)}
 	case errors.Is(err, store.ErrForeign), errors.Is(err, store.ErrNewerFormat):
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, err)}
 	}
-	return &StorageError{withRemedy(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
+	return &StorageError{withRecoveryHint(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
 }
 
-// makeDurableDir creates dir and what is missing above it, for this user alone, and syncs each parent: a
-// directory that a power loss takes away takes everything in it, however often that was synced.
+// makeDurableDir creates dir and any missing parents with mode 0700, and fsyncs each parent.
+// Otherwise a power loss could remove the directory together with the fsynced files in it.
 func makeDurableDir(dir string) error {
 	var parents []string
 	for d := filepath.Clean(dir); ; d = filepath.Dir(d) {
@@ -88,8 +91,8 @@ func makeDurableDir(dir string) error {
 	return nil
 }
 
-// checkDataDir refuses a directory that holds something else than a store: a mistyped path must not be
-// written to.
+// checkDataDir rejects a directory that contains unrelated files, so that the node never writes to
+// a mistyped path.
 func checkDataDir(dir string) error {
 	names, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -99,15 +102,15 @@ func checkDataDir(dir string) error {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	for _, n := range names {
-		if !slices.Contains([]string{storeDir, journalDir, reserveFile, laterFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), copiesPrefix) && !ofFileSystem(n.Name()) {
+		if !slices.Contains([]string{storeDir, journalDir, reserveFile, versionFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), recoveryCopyPrefix) && !isFileSystemEntry(n.Name()) {
 			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
-	return checkMark(dir)
+	return checkVersionFile(dir)
 }
 
-// loadIdentity reads who the store says this node is, checks it against cfg, and makes a new identity for an
-// empty store. Nothing is written.
+// loadIdentity reads the node's identity from the store and checks it against cfg. For an empty
+// store it returns a new identity. It writes nothing.
 func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	v, err := kv.View()
 	if err != nil {
@@ -115,7 +118,7 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	}
 	self, ok, err := store.LoadNode(v)
 	if err := errors.Join(err, v.Close()); err != nil {
-		return store.Node{}, &DataError{withRemedy(err, cfg.ID).Error()}
+		return store.Node{}, &DataError{withRecoveryHint(err, cfg.ID).Error()}
 	}
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
 		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
@@ -130,7 +133,8 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 			State: raftv1.StoreState_STORE_STATE_EMPTY, Bootstrap: set,
 		}, nil
 	}
-	if self.NodeID == 0 && len(cfg.Join) == 0 { // EMPTY, with a store id: it had begun to join
+	// A store ID without a node ID means an interrupted join.
+	if self.NodeID == 0 && len(cfg.Join) == 0 {
 		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: restart it with --join set to the addresses of nodes in the cluster"}}
 	}
 	if cfg.ID != 0 && self.NodeID != 0 && cfg.ID != self.NodeID {

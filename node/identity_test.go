@@ -19,11 +19,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func config(t *testing.T, dir string) Config {
+func singleNodeConfig(t *testing.T, dir string) Config {
 	return Config{ID: 1, DataDir: dir, ClientAddr: testkit.Addr(t), PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"}}
 }
 
-func TestANewerFormatIsRefusedAndLeftAlone(t *testing.T) {
+func TestStartRejectsNewerFormat(t *testing.T) {
 	dir := t.TempDir()
 	open := func() store.KV {
 		kv, err := store.OpenPebble(store.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
@@ -38,8 +38,8 @@ func TestANewerFormatIsRefusedAndLeftAlone(t *testing.T) {
 	if err := errors.Join(kv.Commit(b, true), kv.Close()); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second time proves that the first has changed nothing
-		_, err := Start(t.Context(), config(t, dir))
+	for range 2 { // the second attempt shows that the first changed nothing
+		_, err := Start(t.Context(), singleNodeConfig(t, dir))
 		var data *DataError
 		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.VersionKnown+1)) {
 			t.Fatalf("%v, want a refusal that names the format", err)
@@ -47,14 +47,14 @@ func TestANewerFormatIsRefusedAndLeftAlone(t *testing.T) {
 	}
 }
 
-func TestADirectoryWithSomethingElseIsRefusedAndLeftAlone(t *testing.T) {
+func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 	for name, free := range map[string]uint64{"with room for a reserve": 100 << 30, "on a full disk": 0} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			for _, file := range []string{"thesis.txt", reserveFile} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte("mine"), 0o600))
 			}
-			cfg := config(t, dir)
+			cfg := singleNodeConfig(t, dir)
 			cfg.FreeSpace = func(string) (uint64, uint64, error) { return free, 100 << 30, nil }
 			_, err := Start(t.Context(), cfg)
 			var data *DataError
@@ -68,20 +68,20 @@ func TestADirectoryWithSomethingElseIsRefusedAndLeftAlone(t *testing.T) {
 	}
 }
 
-func TestTheRootOfAFileSystemIsADataDirectory(t *testing.T) {
+func TestStartAcceptsFileSystemRoot(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range ofFileSystems {
+	for _, name := range fileSystemEntries {
 		must(t, os.Mkdir(filepath.Join(dir, strings.Replace(name, "*", "0000000000a1b2c300000001", 1)), 0o700))
 	}
-	n, err := Start(t.Context(), config(t, dir))
+	n, err := Start(t.Context(), singleNodeConfig(t, dir))
 	must(t, err)
 	must(t, n.Close())
 }
 
-func TestEveryStartHasTheNextNumber(t *testing.T) {
+func TestStartIncrementsStartNumber(t *testing.T) {
 	dir := t.TempDir()
 	for want := uint64(1); want <= 3; want++ {
-		n, err := Start(t.Context(), config(t, dir))
+		n, err := Start(t.Context(), singleNodeConfig(t, dir))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func TestEveryStartHasTheNextNumber(t *testing.T) {
 	}
 }
 
-func TestEveryFaultOfAConfigIsReportedAtOnce(t *testing.T) {
+func TestValidateReportsAllProblems(t *testing.T) {
 	_, err := Start(t.Context(), Config{ClientAddr: "nowhere", PeerAddr: "10.0.0.1:99999", ElectionTimeout: 1, RecordBytesMax: -1, ConsumerSessionTimeout: time.Second,
 		Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "a:1"}})
 	var usage *UsageError
@@ -108,8 +108,8 @@ func TestEveryFaultOfAConfigIsReportedAtOnce(t *testing.T) {
 	}
 }
 
-func TestOthersAreToldTheHostThatTheNodeWasGivenAndThePortThatItHas(t *testing.T) {
-	cfg := config(t, t.TempDir())
+func TestAdvertiseKeepsHostAndUsesBoundPort(t *testing.T) {
+	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.ClientAddr, cfg.PeerAddr, cfg.Bootstrap = "localhost:0", "localhost:0", map[raftcore.NodeID]string{1: "localhost:0"}
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
@@ -121,7 +121,7 @@ func TestOthersAreToldTheHostThatTheNodeWasGivenAndThePortThatItHas(t *testing.T
 	}
 }
 
-func TestAnAddressThatOthersCannotDialIsNotTold(t *testing.T) {
+func TestValidateRejectsWildcardAdvertise(t *testing.T) {
 	for _, addr := range []string{":7070", "0.0.0.0:7070", "[::]:7070", "[::0]:0"} {
 		cfg := Config{DataDir: "d", ClientAddr: addr, PeerAddr: addr, Insecure: true, Join: []string{"a:1"}}
 		err := cfg.Validate()
@@ -135,8 +135,8 @@ func TestAnAddressThatOthersCannotDialIsNotTold(t *testing.T) {
 	}
 }
 
-func TestWhatTheClusterWouldNotRecordOfANodeIsRefusedAtOnce(t *testing.T) {
-	cfg := config(t, t.TempDir())
+func TestValidateRejectsInvalidRack(t *testing.T) {
+	cfg := singleNodeConfig(t, t.TempDir())
 	for rack, want := range map[string]string{
 		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`, strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack is 513 bytes long: the maximum is 512", "Zürich": "",
 	} {
@@ -147,15 +147,15 @@ func TestWhatTheClusterWouldNotRecordOfANodeIsRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestANodeThatFailsToStartLeavesNothingBehind(t *testing.T) {
+func TestStartFailureReleasesResources(t *testing.T) {
 	t.Parallel()
-	first, err := Start(t.Context(), config(t, t.TempDir()))
+	first, err := Start(t.Context(), singleNodeConfig(t, t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer first.Close()
-	cfg := config(t, t.TempDir())
-	cfg.HTTPAddr = first.ClientAddr() // taken
+	cfg := singleNodeConfig(t, t.TempDir())
+	cfg.HTTPAddr = first.ClientAddr() // already in use
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--http-addr") {
 		t.Fatalf("%v", err)
 	}
@@ -169,9 +169,9 @@ func TestANodeThatFailsToStartLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestADamagedStoreIsAStorageFailureAndNotTakenForEmpty(t *testing.T) {
+func TestStartReportsCorruptStore(t *testing.T) {
 	dir := t.TempDir()
-	n, err := Start(t.Context(), config(t, dir))
+	n, err := Start(t.Context(), singleNodeConfig(t, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,17 +188,17 @@ func TestADamagedStoreIsAStorageFailureAndNotTakenForEmpty(t *testing.T) {
 		}
 	}
 	var storage *StorageError
-	if _, err := Start(t.Context(), config(t, dir)); !errors.As(err, &storage) {
+	if _, err := Start(t.Context(), singleNodeConfig(t, dir)); !errors.As(err, &storage) {
 		t.Fatalf("%v, want a storage failure", err)
 	}
 }
 
-func TestANodeThatWaitsForOthersLivesAndIsNotReady(t *testing.T) {
-	cfg := config(t, t.TempDir())
+func TestProbesLiveButNotReadyInBootstrap(t *testing.T) {
+	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)
 	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.Addr(t)}
 	ctx, cancel := context.WithCancel(t.Context())
-	cfg.Logger = slog.New(slog.NewTextHandler(cancelOn{"is unreachable", func() {
+	cfg.Logger = slog.New(slog.NewTextHandler(cancelOnLog{"is unreachable", func() {
 		for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {
 			resp, err := http.Get("http://" + cfg.HTTPAddr + path)
 			if err != nil {
@@ -221,7 +221,7 @@ func TestANodeThatWaitsForOthersLivesAndIsNotReady(t *testing.T) {
 	}
 }
 
-func TestARecoveryNeverLowersTheVersionOfADirectory(t *testing.T) {
+func TestRaiseOfflineNeverLowersVersion(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
 		must(t, RaiseOffline(dir, step[0]))

@@ -20,32 +20,34 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// joiner makes the node a member of a cluster that exists:
+// joiner adds the node to an existing cluster:
 //
-//	EMPTY, with a store id, synced --JoinNode at any member--> FORMED, with cluster, node id, the members'
-//	addresses and an empty replica of the metadata group, in one synced batch
+//  1. It fsyncs a new store ID, in state EMPTY.
+//  2. It calls JoinNode on any member.
+//  3. It fsyncs one batch with state FORMED, the cluster ID, the node ID, the members' addresses
+//     and an empty replica of the metadata group.
 //
-// The same store id gets the same node id, so that a crash in between continues.
+// The cluster always assigns the same node ID to a store ID, so a join resumes after a crash.
 type joiner struct {
 	self  store.Node
 	kv    store.KV
-	addrs []string // of members: peer or client addresses
-	// secure says that there is TLS, which may differ between peer and client addresses: a failed Probe does not tell them
-	// apart.
-	secure bool
-	req    *multiraftv1.JoinNodeRequest
-	probe  func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
-	join   func(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error)
-	saved  func(store.Node)
-	log    *slog.Logger
+	addrs []string // peer or client addresses of members
+	// usesTLS is true if TLS is configured. Peer and client addresses may use different TLS
+	// settings, so a failed Probe may just mean that the address is a client address.
+	usesTLS bool
+	req     *multiraftv1.JoinNodeRequest
+	probe   func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
+	join    func(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error)
+	onSaved func(store.Node)
+	log     *slog.Logger
 }
 
-// joinTimeout bounds one attempt at one address: the metadata group may be electing.
+// joinTimeout bounds one JoinNode call. It leaves time for an election in the metadata group.
 const joinTimeout = 5 * time.Second
 
-// run returns when the node is a member.
+// run tries the addresses until the node has joined, the cluster rejects it, or ctx is done.
 func (j *joiner) run(ctx context.Context) error {
-	if j.self.Cluster == "" { // so that the store id outlives a crash
+	if j.self.Cluster == "" { // persist the store ID first, so that it survives a crash
 		b := new(store.Batch)
 		store.PutNode(b, j.self)
 		if err := j.kv.Commit(b, true); err != nil {
@@ -55,16 +57,16 @@ func (j *joiner) run(ctx context.Context) error {
 	for round := 0; ; round++ {
 		var why []string
 		for _, addr := range j.addrs {
-			resp, err := j.ask(ctx, addr)
+			resp, err := j.tryJoin(ctx, addr)
 			if err == nil {
-				return j.become(resp)
+				return j.saveMembership(resp)
 			}
-			if refusal := j.refused(err); refusal != nil {
+			if refusal := j.fatalJoinError(err); refusal != nil {
 				return refusal
 			}
 			why = append(why, addr+": "+dial.Cause(err))
 		}
-		if round%reportEvery == 0 {
+		if round%progressLogRounds == 0 {
 			j.log.Info("joining the cluster", "waiting", strings.Join(why, "; "))
 		}
 		select {
@@ -75,30 +77,32 @@ func (j *joiner) run(ctx context.Context) error {
 	}
 }
 
-// ask joins at addr, which is a peer address, where Probe tells the client address, or a client address.
-func (j *joiner) ask(ctx context.Context, addr string) (*multiraftv1.JoinNodeResponse, error) {
+// tryJoin calls JoinNode through addr. If addr is a peer address, a Probe first finds the member's
+// client address.
+func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNodeResponse, error) {
 	probing, cancel := context.WithTimeout(ctx, probeTimeout)
-	answer, err := j.probe(probing, addr)
+	probed, err := j.probe(probing, addr)
 	cancel()
 	switch {
-	case err == nil && answer.GetState() != raftv1.StoreState_STORE_STATE_FORMED:
+	case err == nil && probed.GetState() != raftv1.StoreState_STORE_STATE_FORMED:
 		return nil, errors.New("the node at this --join address is not a member of a cluster yet")
-	case err == nil && answer.GetClientAddr() != "":
-		addr = answer.GetClientAddr()
-	case err != nil && status.Code(err) != codes.Unimplemented && !j.secure:
+	case err == nil && probed.GetClientAddr() != "":
+		addr = probed.GetClientAddr()
+	case err != nil && status.Code(err) != codes.Unimplemented && !j.usesTLS:
 		return nil, err
 	}
 	ctx, cancel = context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	resp, joinErr := j.join(ctx, addr, j.req)
-	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.refused(joinErr) != nil {
+	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.fatalJoinError(joinErr) != nil {
 		return resp, joinErr
 	}
 	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: the connection failed both as a peer address (%s) and as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
 }
 
-// refused says which answers are final.
-func (j *joiner) refused(err error) error {
+// fatalJoinError returns the error for Start if err is permanent, or nil if the join can be
+// retried.
+func (j *joiner) fatalJoinError(err error) error {
 	if api.IsRetriable(err) || status.Code(err) == codes.Unknown {
 		return nil
 	}
@@ -111,8 +115,8 @@ func (j *joiner) refused(err error) error {
 	return nil
 }
 
-// become writes down what the node is now.
-func (j *joiner) become(resp *multiraftv1.JoinNodeResponse) error {
+// saveMembership fsyncs the identity that the cluster has assigned.
+func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	next := j.self
 	next.State, next.Cluster, next.NodeID = raftv1.StoreState_STORE_STATE_FORMED, resp.GetClusterId(), raftcore.NodeID(resp.GetNodeId())
 	next.Recovery = resp.GetRecovery()
@@ -130,32 +134,32 @@ func (j *joiner) become(resp *multiraftv1.JoinNodeResponse) error {
 		return err
 	}
 	j.self = next
-	j.saved(next)
+	j.onSaved(next)
 	j.log.Info(fmt.Sprintf("joined cluster %s as node %d", next.Cluster, next.NodeID), "node", next.NodeID, "peers", next.Contacts)
 	return nil
 }
 
-// origin gives an empty node its cluster: one that it founds with others, or one that it joins.
-type origin struct {
-	*host
+// clusterSetup makes an empty node a cluster member, by bootstrapping or by joining.
+type clusterSetup struct {
+	*nodeState
 	registration *registration
 }
 
 // joinAt calls JoinNode at a client address.
-func (o *origin) joinAt(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (resp *multiraftv1.JoinNodeResponse, err error) {
+func (o *clusterSetup) joinAt(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (resp *multiraftv1.JoinNodeResponse, err error) {
 	err = o.callAdmin(addr, func(a multiraftv1.AdminServiceClient) error {
-		resp, err = a.JoinNode(o.cfg.loggedIn(ctx), req)
+		resp, err = a.JoinNode(o.cfg.withCredentials(ctx), req)
 		return err
 	})
 	return resp, err
 }
 
-// callAdmin makes a call to a node of which only a client address is known.
-func (o *origin) callAdmin(addr string, call func(multiraftv1.AdminServiceClient) error) error {
+// callAdmin runs call on a temporary connection to the admin service at a client address.
+func (o *clusterSetup) callAdmin(addr string, call func(multiraftv1.AdminServiceClient) error) error {
 	conn, err := dial.Node(addr, grpc.WithTransportCredentials(o.certs.client.Dial(nil, nil)))
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close() }() // it reports only that it was closed before
+	defer func() { _ = conn.Close() }() // fails only if already closed
 	return call(multiraftv1.NewAdminServiceClient(conn))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func TestANodeIsAskedAtAnAddressWithAZone(t *testing.T) {
+func TestCallAdminAcceptsIPv6Zone(t *testing.T) {
 	asked := false
 	err := newNode().callAdmin("[fe80::1%eth0]:7070", func(multiraftv1.AdminServiceClient) error { asked = true; return nil })
 	if err != nil || !asked {
@@ -17,7 +17,7 @@ func TestANodeIsAskedAtAnAddressWithAZone(t *testing.T) {
 	}
 }
 
-func TestANodeThatJoinsDoesNotChooseItsID(t *testing.T) {
+func TestJoinRejectsExplicitNodeID(t *testing.T) {
 	kv, cfg := store.NewMem(), Config{ID: 7, Join: []string{"a:1"}}
 	put := func(n store.Node) {
 		b := new(store.Batch)

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka"
 )
 
-// kafkaConnectionsMax is how many connections an address for Kafka's clients takes, unless the configuration says otherwise.
+// kafkaConnectionsMax is the Kafka connection limit if none is configured or can be derived.
 const kafkaConnectionsMax = 4096
 
 func (c *Config) validateKafka(bad func(string, ...any)) {
@@ -25,51 +25,53 @@ func (c *Config) validateKafka(bad func(string, ...any)) {
 		return
 	}
 	for i, addr := range c.KafkaAddrs {
-		told := addr
+		advertised := addr
 		if len(c.AdvertiseKafka) > 0 {
-			told = c.AdvertiseKafka[i]
+			advertised = c.AdvertiseKafka[i]
 		}
 		if err := checkAddr(addr); err != nil {
 			bad("--kafka-addr %q: %v", addr, err)
-		} else if err := checkAddr(told); err != nil {
-			bad("--advertise-kafka %q: %v", told, err)
-		} else if isEveryAddr(told) {
-			bad("--advertise-kafka must be a host:port that Kafka clients can connect to, not the wildcard address %s", told)
+		} else if err := checkAddr(advertised); err != nil {
+			bad("--advertise-kafka %q: %v", advertised, err)
+		} else if isWildcardAddr(advertised) {
+			bad("--advertise-kafka must be a host:port that Kafka clients can connect to, not the wildcard address %s", advertised)
 		}
 	}
 }
 
-// probeKafka takes the addresses for Kafka's clients for a moment, so that a port in use is told at once. They are served later:
-// clients are refused until then, rather than accepted and left without an answer.
-func (n *Node) probeKafka(ctx context.Context) error {
-	told := make([]string, len(n.cfg.KafkaAddrs))
+// checkKafkaPorts binds and releases each Kafka address, so that Start fails early if a port is in
+// use. The listeners open later. Until then connections are refused, rather than accepted and left
+// without a response.
+func (n *Node) checkKafkaPorts(ctx context.Context) error {
+	advertised := make([]string, len(n.cfg.KafkaAddrs))
 	n.cfg.KafkaAddrs = slices.Clone(n.cfg.KafkaAddrs)
 	for i, addr := range n.cfg.KafkaAddrs {
-		lis, err := listenPatiently(ctx, addr)
+		lis, err := listenWithRetry(ctx, addr)
 		if err != nil {
 			return fmt.Errorf("--kafka-addr: %w", err)
 		}
-		told[i], n.cfg.KafkaAddrs[i] = boundAddr(addr, lis), lis.Addr().String()
+		advertised[i], n.cfg.KafkaAddrs[i] = boundAddr(addr, lis), lis.Addr().String()
 		if err := lis.Close(); err != nil {
 			return err
 		}
 	}
 	if len(n.cfg.AdvertiseKafka) == 0 {
-		n.cfg.AdvertiseKafka = told
+		n.cfg.AdvertiseKafka = advertised
 	}
 	return nil
 }
 
 // KafkaAddrs returns the advertised addresses for Kafka clients. The list is empty if the Kafka
 // protocol is disabled.
-func (h *host) KafkaAddrs() []string { return slices.Clone(h.cfg.AdvertiseKafka) }
+func (h *nodeState) KafkaAddrs() []string { return slices.Clone(h.cfg.AdvertiseKafka) }
 
-// kafkaRecorded says whether metadata have the node's addresses for Kafka's clients. Before Version4 they need not.
-func (r *registration) kafkaRecorded(rec *metav1.Node) bool {
+// kafkaAddrsRegistered reports whether rec has this node's Kafka addresses. It also returns true if
+// the cluster version does not support Kafka listeners.
+func (r *registration) kafkaAddrsRegistered(rec *metav1.Node) bool {
 	return !r.core.Version().Has(raftcore.FeatureKafkaListener) || slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
 }
 
-// kafkaAddrs are those to register.
+// kafkaAddrs returns the Kafka addresses to register in the metadata.
 func (r *registration) kafkaAddrs() []string {
 	if !r.core.Version().Has(raftcore.FeatureKafkaListener) {
 		return nil
@@ -77,21 +79,23 @@ func (r *registration) kafkaAddrs() []string {
 	return r.cfg.AdvertiseKafka
 }
 
-// errKafkaClosed is why a node is not ready: who reads that it is may start a client at once.
+// errKafkaClosed keeps the node unready until its Kafka listeners are open, because a Kafka client
+// may start as soon as the node is ready.
 var errKafkaClosed = errors.New("the Kafka listeners are not open yet")
 
-// kafkaOpen says whether the node serves Kafka's clients, if it is to.
+// kafkaOpen reports whether the Kafka listeners are open, or are not expected to be.
 func (r *registration) kafkaOpen() bool {
 	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaServed.Load()
 }
 
-// serveKafka serves Kafka's clients from when others can tell them of this node until Close.
+// serveKafka opens the Kafka listeners once other nodes can advertise this node. They stay open
+// until Close.
 func (n *Node) serveKafka(ctx context.Context) {
 	if len(n.cfg.KafkaAddrs) == 0 || !n.awaitKafka(ctx) {
 		return
 	}
 	for i, addr := range n.cfg.KafkaAddrs {
-		lis, err := listenPatiently(ctx, addr)
+		lis, err := listenWithRetry(ctx, addr)
 		if err != nil {
 			n.kafkaFailed(ctx, err)
 			return
@@ -108,17 +112,18 @@ func (n *Node) kafkaFailed(ctx context.Context, err error) {
 	}
 }
 
-// awaitKafka waits until this node's addresses are recorded.
+// awaitKafka waits until the node's Kafka addresses are registered. It returns false if ctx is done
+// first.
 func (n *Node) awaitKafka(ctx context.Context) bool {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
-	for told := false; ; {
+	for warned := false; ; {
 		v, meta := n.core.Version(), n.core.Table().Meta
 		if v.Has(raftcore.FeatureKafkaListener) && n.registered(meta) {
 			return true
 		}
-		if known, behind := meta.KnownByAll(); !told && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
-			told = true
+		if known, behind := meta.KnownByAll(); !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
+			warned = true
 			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
 				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known, "earlier_builds", behind)
 		}
@@ -131,10 +136,10 @@ func (n *Node) awaitKafka(ctx context.Context) bool {
 }
 
 func (n *Node) newKafka() *kafka.Server {
-	most := n.cfg.connectionsMax()
-	if most == 0 {
-		most = kafkaConnectionsMax
+	limit := n.cfg.connectionsMax()
+	if limit == 0 {
+		limit = kafkaConnectionsMax
 	}
 	return kafka.NewServer(kafka.Config{Seam: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
-		Gate: n.gate, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: most, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
+		Gate: n.gate, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestAClusterIsHealthyWhenKafkasClientsCanStart(t *testing.T) {
+func TestHealthRequiresOpenKafkaListeners(t *testing.T) {
 	t.Parallel()
 	ctx := testkit.Context(t)
 	n := startNode(t, func(cfg *Config) { cfg.KafkaAddrs = []string{testkit.Addr(t)} })

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestTheCommittedLimitsOfTopicsAndRecordsAreThese(t *testing.T) {
+func TestLimitsDocMatchesCode(t *testing.T) {
 	page, err := os.ReadFile("../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
@@ -32,5 +32,5 @@ func TestTheCommittedLimitsOfTopicsAndRecordsAreThese(t *testing.T) {
 	}
 }
 
-// thousands writes a round number as people do.
+// thousands formats a number from 1,000 to 999,999 with a comma.
 func thousands(n int) string { return fmt.Sprintf("%d,%03d", n/1000, n%1000) }

@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/measure"
 )
 
-// counterSource is a package's counters, by name. One that is a histogramSource too measures more than counts.
+// counterSource enumerates a package's counters. It may also implement histogramSource.
 type counterSource interface {
 	Each(f func(name, label, value, help string, v uint64))
 }
@@ -28,33 +28,33 @@ type histogramSource interface {
 
 const metricPrefix = "multiraft_"
 
-// kind is how a metric behaves.
-type kind string
+// metricKind is a Prometheus metric type.
+type metricKind string
 
 const (
-	counter   kind = "counter"
-	gauge     kind = "gauge"
-	histogram kind = "histogram"
+	counter   metricKind = "counter"
+	gauge     metricKind = "gauge"
+	histogram metricKind = "histogram"
 )
 
-// metric is one named measurement with what it shows at one moment. The rooms keep plain atomics: recording costs
-// the hot path an add or two, and nothing is put together until somebody asks.
+// metric is one metric with its values at the time of a scrape. Components record into plain
+// atomics, which is cheap on the hot path, and metrics are assembled only for a scrape.
 type metric struct {
-	name   string // as Prometheus shows it, without metricPrefix
-	kind   kind
+	name   string // Prometheus name, without metricPrefix
+	kind   metricKind
 	help   string
 	labels []string
 	points []point
 }
 
-// point is one series of a metric: the values of its labels, and what it shows.
+// point is one series of a metric: its label values and its current value.
 type point struct {
 	values  []string
 	value   float64
-	reading measure.Reading // of a histogram
+	reading measure.Reading // set for histograms only
 }
 
-// unit is the metric's unit as OpenTelemetry writes it.
+// unit returns the metric's unit in OpenTelemetry notation.
 func (m *metric) unit() string {
 	switch {
 	case strings.HasSuffix(m.name, "_seconds"):
@@ -66,8 +66,8 @@ func (m *metric) unit() string {
 	}
 }
 
-// otelName is the metric's name in OpenTelemetry: the room, a dot, and the rest without what Prometheus puts there
-// to say unit and kind.
+// otelName returns the OpenTelemetry name: "multiraft.", the component, a dot, and the rest of the
+// name without Prometheus's unit and type suffixes.
 func (m *metric) otelName() string {
 	name := strings.TrimSuffix(m.name, "_total")
 	for _, suffix := range []string{"_seconds", "_bytes"} {
@@ -76,7 +76,7 @@ func (m *metric) otelName() string {
 	return strings.Replace(metricPrefix, "_", ".", 1) + strings.Replace(name, "_", ".", 1)
 }
 
-// metricSet gathers points under their metrics.
+// metricSet groups points by metric name.
 type metricSet struct {
 	all    []*metric
 	byName map[string]*metric
@@ -84,8 +84,8 @@ type metricSet struct {
 
 func newMetricSet() *metricSet { return &metricSet{byName: map[string]*metric{}} }
 
-// declare makes a metric known, with or without points.
-func (s *metricSet) declare(k kind, name, help string, labels []string) *metric {
+// declare returns the named metric, and adds it without points if it is new.
+func (s *metricSet) declare(k metricKind, name, help string, labels []string) *metric {
 	m := s.byName[name]
 	if m == nil {
 		m = &metric{name: name, kind: k, help: help, labels: labels}
@@ -95,7 +95,7 @@ func (s *metricSet) declare(k kind, name, help string, labels []string) *metric 
 	return m
 }
 
-func (s *metricSet) add(k kind, name, help string, labels []string, p point) {
+func (s *metricSet) add(k metricKind, name, help string, labels []string, p point) {
 	m := s.declare(k, name, help, labels)
 	m.points = append(m.points, p)
 }
@@ -122,14 +122,14 @@ func oneLabel(label, value string) (labels, values []string) {
 	return []string{label}, []string{value}
 }
 
-// figures are the metrics that are looked at when somebody asks.
-type figures struct {
-	*host
+// nodeMetrics collects the node's metrics on each scrape.
+type nodeMetrics struct {
+	*nodeState
 	registration *registration
 }
 
-// metrics returns all that the node measures, by name, as it is now.
-func (f *figures) metrics() []*metric {
+// metrics returns the current values of all metrics, sorted by name.
+func (f *nodeMetrics) metrics() []*metric {
 	s := newMetricSet()
 	for _, c := range f.counterSources() {
 		s.addSource(c)
@@ -139,11 +139,12 @@ func (f *figures) metrics() []*metric {
 	return s.all
 }
 
-// metricsHandler serves what the node measures, and what the Go runtime and the system say of the process. All of
-// ours passes through OpenTelemetry, so that another of its exporters shows the same.
-func (f *figures) metricsHandler() (http.Handler, error) {
+// metricsHandler returns the /metrics handler, which includes Go runtime and process metrics. The
+// node's own metrics pass through OpenTelemetry, so any other exporter would report the same
+// values.
+func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 	reg := prometheus.NewRegistry()
-	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(reg), otelprometheus.WithProducer(producer{f.metrics}), otelprometheus.WithoutScopeInfo())
+	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(reg), otelprometheus.WithProducer(otelProducer{f.metrics}), otelprometheus.WithoutScopeInfo())
 	if err != nil {
 		return nil, err
 	}

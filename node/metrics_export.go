@@ -9,15 +9,15 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 )
 
-// producer gives a node's metrics to OpenTelemetry's SDK. Its own instruments would take a lock and look attributes
-// up for every record, and know no histogram that is read when asked for.
-type producer struct{ metrics func() []*metric }
+// otelProducer passes the node's metrics to the OpenTelemetry SDK. The SDK's own instruments would
+// take a lock and look up attributes for every measurement, and have no asynchronous histogram.
+type otelProducer struct{ metrics func() []*metric }
 
-// instrumentationScope names who measured.
+// instrumentationScope is the OpenTelemetry scope name of the node's metrics.
 const instrumentationScope = "github.com/multiraftd/multiraftd/node"
 
-// Produce is part of the SDK's Producer.
-func (p producer) Produce(context.Context) ([]metricdata.ScopeMetrics, error) {
+// Produce implements the SDK's Producer interface.
+func (p otelProducer) Produce(context.Context) ([]metricdata.ScopeMetrics, error) {
 	now := time.Now()
 	all := p.metrics()
 	out := make([]metricdata.Metrics, len(all))

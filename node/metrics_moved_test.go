@@ -18,12 +18,12 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// stillByNature are gauges that say what is, and stay.
-var stillByNature = []string{"build_info", "tls_certificate_expires_timestamp_seconds"}
+// constantMetrics lists the gauges that are not expected to change.
+var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_seconds"}
 
-// movedElsewhere are metrics of what cannot be brought about from outside, or takes too long: a test of the room that
-// counts them makes each happen.
-var movedElsewhere = map[string]string{
+// testedElsewhere lists the metrics that are too hard or slow to trigger here, each with the file
+// and name of the test that covers it.
+var testedElsewhere = map[string]string{
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestAWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestAFailedCommitIsCounted",
 	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestADeletedRangeThatIsCompactedIsCounted",
@@ -32,10 +32,10 @@ var movedElsewhere = map[string]string{
 	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot",
 	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot",
 	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestANodeRunsAndStopsWhoeverReadsItsStderr",
-	"audit_lines_lost_total":                "http_access_test.go TestLinesThatNoDiskTakesAreCounted",
-	"router_replicas_damaged_total":         "damage_test.go TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost",
-	"replica_entries_repaired_total":        "damage_test.go TestRepairTwoCorruptReplicas",
-	"replicas_damaged":                      "damage_test.go TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo",
+	"audit_lines_lost_total":                "http_access_test.go TestAuditLogCountsLostLines",
+	"router_replicas_damaged_total":         "corruption_test.go TestCorruptReplicaReplacedWithoutLoss",
+	"replica_entries_repaired_total":        "corruption_test.go TestRepairTwoCorruptReplicas",
+	"replicas_damaged":                      "corruption_test.go TestCorruptSoleReplicaKeepsServing",
 	"kafka_requests_total":                  "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",
 	"kafka_errors_total":                    "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",
 	"kafka_rebalances_total":                "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",
@@ -44,53 +44,53 @@ var movedElsewhere = map[string]string{
 	"kafka_group_members":                   "../router/kafka/metrics_test.go TestWhatKafkasClientsDoShowsInTheMetrics",
 	"consumer_lag_records":                  "../router/kafka/lag_test.go TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind",
 	"consumer_lag_seconds":                  "../router/kafka/lag_test.go TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind",
-	"consumer_groups_without_lag":           "metrics_consumers_test.go TestGroupsWhoseLagIsNotShownAreCounted",
+	"consumer_groups_without_lag":           "metrics_consumers_test.go TestCountGroupsWithoutLagMetrics",
 	"raft_commits_learned_from_votes_total": "../raftcore/votes_test.go TestAVoteTellsOnlyWhatTheLogConfirms",
 }
 
-// movement watches what all nodes of a cluster show.
-type movement struct {
-	*away
-	mu     sync.Mutex
-	shown  map[string]float64 // by node, metric and labels
-	moved  map[string]bool    // by metric
-	known  map[string]bool
-	stores store.Counters // of the stores that the test opened for the nodes
-	free   [5]atomic.Uint64
-	traps  [5]*trap
+// metricsFixture runs scenarios on a cluster and records which metrics change.
+type metricsFixture struct {
+	*proxiedCluster
+	mu         sync.Mutex
+	lastValues map[string]float64 // by node, metric and labels
+	changed    map[string]bool    // by metric name
+	known      map[string]bool
+	stores     store.Counters // shared by the stores that the test opens for the nodes
+	free       [5]atomic.Uint64
+	faults     [5]*faultKV
 }
 
-// trap stands before a node's store: it can hold commits back, or fail.
-type trap struct {
+// faultKV wraps a store to block commits or inject errors.
+type faultKV struct {
 	store.KV
-	held    atomic.Pointer[chan struct{}] // commits wait until it is closed
-	spoilt  atomic.Bool                   // views fail
-	failing atomic.Bool                   // commits fail
+	held        atomic.Pointer[chan struct{}] // if set, commits wait until the channel is closed
+	failViews   atomic.Bool
+	failCommits atomic.Bool
 }
 
-var errTrap = errors.New("the test says so")
+var errInjected = errors.New("the test says so")
 
-func (k *trap) Commit(b *store.Batch, sync bool) error {
+func (k *faultKV) Commit(b *store.Batch, sync bool) error {
 	if held := k.held.Load(); held != nil {
 		<-*held
 	}
-	if k.failing.Load() {
-		return errTrap
+	if k.failCommits.Load() {
+		return errInjected
 	}
 	return k.KV.Commit(b, sync)
 }
 
-func (k *trap) View() (store.View, error) {
-	if k.spoilt.Load() {
-		return nil, errTrap
+func (k *faultKV) View() (store.View, error) {
+	if k.failViews.Load() {
+		return nil, errInjected
 	}
 	return k.KV.View()
 }
 
-func (k *trap) DiskBytes() uint64 { return k.KV.(interface{ DiskBytes() uint64 }).DiskBytes() }
+func (k *faultKV) DiskBytes() uint64 { return k.KV.(interface{ DiskBytes() uint64 }).DiskBytes() }
 
-// hold makes commits wait until what it returns is called.
-func (k *trap) hold() (release func()) {
+// hold blocks commits until the returned function is called.
+func (k *faultKV) hold() (release func()) {
 	gate := make(chan struct{})
 	k.held.Store(&gate)
 	return sync.OnceFunc(func() {
@@ -99,20 +99,20 @@ func (k *trap) hold() (release func()) {
 	})
 }
 
-const trapDiskBytes = 64 << 20 // small, so that its reserve is
+const fakeDiskBytes = 64 << 20 // small, to keep the reserve file small
 
-func newMovement(t *testing.T) *movement {
-	m := &movement{shown: map[string]float64{}, moved: map[string]bool{}, known: map[string]bool{}}
+func newMetricsFixture(t *testing.T) *metricsFixture {
+	m := &metricsFixture{lastValues: map[string]float64{}, changed: map[string]bool{}, known: map[string]bool{}}
 	for i := range m.free {
-		m.free[i].Store(trapDiskBytes)
+		m.free[i].Store(fakeDiskBytes)
 	}
 	dirs := [5]string{}
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
-	m.away = newAway(t, func(a *away) {
+	m.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
 		a.options = store.PebbleOptions{Counters: &m.stores}
-		a.change = func(cfg *Config) {
+		a.configure = func(cfg *Config) {
 			id := cfg.ID
 			cfg.groupSeries, cfg.ClientConnectionsMax, cfg.metadataKeep = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
 			m.mu.Lock()
@@ -122,30 +122,30 @@ func newMovement(t *testing.T) *movement {
 			}
 			cfg.FreeSpace = func(string) (uint64, uint64, error) {
 				free := m.free[id].Load()
-				return free, trapDiskBytes + free%2, nil
+				return free, fakeDiskBytes + free%2, nil
 			}
 			if cfg.KV != nil {
-				m.traps[id] = &trap{KV: cfg.KV}
-				cfg.KV = m.traps[id]
+				m.faults[id] = &faultKV{KV: cfg.KV}
+				cfg.KV = m.faults[id]
 			}
 		}
 	})
 	return m
 }
 
-// look notes what has moved since the last look.
-func (m *movement) look() {
+// scrape reads the metrics of all nodes and records the changes.
+func (m *metricsFixture) scrape() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id, n := range m.Nodes { // each by itself: the order does not matter
-		m.lookAt(fmt.Sprint(id), n.metrics())
+	for id, n := range m.Nodes { // nodes are independent: the order does not matter
+		m.noteChanges(fmt.Sprint(id), n.metrics())
 	}
 	s := newMetricSet()
 	s.addSource(&m.stores)
-	m.lookAt("store", s.all)
+	m.noteChanges("store", s.all)
 }
 
-func (m *movement) lookAt(who string, all []*metric) {
+func (m *metricsFixture) noteChanges(who string, all []*metric) {
 	for _, x := range all {
 		m.known[x.name] = true
 		for _, p := range x.points {
@@ -154,71 +154,71 @@ func (m *movement) lookAt(who string, all []*metric) {
 				now = float64(p.reading.Count())
 			}
 			key := fmt.Sprint(who, x.name, p.values)
-			before, seen := m.shown[key]
-			m.shown[key] = now
+			before, seen := m.lastValues[key]
+			m.lastValues[key] = now
 			if x.kind != gauge && now > 0 || x.kind == gauge && seen && now != before {
-				m.moved[x.name] = true
+				m.changed[x.name] = true
 			}
 		}
 	}
 }
 
-func (m *movement) hasMoved(names ...string) func() bool {
+func (m *metricsFixture) hasChanged(names ...string) func() bool {
 	return func() bool {
-		m.look()
-		return !slices.ContainsFunc(names, func(n string) bool { return !m.moved[n] })
+		m.scrape()
+		return !slices.ContainsFunc(names, func(n string) bool { return !m.changed[n] })
 	}
 }
 
-// brings runs a scenario, and waits until it has moved what it is there for.
-func (m *movement) brings(what string, scenario func(), names ...string) {
+// runScenario runs a scenario, and waits until the named metrics have changed.
+func (m *metricsFixture) runScenario(what string, scenario func(), names ...string) {
 	m.t.Helper()
-	m.look()
+	m.scrape()
 	began := time.Now()
 	scenario()
 	m.t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
 	testkit.Eventually(m.t, what+" has moved its metrics", func() error {
-		if m.hasMoved(names...)() {
+		if m.hasChanged(names...)() {
 			return nil
 		}
-		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.moved[n] }))
-	}, testkit.Within(movedTimeout))
+		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changed[n] }))
+	}, testkit.Within(metricChangeTimeout))
 }
 
-// movedTimeout is how long after a scenario what it moves may take to show.
-const movedTimeout = 20 * time.Second
+// metricChangeTimeout is how long after a scenario its metrics may take to change.
+const metricChangeTimeout = 20 * time.Second
 
-func TestEveryMetricMovesWhenWhatItMeasuresHappens(t *testing.T) {
+func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	testkit.Long(t, "17 failure scenarios in a row")
-	m := newMovement(t)
-	m.brings("traffic", m.traffic, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
+	m := newMetricsFixture(t)
+	m.runScenario("traffic", m.traffic, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
 		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds", "router_forwarded_total")
-	m.brings("more than a quota", m.overQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
-	m.brings("rest", func() {}, "replicas_quiet", "replica_quiet_starts_total")
-	m.brings("a node that was away", m.awayAndBack, "replica_snapshots_installed_total", "replica_truncations_proposed_total", "replica_log_discards_total",
+	m.runScenario("more than a quota", m.overQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
+	m.runScenario("rest", func() {}, "replicas_quiet", "replica_quiet_starts_total")
+	m.runScenario("a node that was away", m.snapshotCatchUp, "replica_snapshots_installed_total", "replica_truncations_proposed_total", "replica_log_discards_total",
 		"transport_snapshot_streams_resumed_total", "replica_snapshot_duration_seconds", "transport_losses_reported_total",
 		"transport_connections_lost_total", "transport_peer_connected", "node_start_number", "groups_under_replicated")
-	m.brings("a long life of the metadata group", m.manyTopics, "replica_entries_discarded_total", "groups_without_series")
-	m.brings("many snapshots at once, and a leader that ends", m.manySnapshots, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
-	m.brings("full disks", m.fullDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
+	m.runScenario("a long life of the metadata group", m.manyTopics, "replica_entries_discarded_total", "groups_without_series")
+	m.runScenario("many snapshots at once, and a leader that ends", m.manySnapshots, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
+	m.runScenario("full disks", m.fullDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
 		"transport_controls_dropped_total")
-	m.brings("a follower's slow disk", m.slowFollower, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
-	m.brings("a leader's slow disk", m.slowLeader, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
-	m.brings("a node that comes and goes", m.joinAndDrain, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
-	m.brings("a lost leader of the metadata group", m.lostController, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
-	m.brings("a replica that does not open", m.brokenReplica, "router_replicas_failed_total", "replicas_failed")
-	m.brings("a crowd", m.crowd, "transport_shed_total", "router_shed_total")
-	m.brings("a reader that does not read", m.idleReader, "held_for_clients_bytes")
-	m.brings("an impostor", m.impostor, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
+	m.runScenario("a follower's slow disk", m.slowFollower, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
+	m.runScenario("a leader's slow disk", m.slowLeader, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
+	m.runScenario("a node that comes and goes", m.joinAndDrain, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
+	m.runScenario("a lost leader of the metadata group", m.lostController, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
+	m.runScenario("a replica that does not open", m.brokenReplica, "router_replicas_failed_total", "replicas_failed")
+	m.runScenario("a crowd", m.tooManyConnections, "transport_shed_total", "router_shed_total")
+	m.runScenario("a reader that does not read", m.idleReader, "held_for_clients_bytes")
+	m.runScenario("an impostor", m.impostor, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
 		"transport_rpcs_total", "replica_snapshots_dropped_total", "replica_snapshot_chunks_refused_total")
-	m.brings("a node that is stopped with a stalled disk", m.stoppedWhileStalled, "router_proposals_abandoned_total")
-	m.brings("a disk that fails", m.failingDisk, "log_write_failures_total")
-	m.report(t)
+	m.runScenario("a node that is stopped with a stalled disk", m.stoppedWhileStalled, "router_proposals_abandoned_total")
+	m.runScenario("a disk that fails", m.failingDisk, "log_write_failures_total")
+	m.wantAllChanged(t)
 }
 
-// report fails for every metric that nothing has moved.
-func (m *movement) report(t *testing.T) {
-	m.look()
+// wantAllChanged fails for every metric that is undocumented or that no scenario has changed.
+func (m *metricsFixture) wantAllChanged(t *testing.T) {
+	m.scrape()
 	page, err := os.ReadFile(metricsPage)
 	must(t, err)
 	for name := range m.known {
@@ -232,17 +232,18 @@ func (m *movement) report(t *testing.T) {
 			continue
 		}
 		name, _, _ = strings.Cut(name, "`")
-		where, elsewhere := movedElsewhere[name]
+		where, elsewhere := testedElsewhere[name]
 		switch {
 		case elsewhere:
 			wantTest(t, name, where)
-		case !m.moved[name] && !slices.Contains(stillByNature, name):
+		case !m.changed[name] && !slices.Contains(constantMetrics, name):
 			t.Errorf("%s has never moved", name)
 		}
 	}
 }
 
-// wantTest looks for the test that moves a metric.
+// wantTest checks that the test listed in testedElsewhere exists and that its file names the
+// metric.
 func wantTest(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
@@ -251,8 +252,8 @@ func wantTest(t *testing.T, name, where string) {
 	}
 }
 
-// at returns a client of one node.
-func (m *movement) at(id raftcore.NodeID) *client.Client {
+// clientFor returns a client whose only initial address is that of node id.
+func (m *metricsFixture) clientFor(id raftcore.NodeID) *client.Client {
 	m.t.Helper()
 	c, err := client.Open(client.Config{Addrs: []string{m.Configs[id].ClientAddr}})
 	must(m.t, err)

@@ -2,14 +2,15 @@ package node
 
 import "strings"
 
-var slowedLabels = []string{"user", "use"}
+var throttledLabels = []string{"user", "use"}
 
-// slowed has one value per user that is over its quota now.
-func slowed(s *sight, f shows) {
+// collectThrottledUsers emits one series for each user who is currently over a quota.
+func collectThrottledUsers(s *scrapeState, f emitFunc) {
 	if s.table == nil {
 		return
 	}
-	for _, u := range s.n.quotas.Slowed() {
-		f(u.Owed.Seconds(), strings.ToValidUTF8(u.User, "?"), u.Use.String()) // a certificate may say anything
+	for _, u := range s.source.quotas.Slowed() {
+		// A name from a certificate may be invalid UTF-8.
+		f(u.Owed.Seconds(), strings.ToValidUTF8(u.User, "?"), u.Use.String())
 	}
 }

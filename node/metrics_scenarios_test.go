@@ -23,8 +23,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// topic creates one of three replicas and returns its first group.
-func (m *movement) topic(name string, partitions uint32, keep client.Retention) raftcore.GroupID {
+// createTopic creates a topic with three replicas and returns the group of its first partition.
+func (m *metricsFixture) createTopic(name string, partitions uint32, keep client.Retention) raftcore.GroupID {
 	m.t.Helper()
 	_, ready, err := m.client.CreateTopicWith(m.ctx, name, partitions, 3, keep)
 	if err != nil || !ready {
@@ -33,11 +33,11 @@ func (m *movement) topic(name string, partitions uint32, keep client.Retention) 
 	return m.group(name)
 }
 
-// leader returns the node that leads a group.
-func (m *movement) leader(g raftcore.GroupID) (leader raftcore.NodeID) {
+// leader waits until a group has a leader, and returns that node.
+func (m *metricsFixture) leader(g raftcore.GroupID) (leader raftcore.NodeID) {
 	m.t.Helper()
 	testkit.Eventually(m.t, fmt.Sprintf("group %d has a leader", g), func() bool {
-		m.look()
+		m.scrape()
 		leader = 0
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			if st := m.status(id, g); st.Role == raftcore.Leader && st.Failure == "" {
@@ -49,8 +49,8 @@ func (m *movement) leader(g raftcore.GroupID) (leader raftcore.NodeID) {
 	return leader
 }
 
-// lead makes a node lead a topic's only partition.
-func (m *movement) lead(topic string, id raftcore.NodeID) {
+// moveLeader makes a node the leader of a topic's only partition.
+func (m *metricsFixture) moveLeader(topic string, id raftcore.NodeID) {
 	m.t.Helper()
 	g := m.group(topic)
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads %s", id, topic), func() bool {
@@ -59,26 +59,26 @@ func (m *movement) lead(topic string, id raftcore.NodeID) {
 		}
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
-		_, _ = m.client.TransferLeader(ctx, topic, 0, uint64(id)) // it is tried until it has worked
+		_, _ = m.client.TransferLeader(ctx, topic, 0, uint64(id)) // retried until it succeeds
 		return m.leader(g) == id
 	})
 }
 
-// traffic appends and reads.
-func (m *movement) traffic() {
-	m.topic("orders", 6, client.Retention{})
+// traffic appends records and reads them back.
+func (m *metricsFixture) traffic() {
+	m.createTopic("orders", 6, client.Retention{})
 	p, err := m.client.NewProducer(m.ctx, "orders", client.ProducerConfig{BatchBytes: 512})
 	must(m.t, err)
 	for i := range 3000 {
-		_, err := p.Append(m.ctx, i%6, client.Record{Value: value(i, 100)})
+		_, err := p.Append(m.ctx, i%6, client.Record{Value: recordValue(i, 100)})
 		must(m.t, err)
 		if i%100 == 0 {
-			m.look()
+			m.scrape()
 		}
 	}
 	must(m.t, p.Close(m.ctx))
 	for id := raftcore.NodeID(1); id <= 3; id++ {
-		_, err := m.at(id).ListTopics(m.ctx)
+		_, err := m.clientFor(id).ListTopics(m.ctx)
 		must(m.t, err)
 	}
 	r, err := m.client.NewReader(m.ctx, "orders", client.ReadConfig{})
@@ -89,106 +89,108 @@ func (m *movement) traffic() {
 	must(m.t, r.Close())
 }
 
-// overQuota appends more than all clients together may.
-func (m *movement) overQuota() {
+// overQuota appends more than the quota that applies to all clients.
+func (m *metricsFixture) overQuota() {
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{AppendBytes: 1000, ReadBytes: 1000}))
 	for i := range 3 {
-		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: value(i, 600)})
+		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: recordValue(i, 600)})
 		must(m.t, err)
 	}
-	testkit.Eventually(m.t, "it shows who is over its quota", m.hasMoved("quota_owed_seconds"))
+	testkit.Eventually(m.t, "it shows who is over its quota", m.hasChanged("quota_owed_seconds"))
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{}))
 }
 
-// awayAndBack has node 3 filled by snapshots, over a wire that is cut and flips bits.
-func (m *movement) awayAndBack() {
-	m.wire.cuts.Store(2)
-	m.wire.flips.Store(2)
-	g, _ := m.leftBehind("kept")
-	m.look()
+// snapshotCatchUp makes node 3 catch up from a snapshot, through a proxy that cuts connections and
+// flips bits.
+func (m *metricsFixture) snapshotCatchUp() {
+	m.proxy.cuts.Store(2)
+	m.proxy.flips.Store(2)
+	g, _ := m.createLaggingTopic("kept")
+	m.scrape()
 	m.start(3)
-	m.look()
-	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.look(); return m.alike(g) })
+	m.scrape()
+	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.caughtUp(g) })
 }
 
-// manyTopics makes the metadata group's log long, and the groups of a node more than have series.
-func (m *movement) manyTopics() {
+// manyTopics lengthens the metadata log, and gives each node more groups than have their own
+// series.
+func (m *metricsFixture) manyTopics() {
 	for i := range 12 {
-		m.topic(fmt.Sprint("topic", i), 1, client.Retention{})
+		m.createTopic(fmt.Sprint("topic", i), 1, client.Retention{})
 	}
-	m.look()
+	m.scrape()
 	for i := range 12 {
 		_, err := m.client.DeleteTopicNow(m.ctx, fmt.Sprint("topic", i))
 		must(m.t, err)
 	}
 }
 
-// manySnapshots has node 3 need more snapshots than are sent at once, none of which gets through, and stops the node
-// that sends them.
-func (m *movement) manySnapshots() {
+// manySnapshots makes node 3 need more snapshots than can be sent concurrently, blocks them all,
+// and stops the sender.
+func (m *metricsFixture) manySnapshots() {
 	const topics, recordBytes = 6, 64 << 10
 	var groups [topics]raftcore.GroupID
 	name := func(i int) string { return fmt.Sprint("slow", i) }
 	for i := range groups {
-		groups[i] = m.topic(name(i), 1, client.Retention{Bytes: 1 << 20})
+		groups[i] = m.createTopic(name(i), 1, client.Retention{Bytes: 1 << 20})
 	}
 	m.stop(3)
 	for i := range groups {
-		for j := range 10 { // an entry each
+		for j := range 10 { // one log entry per iteration
 			m.append(name(i), 4*j, 4*j+4, recordBytes)
 		}
 	}
 	for i, g := range groups {
-		m.lead(name(i), 1)
+		m.moveLeader(name(i), 1)
 		testkit.Eventually(m.t, "node 1 has discarded the beginning", func() bool { return m.status(1, g).LogStart > 0 && m.status(1, g).FirstIndex > 5 })
 	}
 	gate := make(chan struct{})
-	m.wire.held.Store(&gate)
+	m.proxy.held.Store(&gate)
 	m.start(3)
-	testkit.Eventually(m.t, "a snapshot is refused", m.hasMoved("transport_snapshots_refused_total"))
+	testkit.Eventually(m.t, "a snapshot is refused", m.hasChanged("transport_snapshots_refused_total"))
 	one := m.Nodes[1]
 	m.stop(1)
-	m.lookAt("1", one.metrics())
-	m.wire.held.Store(nil)
+	m.noteChanges("1", one.metrics())
+	m.proxy.held.Store(nil)
 	close(gate)
 	m.start(1)
 	for _, g := range groups {
-		testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.look(); return m.alike(g) })
+		testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.caughtUp(g) })
 	}
 }
 
-// fullDisks has the disk of a leader fill up, then that of a follower.
-func (m *movement) fullDisks() {
-	g := m.topic("full", 1, client.Retention{})
-	m.lead("full", 1)
-	m.free[1].Store(trapDiskBytes/8 + 1)
-	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.look(); return m.Nodes[1].space.Level() != actors.SpaceEnough })
+// fullDisks fills the disk of a leader, and then that of a follower.
+func (m *metricsFixture) fullDisks() {
+	g := m.createTopic("full", 1, client.Retention{})
+	m.moveLeader("full", 1)
+	m.free[1].Store(fakeDiskBytes/8 + 1)
+	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].space.Level() != actors.SpaceEnough })
 	m.append("full", 0, 1, 100)
 	if m.leader(g) == 1 {
 		m.t.Error("an append to a full disk went through")
 	}
-	m.stop(3) // to which node 1 cannot say that its disk is full
-	testkit.Eventually(m.t, "nobody hears that", m.hasMoved("transport_controls_dropped_total"))
+	m.stop(3) // so that node 1's disk-full control messages to node 3 are dropped
+	testkit.Eventually(m.t, "nobody hears that", m.hasChanged("transport_controls_dropped_total"))
 	m.start(3)
-	m.free[1].Store(trapDiskBytes)
-	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.look(); return m.Nodes[1].space.Level() == actors.SpaceEnough })
+	m.free[1].Store(fakeDiskBytes)
+	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].space.Level() == actors.SpaceEnough })
 	m.free[3].Store(1)
 	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].space.Level() == actors.SpaceShort })
 	testkit.Eventually(m.t, "it has not taken one", func() bool {
 		m.append("full", 0, 1, 8<<10)
-		return m.hasMoved("replica_appends_short_of_space_total")()
+		return m.hasChanged("replica_appends_short_of_space_total")()
 	})
-	m.free[3].Store(trapDiskBytes)
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.alike(g) })
+	m.free[3].Store(fakeDiskBytes)
+	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.caughtUp(g) })
 }
 
-// slowFollower holds the disk of a follower, to which leadership is then to go.
-func (m *movement) slowFollower() {
-	g := m.topic("slowly", 1, client.Retention{})
-	m.lead("slowly", 1)
+// slowFollower stalls a follower's disk and tries to transfer the leadership to it.
+func (m *metricsFixture) slowFollower() {
+	g := m.createTopic("slowly", 1, client.Retention{})
+	m.moveLeader("slowly", 1)
 	m.append("slowly", 0, 5, 100)
-	testkit.Eventually(m.t, "node 3 has it", func() bool { return m.alike(g) })
-	release := m.traps[3].hold()
+	testkit.Eventually(m.t, "node 3 has it", func() bool { return m.caughtUp(g) })
+	release := m.faults[3].hold()
 	defer release()
 	ctx, cancel := context.WithTimeout(m.ctx, 5*time.Second)
 	if to, err := m.client.TransferLeader(ctx, "slowly", 0, 3); err == nil {
@@ -197,17 +199,17 @@ func (m *movement) slowFollower() {
 	cancel()
 	testkit.Eventually(m.t, "node 3 knows that more is committed than it can apply", func() bool {
 		m.append("slowly", 0, 1, 100)
-		return m.hasMoved("apply_lag_entries", "group_apply_lag_entries")()
+		return m.hasChanged("apply_lag_entries", "group_apply_lag_entries")()
 	})
 	release()
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.alike(g) })
+	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.caughtUp(g) })
 }
 
-// slowLeader holds the disk of a leader while something is appended.
-func (m *movement) slowLeader() {
-	m.topic("stuck", 1, client.Retention{})
-	m.lead("stuck", 2)
-	release := m.traps[2].hold()
+// slowLeader stalls a leader's disk during an append.
+func (m *metricsFixture) slowLeader() {
+	m.createTopic("stuck", 1, client.Retention{})
+	m.moveLeader("stuck", 2)
+	release := m.faults[2].hold()
 	defer release()
 	var appending sync.WaitGroup
 	appending.Go(func() {
@@ -222,25 +224,25 @@ func (m *movement) slowLeader() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "the leader steps aside", m.hasMoved("replica_leader_messages_held_total", "replica_stall_handovers_total"))
+	testkit.Eventually(m.t, "the leader steps aside", m.hasChanged("replica_leader_messages_held_total", "replica_stall_handovers_total"))
 	release()
 	appending.Wait()
 }
 
-// joinAndDrain adds node 4, moves a partition there, led from there, and drains it.
-func (m *movement) joinAndDrain() {
-	m.topic("moving", 1, client.Retention{})
-	n, err := Start(m.ctx, m.configOf4())
+// joinAndDrain adds node 4, moves a partition and its leadership there, and drains the node.
+func (m *metricsFixture) joinAndDrain() {
+	m.createTopic("moving", 1, client.Retention{})
+	n, err := Start(m.ctx, m.joinerConfig())
 	must(m.t, err)
 	m.mu.Lock()
-	m.Nodes[4], m.kvs[4] = n, nothing{}
+	m.Nodes[4], m.kvs[4] = n, nopCloseKV{}
 	m.mu.Unlock()
 	must(m.t, n.Ready(m.ctx))
 	id := uint64(n.ID())
 	move, err := m.client.MovePartition(m.ctx, "moving", 0, []uint64{id, 1, 2})
 	must(m.t, err)
 	testkit.Eventually(m.t, "the partition has moved", func() bool {
-		m.look()
+		m.scrape()
 		p, err := m.client.MoveProgress(m.ctx, "moving", 0, move.GetTargetId())
 		must(m.t, err)
 		return p.GetDone()
@@ -248,43 +250,44 @@ func (m *movement) joinAndDrain() {
 	testkit.Eventually(m.t, "node 4 leads it", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
-		to, _ := m.client.TransferLeader(ctx, "moving", 0, id) // it is tried until it has worked
+		to, _ := m.client.TransferLeader(ctx, "moving", 0, id) // retried until it succeeds
 		return to == id
 	})
 	testkit.Eventually(m.t, "node 4 is drained", func() bool {
-		m.look()
+		m.scrape()
 		d, err := m.client.DrainNode(m.ctx, id, false)
 		must(m.t, err)
 		return d.GetDone()
 	})
-	m.look()
+	m.scrape()
 	must(m.t, m.client.RemoveNode(m.ctx, id, false))
 	m.stop(4)
 }
 
-func (m *movement) configOf4() Config {
+func (m *metricsFixture) joinerConfig() Config {
 	cfg := Config{DataDir: m.t.TempDir(), Join: []string{m.Configs[1].ClientAddr}, ClientAddr: testkit.Addr(m.t), PeerAddr: testkit.Addr(m.t)}
-	m.change(&cfg)
+	m.configure(&cfg)
 	return cfg
 }
 
-// lostController has the node that leads the metadata group vanish: first behind a wire that is silent, then for good.
-func (m *movement) lostController() {
-	m.leadMetadata(3)
-	m.wire.silent.Store(true)
-	m.wire.cut()
-	testkit.Eventually(m.t, "reports wait for node 3", m.hasMoved("transport_reports_folded_total"))
-	m.wire.silent.Store(false)
-	m.wire.cut()
-	m.leadMetadata(3)
+// lostController makes the metadata leader unreachable, first by blackholing its connections and
+// then by stopping it.
+func (m *metricsFixture) lostController() {
+	m.moveMetadataLeader(3)
+	m.proxy.blackhole.Store(true)
+	m.proxy.cut()
+	testkit.Eventually(m.t, "reports wait for node 3", m.hasChanged("transport_reports_folded_total"))
+	m.proxy.blackhole.Store(false)
+	m.proxy.cut()
+	m.moveMetadataLeader(3)
 	m.stop(3)
-	testkit.Eventually(m.t, "reports find nobody", m.hasMoved("transport_reports_dropped_total", "replica_leaders_gone_total"))
+	testkit.Eventually(m.t, "reports find nobody", m.hasChanged("transport_reports_dropped_total", "replica_leaders_gone_total"))
 	m.start(3)
 	must(m.t, m.Nodes[3].Ready(m.ctx))
 }
 
-// leadMetadata makes a node lead the metadata group.
-func (m *movement) leadMetadata(id raftcore.NodeID) {
+// moveMetadataLeader makes a node the leader of the metadata group.
+func (m *metricsFixture) moveMetadataLeader(id raftcore.NodeID) {
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads the metadata group", id), func() bool {
 		if led := m.leader(raftcore.MetadataGroup); led != id {
 			m.Nodes[led].core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Transfer{To: id}})
@@ -293,25 +296,26 @@ func (m *movement) leadMetadata(id raftcore.NodeID) {
 	})
 }
 
-// brokenReplica has node 2 fail to read what it needs to open a new replica.
-func (m *movement) brokenReplica() {
-	m.traps[2].spoilt.Store(true)
-	defer m.traps[2].spoilt.Store(false)
+// brokenReplica makes store reads fail on node 2 while it opens a new replica.
+func (m *metricsFixture) brokenReplica() {
+	m.faults[2].failViews.Store(true)
+	defer m.faults[2].failViews.Store(false)
 	_, _, err := m.client.CreateTopic(m.ctx, "broken", 1, 3)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the replica on node 2 has failed", m.hasMoved("router_replicas_failed_total"))
+	testkit.Eventually(m.t, "the replica on node 2 has failed", m.hasChanged("router_replicas_failed_total"))
 }
 
-// crowd opens more connections to a node's addresses than one host may have.
-func (m *movement) crowd() {
+// tooManyConnections opens more connections to a node's addresses than one host may have.
+func (m *metricsFixture) tooManyConnections() {
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
-			_ = c.Close() // nothing was said on it
+			_ = c.Close() // nothing was sent
 		}
 	}()
 	n := m.Nodes[1]
-	for addr, refused := range map[string]*atomic.Uint64{ // each by itself: the order does not matter
+	// Addresses are independent: the order does not matter.
+	for addr, refused := range map[string]*atomic.Uint64{
 		m.Configs[1].PeerAddr: &n.peers.Counters().Shed.Connections, m.Configs[1].ClientAddr: &n.counters.router.Shed.Connections,
 	} {
 		for refused.Load() == 0 && m.ctx.Err() == nil {
@@ -322,20 +326,20 @@ func (m *movement) crowd() {
 	}
 }
 
-// idleReader asks for more than a connection holds, and takes one record.
-func (m *movement) idleReader() {
+// idleReader requests more data than the connection can buffer, and reads only one record.
+func (m *metricsFixture) idleReader() {
 	r, err := m.client.NewReader(m.ctx, "kept", client.ReadConfig{})
 	must(m.t, err)
 	_, err = r.Next(m.ctx)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the rest is held for it", m.hasMoved("held_for_clients_bytes"))
+	testkit.Eventually(m.t, "the rest is held for it", m.hasChanged("held_for_clients_bytes"))
 	must(m.t, r.Close())
 }
 
-// impostor speaks to the others as node 3 after a restart, and says what a node would never say.
-func (m *movement) impostor() {
-	g := m.topic("victim", 1, client.Retention{})
-	m.lead("victim", 1)
+// impostor poses as a restarted node 3 and sends messages that a real node never would.
+func (m *metricsFixture) impostor() {
+	g := m.createTopic("victim", 1, client.Retention{})
+	m.moveLeader("victim", 1)
 	m.append("victim", 0, 3, 100)
 	testkit.Eventually(m.t, "node 2 has it", func() bool { return m.status(2, g).Applied == m.status(1, g).Applied })
 	self := m.Nodes[3].self
@@ -345,23 +349,23 @@ func (m *movement) impostor() {
 	must(m.t, err)
 	tr, err := transport.Listen(transport.Config{Listener: l, Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{} }})
 	must(m.t, err)
-	must(m.t, tr.Start(identity, deaf{}, nil))
+	must(m.t, tr.Start(identity, nopReceiver{}, nil))
 	tr.SetPeers(map[uint64]string{1: m.Configs[1].AdvertisePeer, 2: m.Configs[2].AdvertisePeer})
 	testkit.Eventually(m.t, "it is believed", func() bool { return tr.Connected(1) && tr.Connected(2) })
 	two := m.status(2, g)
 	tr.Send(1, &raftv1.Envelope{GroupId: uint64(g), FromReplica: 3, ToReplica: 1, Term: 1})
 	tr.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(g), ReplicaId: 3})
-	testkit.Eventually(m.t, "node 1 does not listen", m.hasMoved("raft_messages_refused_total", "router_peer_replica_failed_total"))
-	m.callAs(identity, g, two)
+	testkit.Eventually(m.t, "node 1 does not listen", m.hasChanged("raft_messages_refused_total", "router_peer_replica_failed_total"))
+	m.sendInvalidRPCs(identity, g, two)
 	st := m.status(2, g)
 	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: replicaOn(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
-	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.hasMoved("raft_quarantines_total"))
+	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.hasChanged("raft_quarantines_total"))
 	must(m.t, tr.Close())
-	m.start(3) // its second start since: the impostor had the first
+	m.start(3) // the impostor has used the next start number
 }
 
-// replicaOn is the id of the replica on a node: of a group that was never changed they are given in the order of the nodes.
+// replicaOn returns the ID of the voter replica on a node, or 0 if there is none.
 func replicaOn(id raftcore.NodeID, st *actors.Status) uint64 {
 	for i, n := range st.Voters {
 		if n == id {
@@ -371,9 +375,9 @@ func replicaOn(id raftcore.NodeID, st *actors.Status) uint64 {
 	return 0
 }
 
-// callAs gives node 2 an entry as the leader of a later term, committed, that nobody can decode; and then a snapshot
-// that is none.
-func (m *movement) callAs(id transport.Identity, g raftcore.GroupID, st *actors.Status) {
+// sendInvalidRPCs poses as the leader of a later term. It sends node 2 a committed entry that
+// cannot be decoded, and then an invalid snapshot.
+func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.GroupID, st *actors.Status) {
 	conn, err := grpc.NewClient(m.Configs[2].AdvertisePeer, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(m.t, err)
 	rpc := raftv1.NewRaftServiceClient(conn)
@@ -387,7 +391,7 @@ func (m *movement) callAs(id transport.Identity, g raftcore.GroupID, st *actors.
 		must(m.t, err)
 		return resp.GetSuccess()
 	})
-	testkit.Eventually(m.t, "the entry is refused", m.hasMoved("replica_entries_undecodable_total"))
+	testkit.Eventually(m.t, "the entry is refused", m.hasChanged("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
 	now, data := m.status(2, g), []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
@@ -400,16 +404,17 @@ func (m *movement) callAs(id transport.Identity, g raftcore.GroupID, st *actors.
 	must(m.t, conn.Close())
 }
 
-// stoppedWhileStalled closes a node whose disk does not move, with an append under way.
-func (m *movement) stoppedWhileStalled() {
-	g := m.topic("last", 1, client.Retention{})
-	m.lead("last", 1)
+// stoppedWhileStalled closes a node while its disk is stalled and an append is in flight.
+func (m *metricsFixture) stoppedWhileStalled() {
+	g := m.createTopic("last", 1, client.Retention{})
+	m.moveLeader("last", 1)
 	h, _ := m.Nodes[1].core.Table().Hosted(g)
-	releases := []func(){m.traps[1].hold(), m.traps[2].hold(), m.traps[3].hold()}
+	releases := []func(){m.faults[1].hold(), m.faults[2].hold(), m.faults[3].hold()}
 	ctx, cancel := context.WithCancel(m.ctx)
 	var proposing, closing sync.WaitGroup
 	proposing.Go(func() {
-		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")}) // its end is what the node counts
+		// The node counts it as abandoned.
+		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")})
 	})
 	testkit.Eventually(m.t, "it is admitted", func() bool { items, _ := m.Nodes[1].services.Admitted(); return items > 0 && h.Board.Load().Last > 2 })
 	n := m.Nodes[1]
@@ -418,7 +423,7 @@ func (m *movement) stoppedWhileStalled() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "it is given up", m.hasMoved("router_proposals_abandoned_total"))
+	testkit.Eventually(m.t, "it is given up", m.hasChanged("router_proposals_abandoned_total"))
 	for _, release := range releases {
 		release()
 	}
@@ -429,27 +434,27 @@ func (m *movement) stoppedWhileStalled() {
 	m.start(1)
 }
 
-// failingDisk has a commit fail, which ends the node.
-func (m *movement) failingDisk() {
+// failingDisk makes a commit fail, which stops the node.
+func (m *metricsFixture) failingDisk() {
 	n := m.Nodes[1]
-	m.traps[1].failing.Store(true)
+	m.faults[1].failCommits.Store(true)
 	testkit.Eventually(m.t, "node 1 has ended", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, 100*time.Millisecond)
 		defer cancel()
-		_, _, _ = m.client.CreateTopic(ctx, "never mind", 1, 3) // so that there is something to commit
+		_, _, _ = m.client.CreateTopic(ctx, "never mind", 1, 3) // triggers a commit
 		return n.Err() != nil
 	})
-	m.look()
+	m.scrape()
 }
 
-// deaf takes what a transport hands over, and does nothing.
-type deaf struct{}
+// nopReceiver is a transport.Receiver that ignores everything.
+type nopReceiver struct{}
 
-func (deaf) Frame(uint64, *raftv1.Frame) {}
-func (deaf) Lost(uint64, []uint64)       {}
-func (deaf) Gone(uint64)                 {}
+func (nopReceiver) Frame(uint64, *raftv1.Frame) {}
+func (nopReceiver) Lost(uint64, []uint64)       {}
+func (nopReceiver) Gone(uint64)                 {}
 
-// nothing is the store of a node that has one of its own.
-type nothing struct{ store.KV }
+// nopCloseKV is the placeholder for a node that opens and closes its own store.
+type nopCloseKV struct{ store.KV }
 
-func (nothing) Close() error { return nil }
+func (nopCloseKV) Close() error { return nil }

@@ -13,14 +13,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// scrapeBytesMax bounds what a node shows, however many groups it has.
+// scrapeBytesMax bounds the size of a /metrics response, regardless of the number of groups.
 const scrapeBytesMax = 512 << 10
 
 // thousandGroups counts the partitions, the coordinators and the metadata Raft group.
 const thousandGroups = 1000 + 16 + 1
 
-// thousand is a node that hosts a thousand partitions.
-func thousand(t testing.TB) *Node {
+// startThousandPartitions starts a node that hosts 1,000 partitions.
+func startThousandPartitions(t testing.TB) *Node {
 	t.Helper()
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
@@ -34,11 +34,11 @@ func thousand(t testing.TB) *Node {
 	return n
 }
 
-func TestAScrapeOfAThousandGroupsIsBoundedAndCleanByConvention(t *testing.T) {
+func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
 	t.Parallel()
-	n := thousand(t)
+	n := startThousandPartitions(t)
 	began := time.Now()
-	_, text := page(t, n, "/metrics")
+	_, text := getPage(t, n, "/metrics")
 	t.Logf("%d groups: %d bytes, %d samples, in %v", len(n.core.Table().Groups()), len(text), strings.Count(text, "\n")-strings.Count(text, "\n#"), time.Since(began))
 	if len(text) > scrapeBytesMax {
 		t.Errorf("%d bytes, at most %d", len(text), scrapeBytesMax)
@@ -58,7 +58,7 @@ func TestAScrapeOfAThousandGroupsIsBoundedAndCleanByConvention(t *testing.T) {
 	}
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		return // promlint is what it would have said
+		return // promlint has run the same checks
 	}
 	check := exec.CommandContext(t.Context(), promtool, "check", "metrics")
 	check.Stdin = strings.NewReader(text)
@@ -68,10 +68,10 @@ func TestAScrapeOfAThousandGroupsIsBoundedAndCleanByConvention(t *testing.T) {
 }
 
 func BenchmarkScrape(b *testing.B) {
-	n := thousand(b)
+	n := startThousandPartitions(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		_, text := page(b, n, "/metrics")
+		_, text := getPage(b, n, "/metrics")
 		b.ReportMetric(float64(len(text)), "bytes/scrape")
 	}
 }

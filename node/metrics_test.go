@@ -36,7 +36,7 @@ const labelsIntro = "\n## Label values\n\n" +
 	"The following table lists every label value that counters and histograms use.\n\n" +
 	"| Metric | Label | Values |\n|---|---|---|\n"
 
-// metricsDoc is the page on what a node shows.
+// metricsDoc generates docs/metrics.md.
 func metricsDoc(all []*metric) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, metricsIntro, groupSeriesMax)
@@ -45,7 +45,7 @@ func metricsDoc(all []*metric) []byte {
 		if u := m.unit(); u != "" {
 			unit = " (" + u + ")"
 		}
-		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n", metricPrefix, m.name, m.kind, inCode(m.labels), m.otelName(), unit, m.help)
+		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n", metricPrefix, m.name, m.kind, formatCodeList(m.labels), m.otelName(), unit, m.help)
 	}
 	b.WriteString(labelsIntro)
 	for _, m := range all {
@@ -56,12 +56,12 @@ func metricsDoc(all []*metric) []byte {
 		for _, p := range m.points {
 			values = append(values, p.values[0])
 		}
-		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metricPrefix, m.name, m.labels[0], inCode(values))
+		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metricPrefix, m.name, m.labels[0], formatCodeList(values))
 	}
 	return b.Bytes()
 }
 
-func inCode(names []string) string {
+func formatCodeList(names []string) string {
 	q := make([]string, len(names))
 	for i, n := range names {
 		q[i] = "`" + n + "`"
@@ -69,14 +69,15 @@ func inCode(names []string) string {
 	return strings.Join(q, ", ")
 }
 
-func TestThePageOnMetricsIsWhatTheCodeSays(t *testing.T) {
+func TestThePageOnMetricsIsUpToDate(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	holdPage(t, metricsPage, metricsDoc(n.metrics()))
+	checkGeneratedDoc(t, metricsPage, metricsDoc(n.metrics()))
 }
 
-// holdPage compares a committed page with what the code makes of it.
-func holdPage(t *testing.T, path string, want []byte) {
+// checkGeneratedDoc compares a committed file with its generated content, or rewrites it with
+// -update.
+func checkGeneratedDoc(t *testing.T, path string, want []byte) {
 	t.Helper()
 	if *update {
 		if err := os.WriteFile(path, want, 0o644); err != nil {
@@ -92,7 +93,7 @@ func holdPage(t *testing.T, path string, want []byte) {
 	}
 }
 
-func TestEveryMetricHasANameATypeAndAHelpOfItsOwn(t *testing.T) {
+func TestMetricsHaveUniqueNameTypeAndHelp(t *testing.T) {
 	t.Parallel()
 	var names []string
 	for _, m := range startNode(t).metrics() {

@@ -44,74 +44,76 @@ func (e *StorageError) Unwrap() error { return e.Err }
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
-	host
+	nodeState
 	registration
-	origin
-	pages
-	figures
+	clusterSetup
+	httpHandlers
+	nodeMetrics
 
 	security  security
-	budget    budget
+	budget    memoryBudget
 	peerLis   net.Listener
 	tracer    *tracing.Tracer
-	workers   workers.Cache // of core's actors
+	workers   workers.Cache // goroutines that run the actors
 	server    *api.Server
 	kafka     *kafka.Server
 	http      *http.Server
-	stopSpace context.CancelFunc // ends the watch over the disk
-	intake    *intake
-	life      context.Context // of the loops, and of frames that wait
+	stopSpace context.CancelFunc // stops the disk monitor
+	limiter   *frameLimiter
+	loopCtx   context.Context // canceled by Close, to end background loops and blocked frames
 	stop      context.CancelFunc
 	loops     sync.WaitGroup
 	closing   sync.Once
 	closeErr  error
 }
 
-// host is what all parts of a Node share: its configuration, its store and its connections.
-type host struct {
+// nodeState holds what all parts of a Node share: the configuration, store and connections.
+type nodeState struct {
 	cfg                Config
 	kv                 store.KV
 	counters           counters
 	space              actors.Space
-	recent             *store.Recent // entries of all logs
+	recent             *store.Recent // cache of recent entries of all Raft logs
 	certs              certs
-	tokens             *tokens.Checker // nil = no client can log in by one
+	tokens             *tokens.Checker // nil if OAuth is disabled
 	clientLis, httpLis net.Listener
 	idMu               sync.Mutex
-	id                 store.Node // as Probe shows it; self once it is fixed
-	self               store.Node
-	peers              *transport.Transport
-	core               *dispatch.Core
-	opened             atomic.Bool // store and peers are there; for those who may ask before
-	started            atomic.Bool // core is there
-	kafkaServed        atomic.Bool
-	gate               *access.Gate
-	passwords          *access.Passwords
-	audit              *audit // nil = there is none
-	quotas             *access.Quotas
-	services           *api.Services
-	apiOnce            sync.Once
-	apiHandler         *httpapi.Handler
-	meters             *sdkmetric.MeterProvider
-	ready              chan struct{}
-	failOnce           sync.Once
-	done               chan struct{}
-	err                error // valid when done is closed
+	// Current identity, for Probe responses; equals self once the actors start.
+	id    store.Node
+	self  store.Node
+	peers *transport.Transport
+	core  *dispatch.Core
+	// Set once kv and peers may be used; HTTP handlers can run earlier.
+	opened      atomic.Bool
+	started     atomic.Bool // set once core may be used
+	kafkaServed atomic.Bool
+	gate        *access.Gate
+	passwords   *access.Passwords
+	audit       *auditLog // nil if the audit log is disabled
+	quotas      *access.Quotas
+	services    *api.Services
+	apiOnce     sync.Once
+	apiHandler  *httpapi.Handler
+	meters      *sdkmetric.MeterProvider
+	ready       chan struct{}
+	failOnce    sync.Once
+	done        chan struct{}
+	err         error // valid once done is closed
 }
 
-// newNode gives each part what it works with.
+// newNode allocates a Node and links its parts to each other.
 func newNode() *Node {
-	n := &Node{host: host{ready: make(chan struct{}), done: make(chan struct{})}}
-	b := &n.host
-	n.registration.host = b
-	n.registration.origin = &n.origin
-	n.origin.host = b
-	n.origin.registration = &n.registration
-	n.pages.host = b
-	n.pages.figures = &n.figures
-	n.pages.registration = &n.registration
-	n.figures.host, n.figures.registration = b, &n.registration
-	n.security = security{host: b, registration: &n.registration}
+	n := &Node{nodeState: nodeState{ready: make(chan struct{}), done: make(chan struct{})}}
+	b := &n.nodeState
+	n.registration.nodeState = b
+	n.registration.setup = &n.clusterSetup
+	n.clusterSetup.nodeState = b
+	n.clusterSetup.registration = &n.registration
+	n.httpHandlers.nodeState = b
+	n.httpHandlers.nodeMetrics = &n.nodeMetrics
+	n.httpHandlers.registration = &n.registration
+	n.nodeMetrics.nodeState, n.nodeMetrics.registration = b, &n.registration
+	n.security = security{nodeState: b, registration: &n.registration}
 	return n
 }
 
@@ -134,12 +136,12 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := newNode()
 	n.cfg, n.budget = cfg.withDefaults(), budgetOf(cfg.MemoryBytes)
-	n.cfg.lenient = n.asksRules
-	n.recent = store.NewRecent(n.budget.recent)
-	n.counters.actors.Nanos, n.counters.router.Nanos = nanos, nanos
+	n.cfg.clientCertOptional = n.authorizationEnabled
+	n.recent = store.NewRecent(n.budget.entryCache)
+	n.counters.actors.Nanos, n.counters.router.Nanos = monotonicNanos, monotonicNanos
 	for _, step := range []func(context.Context) error{
 		n.security.loadCerts, n.security.openAudit, n.security.loadTokens, n.listen, n.serveHTTP, n.openStore,
-		n.security.ownCert, n.servePeers, n.found, n.security.ownCert, n.startCore, n.serve,
+		n.security.checkOwnCert, n.servePeers, n.bootstrapOrJoin, n.security.checkOwnCert, n.startCore, n.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -148,7 +150,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// listen takes the addresses first, so that a port in use changes nothing.
+// listen binds the addresses before the store is opened, so that a port conflict changes no data.
 func (n *Node) listen(ctx context.Context) error {
 	for _, l := range []struct {
 		flag, addr string
@@ -159,7 +161,7 @@ func (n *Node) listen(ctx context.Context) error {
 		if l.addr == "" {
 			continue
 		}
-		lis, err := listenPatiently(ctx, l.addr)
+		lis, err := listenWithRetry(ctx, l.addr)
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.flag, err)
 		}
@@ -167,24 +169,25 @@ func (n *Node) listen(ctx context.Context) error {
 	}
 	n.cfg.AdvertiseClient = cmp.Or(n.cfg.AdvertiseClient, boundAddr(n.cfg.ClientAddr, n.clientLis))
 	n.cfg.AdvertisePeer = cmp.Or(n.cfg.AdvertisePeer, boundAddr(n.cfg.PeerAddr, n.peerLis))
-	return n.probeKafka(ctx)
+	return n.checkKafkaPorts(ctx)
 }
 
-// boundAddr is addr with the port that lis has: a name stays one, since certificates are for names.
+// boundAddr returns addr with the port that lis is bound to. It keeps the host name, because
+// certificates are issued for names.
 func boundAddr(addr string, lis net.Listener) string {
-	host, _, _ := net.SplitHostPort(addr) // Validate has seen it
+	host, _, _ := net.SplitHostPort(addr) // already checked by Validate
 	_, port, _ := net.SplitHostPort(lis.Addr().String())
 	return net.JoinHostPort(host, port)
 }
 
-// listenTimeout is how long a node that starts waits for an address in use to become free: while a killed node
-// was down, an outgoing connection of some process may have been given its port for a moment.
+// listenTimeout is how long Start waits for an address in use to become free. While the node was
+// down, the kernel may have assigned its port briefly to another process's outgoing connection.
 const (
 	listenTimeout  = 3 * time.Second
 	listenInterval = 50 * time.Millisecond
 )
 
-func listenPatiently(ctx context.Context, addr string) (net.Listener, error) {
+func listenWithRetry(ctx context.Context, addr string) (net.Listener, error) {
 	for deadline := time.Now().Add(listenTimeout); ; {
 		lis, err := net.Listen("tcp", addr)
 		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
@@ -203,7 +206,7 @@ func (n *Node) openStore(context.Context) (err error) {
 		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkExcluded(n.cfg.DataDir)); err != nil {
 			return err
 		}
-		defer n.tellOpening()()
+		defer n.logWhileOpening()()
 	}
 	n.watchSpace()
 	if n.kv, err = openStore(n.cfg, n.budget, n.storeFailed, &n.counters.store); err != nil {
@@ -212,19 +215,19 @@ func (n *Node) openStore(context.Context) (err error) {
 	if n.id, err = loadIdentity(n.kv, n.cfg); err != nil {
 		return err
 	}
-	return checkMarks(n.kv, n.id.NodeID)
+	return checkMetadataIntact(n.kv, n.id.NodeID)
 }
 
-// openingInterval is how often a node says that it still opens its store.
-const openingInterval = 5 * time.Second
+// openingLogInterval is the time between progress messages while the store opens.
+const openingLogInterval = 5 * time.Second
 
-// tellOpening says what the node does, until what it returns is called. After kill -9 or a power loss the store reads its log
-// again, and writes what is in it: hundreds of megabytes, perhaps on a busy disk.
-func (n *Node) tellOpening() (opened func()) {
+// logWhileOpening logs progress until the returned function is called. After a crash the store
+// replays its write-ahead log, which can mean writing hundreds of megabytes to a busy disk.
+func (n *Node) logWhileOpening() (opened func()) {
 	n.cfg.Logger.Info("opening the store", "data", n.cfg.DataDir)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.loops.Go(func() {
-		t := time.NewTicker(openingInterval)
+		t := time.NewTicker(openingLogInterval)
 		defer t.Stop()
 		for began := time.Now(); ; {
 			select {
@@ -238,7 +241,8 @@ func (n *Node) tellOpening() (opened func()) {
 	return cancel
 }
 
-// watchSpace looks at the disk for the first time: on a full one the store needs what the reserve frees to open.
+// watchSpace starts the disk monitor. The first poll happens before the store opens, because on a
+// full disk the store needs the space that deleting the reserve file frees.
 func (n *Node) watchSpace() {
 	free := n.cfg.FreeSpace
 	if free == nil {
@@ -246,74 +250,75 @@ func (n *Node) watchSpace() {
 			return
 		}
 	}
-	w := &spaceWatch{dir: n.cfg.DataDir, free: free, alloc: allocate, space: &n.space, log: n.cfg.Logger}
-	if _, err := os.Stat(w.dir); err == nil { // else the store makes it
-		w.look()
+	w := &diskMonitor{dir: n.cfg.DataDir, free: free, alloc: allocate, space: &n.space, log: n.cfg.Logger}
+	if _, err := os.Stat(w.dir); err == nil { // otherwise openStore creates the directory
+		w.poll()
 	}
 	var ctx context.Context
 	ctx, n.stopSpace = context.WithCancel(context.Background())
 	n.loops.Go(func() { w.run(ctx) })
 }
 
-// servePeers answers Probe from now on: nodes that found a cluster wait for each other.
+// servePeers starts the peer transport, so that the node responds to Probe. Bootstrapping nodes
+// wait for each other's responses.
 func (n *Node) servePeers(context.Context) (err error) {
 	n.peers, err = transport.Listen(transport.Config{
-		Listener: n.peerLis, Probe: n.probe, Logger: n.cfg.Logger, Known: n.known, OldDisk: n.diskIsOld, TLS: n.certs.peer,
-		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.budget.queue, PartialBytesMax: n.budget.partial,
+		Listener: n.peerLis, Probe: n.probe, Logger: n.cfg.Logger, Known: n.lookupPeer, OldDisk: n.failExcluded, TLS: n.certs.peer,
+		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.budget.peerQueue, PartialBytesMax: n.budget.partial,
 	})
 	if err != nil {
 		return err
 	}
 	n.opened.Store(true)
-	return n.keepRaised()
+	return n.restoreVersionFence()
 }
 
-// found makes the node a member of a cluster, unless it is one.
-func (o *origin) found(ctx context.Context) error {
+// bootstrapOrJoin makes the node a cluster member, unless it already is one.
+func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	o.cfg.Logger.Info("starting", "node", o.id.NodeID, "version", o.cfg.Version, "data", o.cfg.DataDir,
 		"client", o.cfg.AdvertiseClient, "peer", o.cfg.AdvertisePeer, "http", addrOf(o.httpLis))
 	if o.id.State == raftv1.StoreState_STORE_STATE_FORMED {
 		return nil
 	}
-	become, err := o.founder()
+	becomeMember, err := o.bootstrapFunc()
 	if o.id.Bootstrap == "" {
-		become, err = o.joiner(), nil
+		becomeMember, err = o.joinFunc(), nil
 	}
 	if err != nil {
 		return err
 	}
-	// Clients are refused meanwhile, rather than accepted and left without an answer.
+	// Close the client listener meanwhile, so that connections are refused instead of hanging.
 	addr := o.clientLis.Addr().String()
 	if err := o.clientLis.Close(); err != nil {
 		return err
 	}
-	if err := become(ctx); err != nil {
+	if err := becomeMember(ctx); err != nil {
 		return err
 	}
-	if o.clientLis, err = listenPatiently(ctx, addr); err != nil {
+	if o.clientLis, err = listenWithRetry(ctx, addr); err != nil {
 		return fmt.Errorf("--client-addr: %w", err)
 	}
 	return nil
 }
 
-func (o *origin) founder() (func(context.Context) error, error) {
-	// The stored set, not the one of this command line, which may be left out on a second start: a node that
-	// is still FOUNDING must wait for the same nodes as before.
+func (o *clusterSetup) bootstrapFunc() (func(context.Context) error, error) {
+	// Use the stored bootstrap set, because a restart may omit --bootstrap. A node that is still
+	// FOUNDING must wait for the same nodes as before.
 	peers, err := parseContacts(o.id.Bootstrap)
 	if err != nil {
 		return nil, &DataError{fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v", err)}
 	}
 	delete(peers, o.id.NodeID)
-	f := founder{
-		self: o.id, kv: o.kv, peers: peers, probe: o.probePeer, uuid: uuid.NewString,
-		raise: o.registration.raise, saved: o.setIdentity, log: o.cfg.Logger,
+	f := bootstrapper{
+		self: o.id, kv: o.kv, peers: peers, probe: o.probePeer, newClusterID: uuid.NewString,
+		raise: o.registration.raiseVersion, onSaved: o.setIdentity, log: o.cfg.Logger,
 	}
 	return f.run, nil
 }
 
-func (o *origin) joiner() func(context.Context) error {
+func (o *clusterSetup) joinFunc() func(context.Context) error {
 	j := joiner{
-		self: o.id, kv: o.kv, addrs: o.cfg.Join, secure: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, join: o.joinAt, saved: o.setIdentity, log: o.cfg.Logger,
+		self: o.id, kv: o.kv, addrs: o.cfg.Join, usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, join: o.joinAt, onSaved: o.setIdentity, log: o.cfg.Logger,
 		req: &multiraftv1.JoinNodeRequest{StoreId: o.id.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.VersionKnown)},
 	}
 	return j.run
@@ -321,7 +326,7 @@ func (o *origin) joiner() func(context.Context) error {
 
 func (n *Node) startCore(ctx context.Context) (err error) {
 	self := n.identity()
-	self.Known = known(self, time.Now())
+	self.Known = supportedVersion(self, time.Now())
 	if n.self, err = NextStart(n.kv, self); err != nil {
 		return &StorageError{err}
 	}
@@ -331,32 +336,32 @@ func (n *Node) startCore(ctx context.Context) (err error) {
 		return err
 	}
 	n.core = Assemble(n.self, n.parts())
-	n.security.openDoors()
+	n.security.initAccessControl()
 	n.services = api.NewServices(n.servicesConfig())
-	n.life, n.stop = context.WithCancel(context.Background())
-	n.intake = newIntake(n.life, n.core, func(id uint64) bool { _, named := n.known(id); return named })
+	n.loopCtx, n.stop = context.WithCancel(context.Background())
+	n.limiter = newFrameLimiter(n.loopCtx, n.core, func(id uint64) bool { _, named := n.lookupPeer(id); return named })
 	n.started.Store(true)
 	n.setPeers()
 	return n.peers.Start(transport.Identity{
 		Cluster: n.self.Cluster, StoreID: n.self.StoreID, Node: uint64(n.self.NodeID), Start: n.self.LatestStart(), Version: uint32(raftcore.VersionKnown),
 		Recovery: n.self.Recovery,
-	}, n.intake, n.services.Peers())
+	}, n.limiter, n.services.Peers())
 }
 
-// ticks returns how many ticks of the node's clock pass in d.
+// ticks converts a duration to a number of clock ticks.
 func (n *Node) ticks(d time.Duration) int { return int(d * electionTicks / n.cfg.ElectionTimeout) }
 
 func (n *Node) serve(context.Context) error {
-	n.loops.Go(func() { n.tickLoop(n.life) })
-	n.loops.Go(func() { n.registrar(n.life) })
+	n.loops.Go(func() { n.tickLoop(n.loopCtx) })
+	n.loops.Go(func() { n.registrationLoop(n.loopCtx) })
 	n.startAccess()
 	n.server = api.NewServer(n.clientLis, n.serverConfig(), n.services)
 	n.server.Start()
 	n.console.Store(n.newConsole())
 	n.kafka = n.newKafka()
-	n.loops.Go(func() { n.serveKafka(n.life) })
+	n.loops.Go(func() { n.serveKafka(n.loopCtx) })
 	n.loops.Go(func() {
-		<-n.server.Done() // after Close without an error
+		<-n.server.Done() // after Close, Err returns nil
 		if err := n.server.Err(); err != nil {
 			n.fail(fmt.Errorf("cannot serve gRPC clients: %w", err))
 		}
@@ -364,8 +369,8 @@ func (n *Node) serve(context.Context) error {
 	return nil
 }
 
-// serveHTTP answers probes from now on: a node that opens its store, or waits for others to found the cluster, lives and is
-// not ready.
+// serveHTTP starts the HTTP server early, so that health probes report the node as live but not
+// ready while it opens its store or waits for bootstrap.
 func (n *Node) serveHTTP(context.Context) (err error) {
 	if n.httpLis == nil {
 		return nil
@@ -374,14 +379,14 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 		return err
 	}
 	n.loops.Go(func() {
-		if err := n.http.Serve(eitherListener{n.httpLis, n.certs.client}); !errors.Is(err, http.ErrServerClosed) {
+		if err := n.http.Serve(optionalTLSListener{n.httpLis, n.certs.client}); !errors.Is(err, http.ErrServerClosed) {
 			n.fail(fmt.Errorf("cannot serve HTTP: %w", err))
 		}
 	})
 	return nil
 }
 
-// tickLoop drives the clock of all groups.
+// tickLoop sends clock ticks to all Raft groups until ctx is done.
 func (n *Node) tickLoop(ctx context.Context) {
 	t := time.NewTicker(n.cfg.ElectionTimeout / electionTicks)
 	defer t.Stop()
@@ -399,7 +404,7 @@ func (n *Node) tickLoop(ctx context.Context) {
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns the error that made the node fail, or nil if the node has not failed.
-func (h *host) Err() error {
+func (h *nodeState) Err() error {
 	select {
 	case <-h.done:
 		return h.err
@@ -408,7 +413,7 @@ func (h *host) Err() error {
 	}
 }
 
-func (h *host) fail(err error) {
+func (h *nodeState) fail(err error) {
 	h.failOnce.Do(func() {
 		h.err = err
 		h.cfg.Logger.Error("node failed", "err", err)
@@ -417,5 +422,5 @@ func (h *host) fail(err error) {
 }
 
 func (n *Node) storeFailed(err error) {
-	n.fail(&StorageError{withRemedy(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
+	n.fail(&StorageError{withRecoveryHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
 }

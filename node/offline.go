@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// copiesPrefix begins the names of copies that CopyOffline makes, in the data directory itself: they are on the same disk, which is
-// what lets them take no room.
-const copiesPrefix = "before-recovery-"
+// recoveryCopyPrefix starts the name of each copy that CopyOffline makes. Copies are kept inside
+// the data directory, so that they can use hard links and take almost no space.
+const recoveryCopyPrefix = "before-recovery-"
 
 // OpenOffline opens the store in the data directory of a stopped node. If change is false, nothing
 // on disk is modified, and any commits are discarded when the store is closed. OpenOffline returns
@@ -34,7 +34,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 	kv, err := store.OpenImage(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
 	if err != nil {
-		return nil, refusedStore(err, dir, 0)
+		return nil, storeOpenError(err, dir, 0)
 	}
 	return kv, nil
 }
@@ -58,7 +58,7 @@ func RaiseOffline(dir string, v raftcore.Version) error {
 // The caller must hold the store open with OpenOffline(dir, false), so that no node can modify the
 // data during the copy.
 func CopyOffline(dir, name string) (to string, err error) {
-	to = filepath.Join(dir, copiesPrefix+name)
+	to = filepath.Join(dir, recoveryCopyPrefix+name)
 	if _, err := os.Stat(to); err == nil {
 		return to, nil
 	}
@@ -76,7 +76,7 @@ func CopyOffline(dir, name string) (to string, err error) {
 
 func copyFiles(from, to string) error {
 	names, err := os.ReadDir(from)
-	if errors.Is(err, fs.ErrNotExist) { // a store without a journal
+	if errors.Is(err, fs.ErrNotExist) { // the store has no journal yet
 		return nil
 	}
 	if err != nil {
@@ -88,24 +88,24 @@ func copyFiles(from, to string) error {
 	last := ""
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), ".seg") {
-			last = n.Name() // they ascend, and the store appends to this one
+			last = n.Name() // names are sorted, and the store appends to the last segment
 		}
 	}
 	for _, n := range names {
-		// Whoever closes the lock's file gives the lock back.
+		// Skip the lock file: closing any descriptor of it would release this process's lock.
 		if n.Name() == "LOCK" || n.IsDir() {
 			continue
 		}
-		once := n.Name() != last && slices.Contains([]string{".seg", ".sst", ".blob"}, filepath.Ext(n.Name()))
-		if err := copyFile(filepath.Join(from, n.Name()), filepath.Join(to, n.Name()), once); err != nil {
+		immutable := n.Name() != last && slices.Contains([]string{".seg", ".sst", ".blob"}, filepath.Ext(n.Name()))
+		if err := copyFile(filepath.Join(from, n.Name()), filepath.Join(to, n.Name()), immutable); err != nil {
 			return err
 		}
 	}
 	return syncDir(to)
 }
 
-func copyFile(from, to string, once bool) (err error) {
-	if once && os.Link(from, to) == nil {
+func copyFile(from, to string, immutable bool) (err error) {
+	if immutable && os.Link(from, to) == nil {
 		return nil
 	}
 	source, err := os.Open(from)

@@ -17,18 +17,18 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// power is what all nodes of a test hang on. When it is off, no commit is reported as done any more, though
-// one may be under way: what it has written without an fsync is on no disk.
-type power struct {
+// powerSupply is shared by all nodes of a test. Once it is off, no commit reports success,
+// including commits in progress. Writes that were not fsynced are lost.
+type powerSupply struct {
 	mu  sync.RWMutex
 	off bool
 }
 
-// poweredKV reports a commit only while there is power: nothing that a node promises rests on a write after
-// the moment in which all lost it.
+// poweredKV fails any commit that ends after the power loss, so that no acknowledgement depends on
+// a later write.
 type poweredKV struct {
 	store.KV
-	power *power
+	power *powerSupply
 }
 
 func (k poweredKV) Commit(b *store.Batch, sync bool) error {
@@ -41,18 +41,18 @@ func (k poweredKV) Commit(b *store.Batch, sync bool) error {
 	return err
 }
 
-// powerCluster is three nodes in this process on Pebble over filesystems in memory that keep what was synced
-// and nothing else.
+// powerCluster is an in-process cluster of three nodes. They run Pebble on in-memory file systems
+// that keep only fsynced data in a crash.
 type powerCluster struct {
 	*cluster
 	t     *testing.T
-	power *power
+	power *powerSupply
 	disks map[raftcore.NodeID]*vfs.MemFS
 }
 
 func newPowerCluster(t *testing.T) *powerCluster {
-	// Every round ends with an election, so the timeout is short. No fsync waits for a disk here, and
-	// the producer retries through leader changes.
+	// Every round ends with an election, so the timeout is short. No fsync waits for a disk here,
+	// and the producer retries through leader changes.
 	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 200 * time.Millisecond })
 	c := &powerCluster{cluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
 	for id := range configs {
@@ -63,7 +63,7 @@ func newPowerCluster(t *testing.T) *powerCluster {
 
 func (c *powerCluster) start() {
 	c.t.Helper()
-	c.power = &power{}
+	c.power = &powerSupply{}
 	for id, cfg := range c.Configs {
 		kv, err := store.Open(store.PebbleOptions{Dir: "store", JournalDir: "journal", SegmentBytes: 64 << 10, FS: c.disks[id], OnFatal: func(error) {}})
 		if err != nil {
@@ -75,8 +75,8 @@ func (c *powerCluster) start() {
 	c.Launch(c.IDs()...)
 }
 
-// lose takes the power from all nodes at once. What was on the disks then is all that there is afterwards.
-func (c *powerCluster) lose() {
+// losePower cuts the power of all nodes simultaneously, and discards all data that was not fsynced.
+func (c *powerCluster) losePower() {
 	c.t.Helper()
 	c.power.mu.Lock()
 	c.power.off = true
@@ -95,9 +95,8 @@ func (c *powerCluster) stop() {
 	}
 }
 
-// TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce shows what kill -9 can't: the page cache is lost
-// as well.
-func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
+// Unlike kill -9, a power loss also discards the page cache.
+func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
 	const perRound = 20
 	rounds := testkit.Size(10, 100)
@@ -129,7 +128,7 @@ func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	defer wg.Wait() // also when the test fails half way, and then after endAppends
+	defer wg.Wait() // runs after endAppends if the test fails early
 	appending, endAppends := context.WithCancel(ctx)
 	defer endAppends()
 	wg.Go(func() {
@@ -151,7 +150,7 @@ func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
 				t.Fatal(ctx.Err())
 			}
 		}
-		c.lose()
+		c.losePower()
 		c.start()
 	}
 	endAppends()
@@ -163,11 +162,11 @@ func TestNothingAcknowledgedIsLostWhenAllNodesLosePowerAtOnce(t *testing.T) {
 		high = <-acked
 	}
 	t.Logf("%d records acknowledged in %d rounds", high, rounds)
-	wantAll(ctx, t, cl, high)
+	wantRecordCount(ctx, t, cl, high)
 	c.stop()
 }
 
-func wantAll(ctx context.Context, t *testing.T, cl *client.Client, n int64) {
+func wantRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n int64) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, "t", client.ReadConfig{})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// firstBatch is what a program sends that appends one record.
+// firstBatch returns a producer's first batch, with one record.
 func firstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendItem {
 	t.Helper()
 	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: producer}, []recordbatch.Record{{Value: []byte("once")}})
@@ -23,7 +23,7 @@ func firstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendI
 	return &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
-func TestARecordThatIsSentAgainAfter40000OtherProducersIsStoredOnce(t *testing.T) {
+func TestRetryDeduplicatedAfterManyProducers(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -57,7 +57,7 @@ func TestARecordThatIsSentAgainAfter40000OtherProducersIsStoredOnce(t *testing.T
 	}
 }
 
-// appendAsOthers lets so many producers append a record each.
+// appendAsOthers appends one record from each of count new producers.
 func appendAsOthers(ctx context.Context, t *testing.T, log multiraftv1.LogServiceClient, topic uint64, count int) {
 	t.Helper()
 	const together = 1000

@@ -15,24 +15,25 @@ import (
 )
 
 // security sets up a node's TLS certificates, authentication, authorization and audit log during
-// Start. It stores them in host, where the servers use them.
+// Start. It stores them in nodeState, where the servers use them.
 type security struct {
-	*host
+	*nodeState
 	registration *registration
 }
 
-// loadCerts is a step of Start.
+// loadCerts loads the TLS certificates.
 func (s *security) loadCerts(context.Context) error {
 	all, faults := s.cfg.loadCerts(&s.counters.certs)
-	if len(faults) > 0 { // they have changed since Validate
+	if len(faults) > 0 { // the files have changed since Validate
 		return &UsageError{faults}
 	}
 	s.certs = all
 	return nil
 }
 
-// ownCert refuses to be a node that this one's certificate does not speak for: the others would. 0 = not known yet.
-func (s *security) ownCert(context.Context) error {
+// checkOwnCert verifies that the peer certificate is valid for this node's ID, since other nodes
+// would reject it otherwise. It does nothing while the ID is unknown.
+func (s *security) checkOwnCert(context.Context) error {
 	id := s.identity().NodeID
 	if id == 0 {
 		return nil
@@ -43,20 +44,20 @@ func (s *security) ownCert(context.Context) error {
 	return nil
 }
 
-// loadTokens is a step of Start: it makes what checks the tokens by which Kafka's clients log in.
+// loadTokens creates the verifier for the OAuth tokens of Kafka clients.
 func (s *security) loadTokens(ctx context.Context) (err error) {
 	cfg := s.cfg.OAuth
 	if cfg.Keys == "" {
 		return nil
 	}
 	cfg.Logger = s.cfg.Logger
-	if s.tokens, err = tokens.New(ctx, cfg); err != nil { // it has changed since Validate
+	if s.tokens, err = tokens.New(ctx, cfg); err != nil { // the keys have changed since Validate
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
 	return nil
 }
 
-// openAudit is a step of Start.
+// openAudit opens the audit log, if one is configured.
 func (s *security) openAudit(context.Context) (err error) {
 	if s.cfg.AuditLog == "" {
 		return nil
@@ -67,20 +68,20 @@ func (s *security) openAudit(context.Context) (err error) {
 	return nil
 }
 
-// openDoors makes what stands between callers and the core.
-func (s *security) openDoors() {
+// initAccessControl creates the authorizer, the password checker and the quota tracker.
+func (s *security) initAccessControl() {
 	cfg := access.Config{Admins: s.cfg.Admins, Insists: s.cfg.Authorization}
 	if s.audit != nil {
 		s.audit.node.Store(uint64(s.self.NodeID))
-		cfg.Noted = s.audit.note
+		cfg.Noted = s.audit.record
 	}
 	meta := func() *clustermeta.State { return s.core.Table().Meta }
 	s.gate, s.passwords, s.quotas = NewGate(s.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &s.counters.quotas)
 }
 
-// foundAccess has a new cluster ask rules from its first moment on, and makes its first user. All nodes that founded it try, and one of them
-// is the first.
-func (s *security) foundAccess(ctx context.Context) {
+// bootstrapAccess enables authorization in a new cluster and creates its first user. All initial
+// nodes try this, and the first attempt to commit wins.
+func (s *security) bootstrapAccess(ctx context.Context) {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
 	for {
@@ -93,7 +94,7 @@ func (s *security) foundAccess(ctx context.Context) {
 			return
 		}
 		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.registered(s.core.Table().Meta) {
-			if err := s.foundAccessOnce(ctx); err != nil && !api.IsRetriable(err) {
+			if err := s.tryBootstrapAccess(ctx); err != nil && !api.IsRetriable(err) {
 				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}
 		}
@@ -105,7 +106,7 @@ func (s *security) foundAccess(ctx context.Context) {
 	}
 }
 
-func (s *security) foundAccessOnce(ctx context.Context) error {
+func (s *security) tryBootstrapAccess(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ElectionTimeout)
 	defer cancel()
 	req := &multiraftv1.CreateUserRequest{Name: s.cfg.User}

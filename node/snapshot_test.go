@@ -19,34 +19,34 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// away is a cluster of three whose node 3 is stopped and started, with everything that others say to it passing
-// through a wire that a test can cut and spoil.
-type away struct {
+// proxiedCluster is a three-node cluster for tests that stop and restart node 3. Peer traffic to
+// node 3 passes through a faultProxy.
+type proxiedCluster struct {
 	*cluster
 	t      *testing.T
 	ctx    context.Context
-	wire   *wire
+	proxy  *faultProxy
 	client *client.Client
 	// The stores are Pebble on an in-memory file system, and are reopened at each start.
 	disks   map[raftcore.NodeID]vfs.FS
 	kvs     map[raftcore.NodeID]store.KV
 	options store.PebbleOptions
-	// change is called before each start of a node. It may wrap the store.
-	change func(*Config)
+	// configure is called before each start of a node. It may wrap the store.
+	configure func(*Config)
 }
 
-func newAway(t *testing.T, change func(*away)) *away {
+func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedCluster {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	a := &away{t: t, ctx: ctx, disks: map[raftcore.NodeID]vfs.FS{}, kvs: map[raftcore.NodeID]store.KV{}, change: func(*Config) {}}
+	a := &proxiedCluster{t: t, ctx: ctx, disks: map[raftcore.NodeID]vfs.FS{}, kvs: map[raftcore.NodeID]store.KV{}, configure: func(*Config) {}}
 	if change != nil {
 		change(a)
 	}
 	configs := clusterConfigs(t, 3, func(cfg *Config) {
 		if cfg.ID == 3 {
-			a.wire = newWire(t, cfg.PeerAddr)
-			cfg.Bootstrap[3] = a.wire.addr()
+			a.proxy = newFaultProxy(t, cfg.PeerAddr)
+			cfg.Bootstrap[3] = a.proxy.addr()
 		}
 		cfg.AdvertisePeer, cfg.retentionTicks, a.disks[cfg.ID] = cfg.Bootstrap[cfg.ID], electionTicks, vfs.NewMem()
 	})
@@ -65,7 +65,7 @@ func newAway(t *testing.T, change func(*away)) *away {
 }
 
 // start opens the stores of nodes and starts them, without waiting until they are ready.
-func (a *away) start(ids ...raftcore.NodeID) {
+func (a *proxiedCluster) start(ids ...raftcore.NodeID) {
 	a.t.Helper()
 	for _, id := range ids {
 		options := a.options
@@ -74,19 +74,19 @@ func (a *away) start(ids ...raftcore.NodeID) {
 		must(a.t, err)
 		cfg := a.Configs[id]
 		cfg.KV, a.kvs[id] = kv, kv
-		a.change(&cfg)
+		a.configure(&cfg)
 		a.Configs[id] = cfg
 	}
 	a.Launch(ids...)
 }
 
-func (a *away) stop(id raftcore.NodeID) {
+func (a *proxiedCluster) stop(id raftcore.NodeID) {
 	a.t.Helper()
 	a.Stop(id)
 	must(a.t, a.kvs[id].Close())
 }
 
-func (a *away) status(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
+func (a *proxiedCluster) status(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
 	if n := a.Nodes[id]; n != nil {
 		if h, ok := n.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
@@ -95,36 +95,37 @@ func (a *away) status(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
 	return &actors.Status{}
 }
 
-// group returns the group of a topic's only partition.
-func (a *away) group(topic string) raftcore.GroupID {
+// group returns the Raft group of a topic's first partition.
+func (a *proxiedCluster) group(topic string) raftcore.GroupID {
 	a.t.Helper()
 	desc, err := a.client.Describe(a.ctx, topic, false)
 	must(a.t, err)
 	return raftcore.GroupID(desc.GetPartitions()[0].GetGroupId())
 }
 
-// value is record i's.
-func value(i, bytes int) []byte {
+// recordValue returns the deterministic, incompressible value of record i.
+func recordValue(i, bytes int) []byte {
 	v := make([]byte, bytes)
 	rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), 7}).Read(v) // never fails
 	return append(fmt.Appendf(nil, "record %d ", i), v...)
 }
 
 // append appends records first to last-1.
-func (a *away) append(topic string, first, last, bytes int) {
+func (a *proxiedCluster) append(topic string, first, last, bytes int) {
 	a.t.Helper()
 	p, err := a.client.NewProducer(a.ctx, topic, client.ProducerConfig{})
 	must(a.t, err)
 	for i := first; i < last; i++ {
-		_, err := p.Append(a.ctx, 0, client.Record{Value: value(i, bytes)})
+		_, err := p.Append(a.ctx, 0, client.Record{Value: recordValue(i, bytes)})
 		must(a.t, err)
 	}
 	must(a.t, p.Close(a.ctx))
 }
 
-// leftBehind makes a topic of which node 3 has a few records and misses so many that those after its own are gone:
-// it returns the group and how many there are. About 12 MiB are kept.
-func (a *away) leftBehind(topic string) (g raftcore.GroupID, records int) {
+// createLaggingTopic creates a topic, stops node 3, and appends until retention has deleted the
+// records that node 3 needs next. About 12 MiB are retained. It returns the group and the number of
+// records appended.
+func (a *proxiedCluster) createLaggingTopic(topic string) (g raftcore.GroupID, records int) {
 	a.t.Helper()
 	const recordBytes, total = 64 << 10, 400
 	_, ready, err := a.client.CreateTopicWith(a.ctx, topic, 1, 3, client.Retention{Bytes: 12 << 20})
@@ -143,20 +144,21 @@ func (a *away) leftBehind(topic string) (g raftcore.GroupID, records int) {
 	return g, total
 }
 
-// wantBack starts node 3 again and waits until it has what the leader has.
-func (a *away) wantBack(g raftcore.GroupID) {
+// restartAndCatchUp starts node 3 and waits until its replica matches that of node 1.
+func (a *proxiedCluster) restartAndCatchUp(g raftcore.GroupID) {
 	a.t.Helper()
 	a.start(3)
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) })
 }
 
-func (a *away) alike(g raftcore.GroupID) bool {
+func (a *proxiedCluster) caughtUp(g raftcore.GroupID) bool {
 	one, three := a.status(1, g), a.status(3, g)
 	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash && one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
 }
 
-// read reads all records of a group in one image of node 3's store, checks them, and returns how many there are.
-func (a *away) read(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcore.Offset) {
+// readStore reads all of a group's records from one read view of a node's store, and returns the
+// log start offset and high watermark.
+func (a *proxiedCluster) readStore(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcore.Offset) {
 	v, err := a.kvs[id].View()
 	if err != nil {
 		a.t.Error(err)
@@ -188,7 +190,7 @@ func (a *away) read(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcor
 	return start, high
 }
 
-func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
+func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct{ cuts, flips int32 }{
 		"undisturbed":                {},
@@ -197,12 +199,12 @@ func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := newAway(t, nil)
-			g, records := a.leftBehind("t")
-			a.wire.cuts.Store(row.cuts)
-			a.wire.flips.Store(row.flips)
-			a.wantBack(g)
-			start, high := a.read(3, g)
+			a := newProxiedCluster(t, nil)
+			g, records := a.createLaggingTopic("t")
+			a.proxy.cuts.Store(row.cuts)
+			a.proxy.flips.Store(row.flips)
+			a.restartAndCatchUp(g)
+			start, high := a.readStore(3, g)
 			if start == 0 || int(high) != records {
 				t.Fatalf("records [%d, %d), want to %d", start, high, records)
 			}
@@ -217,26 +219,26 @@ func TestAFollowerWhoseLogIsGoneComesBackThroughInstallSnapshot(t *testing.T) {
 			if c.ChunksRefused.Load() == 0 && row.flips > 0 {
 				t.Fatalf("no chunk was refused, though %d bits were flipped", row.flips)
 			}
-			if left := a.wire.cuts.Load(); left != 0 {
+			if left := a.proxy.cuts.Load(); left != 0 {
 				t.Fatalf("%d of %d cuts were not made", left, row.cuts)
 			}
-			if left := a.wire.flips.Load(); left != 0 {
+			if left := a.proxy.flips.Load(); left != 0 {
 				t.Fatalf("%d of %d bits were not flipped", left, row.flips)
 			}
 			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
 			a.append("t", records, records+10, 10)
-			testkit.Eventually(a.t, "node 3 goes on", func() bool { return a.alike(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
+			testkit.Eventually(a.t, "node 3 goes on", func() bool { return a.caughtUp(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
 		})
 	}
 }
 
-func TestOtherGroupsGoOnWhileABigSnapshotIsSentSlowly(t *testing.T) {
+func TestSnapshotDoesNotBlockOtherGroups(t *testing.T) {
 	testkit.Long(t, "needs spare CPU during a rate-limited snapshot")
-	a := newAway(t, func(a *away) { a.change = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
+	a := newProxiedCluster(t, func(a *proxiedCluster) { a.configure = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
 	_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 	must(t, err)
 	other := a.group("other")
-	g, _ := a.leftBehind("t")
+	g, _ := a.createLaggingTopic("t")
 	a.start(3)
 	c := &a.Nodes[3].counters.actors
 	testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
@@ -258,13 +260,13 @@ func TestOtherGroupsGoOnWhileABigSnapshotIsSentSlowly(t *testing.T) {
 	if now := [2]uint64{a.status(1, g).Term, a.status(1, other).Term}; now != terms {
 		t.Errorf("terms %v, before %v: somebody has missed heartbeats", now, terms)
 	}
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) && a.alike(other) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) && a.caughtUp(other) })
 }
 
-func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
+func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 	t.Parallel()
-	a := newAway(t, nil)
-	g, records := a.leftBehind("t")
+	a := newProxiedCluster(t, nil)
+	g, records := a.createLaggingTopic("t")
 	a.start(3)
 	stop := make(chan struct{})
 	var reads atomic.Int32
@@ -276,7 +278,7 @@ func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				start, high := a.read(3, g)
+				start, high := a.readStore(3, g)
 				switch {
 				case start == 0 && high == 20:
 					old++
@@ -289,7 +291,7 @@ func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
 			}
 		}
 	})
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.alike(g) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) })
 	before := reads.Load()
 	testkit.Eventually(t, "a read has begun and ended on the new image", func() bool { return reads.Load() >= before+2 })
 	close(stop)
@@ -300,10 +302,10 @@ func TestAReaderOnTheReplicaSeesOneImageWhileItIsReplaced(t *testing.T) {
 	}
 }
 
-func TestTheMetadataGroupTruncatesItsLogAndFillsWhoMissedIt(t *testing.T) {
+func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 	t.Parallel()
-	a := newAway(t, func(a *away) {
-		a.change = func(cfg *Config) { cfg.metadataKeep = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+	a := newProxiedCluster(t, func(a *proxiedCluster) {
+		a.configure = func(cfg *Config) { cfg.metadataKeep = actors.Keep{Entries: 10, Bytes: 1 << 20} }
 	})
 	a.stop(3)
 	for i := range 24 {
@@ -315,7 +317,7 @@ func TestTheMetadataGroupTruncatesItsLogAndFillsWhoMissedIt(t *testing.T) {
 	}
 	a.start(3)
 	testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
-		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.alike(raftcore.MetadataGroup)
+		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.caughtUp(raftcore.MetadataGroup)
 	})
 	if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
 		t.Fatal("without a snapshot")

@@ -15,99 +15,101 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 )
 
-// Marks of free space, for the disk of the data directory; smaller disks have smaller ones (marksOf).
+// Free space thresholds for the data disk. thresholdsFor scales them down for small disks.
 //
-// diskLowBytesMax is where appends of clients are refused. Above it there must be room for what was admitted before
-// (router.ServicesConfig.AdmittedBytesMax), and below it for what the store writes by itself: its memtables, and what
-// a compaction writes before it deletes. diskShortBytesMax is where appends of leaders are not taken either.
-// diskReserveBytesMax is the size of the reserve file: what it frees is for truncations, deletions and, above all,
-// for a start after the disk has run full, which writes out the memtables.
+// Below diskLowBytesMax, client appends are rejected. The remaining space must cover the appends
+// that were already admitted (router.ServicesConfig.AdmittedBytesMax) and the store's own writes:
+// memtable flushes, and compaction output before the input is deleted.
+//
+// Below diskShortBytesMax, entries replicated by leaders are rejected too.
+//
+// diskReserveBytesMax is the size of the reserve file. Deleting it frees space for truncations,
+// deletions and, above all, for the memtable flush when a node restarts on a full disk.
 const (
 	diskLowBytesMax     = 512 << 20
 	diskShortBytesMax   = 128 << 20
 	diskReserveBytesMax = 128 << 20
-	diskLowShare        = 4 // of a small disk: a quarter is the low mark, and so on
+	diskLowDivisor      = 4 // the low threshold is at most a quarter of the disk
 	spaceInterval       = 100 * time.Millisecond
 	reserveFile         = "reserve"
-	reservePieceBytes   = 4 << 20 // written between two looks, where the system can't allocate a file
-	reserveRetryLooks   = 600     // after a reserve could not be made
+	reservePieceBytes   = 4 << 20 // written per poll if the file system has no fallocate
+	reserveRetryPolls   = 600     // polls to skip after a failure to create the reserve
 )
 
-// diskMarks are the marks of one disk.
-type diskMarks struct{ low, short, reserve uint64 }
+// diskThresholds holds the free space thresholds and the reserve size of one disk, in bytes.
+type diskThresholds struct{ low, short, reserve uint64 }
 
-func marksOf(total uint64) diskMarks {
-	return diskMarks{
-		low: min(diskLowBytesMax, total/diskLowShare), short: min(diskShortBytesMax, total/(4*diskLowShare)),
-		reserve: min(diskReserveBytesMax, total/(4*diskLowShare)),
+func thresholdsFor(total uint64) diskThresholds {
+	return diskThresholds{
+		low: min(diskLowBytesMax, total/diskLowDivisor), short: min(diskShortBytesMax, total/(4*diskLowDivisor)),
+		reserve: min(diskReserveBytesMax, total/(4*diskLowDivisor)),
 	}
 }
 
-// next is the level after a look at the disk. A level is left only when there is more room than where it began, so
-// that a disk at a mark does not change it back and forth.
-func (m diskMarks) next(level actors.SpaceLevel, free uint64) actors.SpaceLevel {
+// nextLevel returns the space level for the given free bytes. Leaving a level takes more free space
+// than entering it, so that the level does not flap around a threshold.
+func (m diskThresholds) nextLevel(level actors.SpaceLevel, free uint64) actors.SpaceLevel {
 	switch {
 	case free < m.short, level == actors.SpaceShort && free < 2*m.short:
 		return actors.SpaceShort
-	case free < m.low, level != actors.SpaceEnough && free < m.enough():
+	case free < m.low, level != actors.SpaceEnough && free < m.recoveredBytes():
 		return actors.SpaceLow
 	default:
 		return actors.SpaceEnough
 	}
 }
 
-// enough is what ends a shortage.
-func (m diskMarks) enough() uint64 { return m.low + m.low/4 }
+// recoveredBytes returns the free space at which the level returns to SpaceEnough.
+func (m diskThresholds) recoveredBytes() uint64 { return m.low + m.low/4 }
 
-// spaceWatch keeps a Space up to date with the disk, and holds a reserve on it:
-//
-//	enough room --> the reserve is there  --> nearly full --> it is deleted --> enough room --> it is made again
-type spaceWatch struct {
-	dir   string
-	free  func(dir string) (free, total uint64, err error)
-	alloc func(f *os.File, bytes int64) error // allocate but in tests
-	space *actors.Space
-	log   *slog.Logger
-	fault string // the last failure that was logged
-	// written says that the file system can't allocate: the reserve is written, a piece at a time. rest counts the looks until
-	// one that could not be made is tried again.
-	written bool
-	rest    int
+// diskMonitor keeps an actors.Space up to date and manages the reserve file. It deletes the file
+// when the disk is nearly full, and recreates it when there is enough space again.
+type diskMonitor struct {
+	dir     string
+	free    func(dir string) (free, total uint64, err error)
+	alloc   func(f *os.File, bytes int64) error // allocate, except in tests
+	space   *actors.Space
+	log     *slog.Logger
+	lastErr string // the last error that was logged
+	// allocUnsupported is true if the file system has no fallocate, so the reserve is written in
+	// pieces. pollsUntilRetry delays the next attempt after a failure to create the reserve.
+	allocUnsupported bool
+	pollsUntilRetry  int
 }
 
-// look looks at the disk once.
-func (w *spaceWatch) look() {
-	if err := w.act(); err != nil && err.Error() != w.fault {
-		w.fault = err.Error()
+// poll checks the disk once, and logs an error unless it repeats the previous one.
+func (w *diskMonitor) poll() {
+	if err := w.update(); err != nil && err.Error() != w.lastErr {
+		w.lastErr = err.Error()
 		w.log.Warn("disk space monitoring failed for the data directory", "err", err)
 	}
 }
 
-func (w *spaceWatch) act() error {
+func (w *diskMonitor) update() error {
 	free, total, err := w.free(w.dir)
 	if err != nil {
 		return err
 	}
-	marks, was := marksOf(total), w.space.Level()
-	level := marks.next(was, free)
+	thresholds, was := thresholdsFor(total), w.space.Level()
+	level := thresholds.nextLevel(was, free)
 	w.space.SetBytes(free, total)
 	w.space.Set(level)
 	if level != was {
-		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", marks.low, "short_mark", marks.short)
+		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.low, "short_mark", thresholds.short)
 	}
 	switch {
 	case level == actors.SpaceShort:
-		err = os.Remove(w.reserve())
+		err = os.Remove(w.reservePath())
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", marks.reserve)
-	case w.rest > 0:
-		w.rest--
-	case level == actors.SpaceEnough && free >= marks.enough()+marks.reserve:
-		if err = w.makeReserve(int64(marks.reserve)); err != nil {
-			w.rest = reserveRetryLooks
-			if left := os.Remove(w.reserve()); !errors.Is(left, fs.ErrNotExist) {
+		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", thresholds.reserve)
+	case w.pollsUntilRetry > 0:
+		w.pollsUntilRetry--
+	case level == actors.SpaceEnough && free >= thresholds.recoveredBytes()+thresholds.reserve:
+		if err = w.makeReserve(int64(thresholds.reserve)); err != nil {
+			w.pollsUntilRetry = reserveRetryPolls
+			if left := os.Remove(w.reservePath()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
 			return fmt.Errorf("cannot create the reserve file, which sets aside disk space for emergencies: %w", err)
@@ -116,25 +118,25 @@ func (w *spaceWatch) act() error {
 	return err
 }
 
-func (w *spaceWatch) reserve() string { return filepath.Join(w.dir, reserveFile) }
+func (w *diskMonitor) reservePath() string { return filepath.Join(w.dir, reserveFile) }
 
-// makeReserve makes the file, unless it is there. A part of one, after a crash, is completed.
-func (w *spaceWatch) makeReserve(bytes int64) error {
-	if info, err := os.Stat(w.reserve()); err == nil && info.Size() >= bytes && (w.written || !isSparse(info)) {
+// makeReserve creates the reserve file, or completes a partial one left by a crash.
+func (w *diskMonitor) makeReserve(bytes int64) error {
+	if info, err := os.Stat(w.reservePath()); err == nil && info.Size() >= bytes && (w.allocUnsupported || !isSparse(info)) {
 		return nil
 	}
-	f, err := os.OpenFile(w.reserve(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(w.reservePath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	if !w.written {
+	if !w.allocUnsupported {
 		if err = w.alloc(f, bytes); err == nil {
 			err = checkAllocated(f)
 		}
-		w.written = errors.Is(err, errors.ErrUnsupported)
+		w.allocUnsupported = errors.Is(err, errors.ErrUnsupported)
 	}
-	if w.written {
-		err = extend(f, bytes)
+	if w.allocUnsupported {
+		err = extendReserve(f, bytes)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -149,9 +151,10 @@ func checkAllocated(f *os.File) error {
 	return cmp.Or(f.Truncate(0), errors.ErrUnsupported)
 }
 
-// extend writes the next piece of a file that should have so many bytes: ext2, ZFS and NFS before 4.2 can't allocate one. What
-// it writes is random, for a file system that compresses would keep no room for anything else.
-func extend(f *os.File, bytes int64) error {
+// extendReserve appends the next piece to a file whose target size is bytes. It is the fallback for
+// ext2, ZFS and NFS before 4.2, which cannot preallocate. The data is random, so that it takes up
+// space on a compressing file system too.
+func extendReserve(f *os.File, bytes int64) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -166,8 +169,8 @@ func extend(f *os.File, bytes int64) error {
 	return f.Sync()
 }
 
-// run looks at the disk until ctx ends.
-func (w *spaceWatch) run(ctx context.Context) {
+// run polls the disk until ctx is done.
+func (w *diskMonitor) run(ctx context.Context) {
 	t := time.NewTicker(spaceInterval)
 	defer t.Stop()
 	for {
@@ -175,7 +178,7 @@ func (w *spaceWatch) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			w.look()
+			w.poll()
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// freeSpace asks the system how many bytes are free for this user on the disk that holds dir, and of how many.
+// freeSpace returns the available and total bytes of the file system that holds dir.
 func freeSpace(dir string) (free, total uint64, err error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -30,5 +30,5 @@ func isSparse(info os.FileInfo) bool {
 	return ok && st.Blocks*512 < info.Size()/2
 }
 
-// allocate makes a file as large as it should be, with blocks that are its own.
+// allocate extends a file to the given size and reserves its disk blocks.
 func allocate(f *os.File, bytes int64) error { return syscall.Fallocate(int(f.Fd()), 0, 0, bytes) }

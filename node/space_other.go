@@ -8,7 +8,7 @@ import (
 	"os"
 )
 
-// Free space is watched on Linux only; elsewhere a node takes appends until its store fails.
+// Free space is monitored only on Linux. Elsewhere a node accepts appends until its store fails.
 func freeSpace(string) (free, total uint64, err error) {
 	return 0, 0, fmt.Errorf("cannot measure free disk space on this operating system: %w", errors.ErrUnsupported)
 }

@@ -16,12 +16,12 @@ import (
 
 const mib = 1 << 20
 
-func TestTheLevelFollowsFreeSpaceAndDoesNotFlicker(t *testing.T) {
-	m := marksOf(100 << 30)
-	if m != (diskMarks{512 * mib, 128 * mib, 128 * mib}) {
+func TestSpaceLevelHasHysteresis(t *testing.T) {
+	m := thresholdsFor(100 << 30)
+	if m != (diskThresholds{512 * mib, 128 * mib, 128 * mib}) {
 		t.Fatalf("%+v", m)
 	}
-	if small := marksOf(1 << 30); small != (diskMarks{256 * mib, 64 * mib, 64 * mib}) {
+	if small := thresholdsFor(1 << 30); small != (diskThresholds{256 * mib, 64 * mib, 64 * mib}) {
 		t.Fatalf("%+v", small)
 	}
 	level := actors.SpaceEnough
@@ -33,17 +33,17 @@ func TestTheLevelFollowsFreeSpaceAndDoesNotFlicker(t *testing.T) {
 		{128, actors.SpaceLow}, {127, actors.SpaceShort}, {255, actors.SpaceShort}, {256, actors.SpaceLow}, {0, actors.SpaceShort},
 		{640, actors.SpaceEnough}, {127, actors.SpaceShort}, {639, actors.SpaceLow},
 	} {
-		if level = m.next(level, step.free*mib); level != step.want {
+		if level = m.nextLevel(level, step.free*mib); level != step.want {
 			t.Fatalf("with %d MiB free: %v, want %v", step.free, level, step.want)
 		}
 	}
 }
 
-func TestTheReserveIsGivenUpWhenTheDiskIsNearlyFullAndMadeAgain(t *testing.T) {
+func TestReserveIsDeletedAndRecreated(t *testing.T) {
 	var free uint64
 	var fault error
 	var said bytes.Buffer
-	w := &spaceWatch{dir: t.TempDir(), alloc: allocate, space: &actors.Space{}, log: slog.New(slog.NewTextHandler(&said, nil)),
+	w := &diskMonitor{dir: t.TempDir(), alloc: allocate, space: &actors.Space{}, log: slog.New(slog.NewTextHandler(&said, nil)),
 		free: func(string) (uint64, uint64, error) { return free, 1 << 30, fault }}
 	reserve := func() int64 {
 		t.Helper()
@@ -61,7 +61,7 @@ func TestTheReserveIsGivenUpWhenTheDiskIsNearlyFullAndMadeAgain(t *testing.T) {
 		level   actors.SpaceLevel
 		reserve int64
 	}{
-		{383, actors.SpaceEnough, 0}, // making it would use up what is enough
+		{383, actors.SpaceEnough, 0}, // creating the reserve would leave too little free space
 		{384, actors.SpaceEnough, 64 * mib},
 		{100, actors.SpaceLow, 64 * mib},
 		{63, actors.SpaceShort, 0},
@@ -70,7 +70,7 @@ func TestTheReserveIsGivenUpWhenTheDiskIsNearlyFullAndMadeAgain(t *testing.T) {
 		{900, actors.SpaceEnough, 64 * mib},
 	} {
 		free = step.free * mib
-		w.look()
+		w.poll()
 		if level, have := w.space.Level(), reserve(); level != step.level || have != step.reserve {
 			t.Fatalf("with %d MiB free: %v and a reserve of %d bytes, want %v and %d", step.free, level, have, step.level, step.reserve)
 		}
@@ -78,48 +78,48 @@ func TestTheReserveIsGivenUpWhenTheDiskIsNearlyFullAndMadeAgain(t *testing.T) {
 	if err := os.Truncate(filepath.Join(w.dir, reserveFile), 5); err != nil {
 		t.Fatal(err)
 	}
-	if w.look(); reserve() != 64*mib {
+	if w.poll(); reserve() != 64*mib {
 		t.Fatal("a part of a reserve, after a crash, is not completed")
 	}
 	said.Reset()
 	fault = errors.New("planted")
 	for range 3 {
-		w.look()
+		w.poll()
 	}
 	if w.space.Level() != actors.SpaceEnough || strings.Count(said.String(), "planted") != 1 {
 		t.Fatalf("level %v, said %q", w.space.Level(), said.String())
 	}
 }
 
-// TestAFileSystemThatCannotAllocateGetsAReserveAllTheSame has one such as ext2, and one that refuses for another reason.
-func TestAFileSystemThatCannotAllocateGetsAReserveAllTheSame(t *testing.T) {
+// The test covers a file system without fallocate, such as ext2, and then a quota error.
+func TestReserveWithoutFallocate(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
 	asked, refusal := 0, error(syscall.EOPNOTSUPP)
-	w := &spaceWatch{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
+	w := &diskMonitor{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		free:  func(string) (uint64, uint64, error) { return total, total, nil },
 		alloc: func(*os.File, int64) error { asked++; return refusal }}
-	want := int64(marksOf(total).reserve)
+	want := int64(thresholdsFor(total).reserve)
 	for range want / reservePieceBytes {
-		w.look()
+		w.poll()
 	}
 	var st syscall.Stat_t
-	if err := syscall.Stat(w.reserve(), &st); err != nil || st.Size != want || st.Blocks*512 < want || asked != 1 {
+	if err := syscall.Stat(w.reservePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want || asked != 1 {
 		t.Errorf("a reserve of %d bytes in %d blocks, %v, want %d bytes; allocation was tried %d times", st.Size, st.Blocks, err, want, asked)
 	}
-	if err := os.Remove(w.reserve()); err != nil {
+	if err := os.Remove(w.reservePath()); err != nil {
 		t.Fatal(err)
 	}
-	w.written, refusal, asked = false, syscall.EDQUOT, 0
-	for range reserveRetryLooks + 2 {
-		w.look()
+	w.allocUnsupported, refusal, asked = false, syscall.EDQUOT, 0
+	for range reserveRetryPolls + 2 {
+		w.poll()
 	}
 	if asked != 2 {
 		t.Errorf("what can't be had is asked for %d times in a minute, want at its beginning and its end", asked)
 	}
 }
 
-func TestTheSystemSaysHowMuchIsFree(t *testing.T) {
+func TestFreeSpaceQueriesFileSystem(t *testing.T) {
 	free, total, err := freeSpace(t.TempDir())
 	if err != nil || free == 0 || total < free {
 		t.Fatalf("%d of %d, %v", free, total, err)
@@ -133,15 +133,15 @@ func TestTheSystemSaysHowMuchIsFree(t *testing.T) {
 func TestReserveIsNotSparse(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
-	w := &spaceWatch{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
+	w := &diskMonitor{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		free:  func(string) (uint64, uint64, error) { return total, total, nil },
 		alloc: func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
-	want := int64(marksOf(total).reserve)
+	want := int64(thresholdsFor(total).reserve)
 	for range want / reservePieceBytes {
-		w.look()
+		w.poll()
 	}
 	var st syscall.Stat_t
-	if err := syscall.Stat(w.reserve(), &st); err != nil || st.Size != want || st.Blocks*512 < want {
+	if err := syscall.Stat(w.reservePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want {
 		t.Errorf("a reserve of %d bytes in %d blocks, %v; want %d bytes", st.Size, st.Blocks, err, want)
 	}
 }

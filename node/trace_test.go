@@ -21,24 +21,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// tracedCluster is three real nodes in this process and a client, all of which export to memory.
+// tracedCluster is three in-process nodes and a client that all export spans to memory.
 type tracedCluster struct {
 	t        *testing.T
 	ctx      context.Context
-	exporter *memory
+	exporter *retainingExporter
 	nodes    map[raftcore.NodeID]*Node
 	client   *client.Client
 	tracer   *tracing.Tracer
 }
 
-// memory keeps what is exported when a tracer closes too.
-type memory struct{ *tracetest.InMemoryExporter }
+// retainingExporter keeps the exported spans after Shutdown.
+type retainingExporter struct{ *tracetest.InMemoryExporter }
 
-func (memory) Shutdown(context.Context) error { return nil }
+func (retainingExporter) Shutdown(context.Context) error { return nil }
 
 func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	t.Helper()
-	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &memory{tracetest.NewInMemoryExporter()}}
+	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &retainingExporter{tracetest.NewInMemoryExporter()}}
 	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
 	c.nodes = nodes.Nodes
 	var err error
@@ -50,8 +50,8 @@ func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	return c
 }
 
-// create makes a topic of one partition, and waits until all nodes know its leader: one that doesn't would send the client to
-// any node, and the append be forwarded.
+// create creates a topic with one partition, and waits until all nodes know its leader. Otherwise
+// the client might append through another node, which adds forwarding spans.
 func (c *tracedCluster) create(topic string) *multiraftv1.PartitionInfo {
 	c.t.Helper()
 	_, _, err := c.client.CreateTopic(c.ctx, topic, 1, 3)
@@ -73,8 +73,8 @@ func (c *tracedCluster) partition(topic string) *multiraftv1.PartitionInfo {
 	return desc.GetPartitions()[0]
 }
 
-// spans waits until every span of a trace has ended and was exported: a tree that is whole has so many.
-func (c *tracedCluster) spans(id string, want map[string]int) *spanTree {
+// awaitTrace waits until a trace has the wanted number of exported spans of each name.
+func (c *tracedCluster) awaitTrace(id string, want map[string]int) *spanTree {
 	c.t.Helper()
 	var tree *spanTree
 	testkit.Eventually(c.t, "trace "+id+" is complete", func() error {
@@ -87,10 +87,10 @@ func (c *tracedCluster) spans(id string, want map[string]int) *spanTree {
 	return tree
 }
 
-// spanTree is the spans of one trace, by id.
+// spanTree holds the spans of one trace.
 type spanTree struct {
 	id   string
-	all  []sdktrace.ReadOnlySpan // by start
+	all  []sdktrace.ReadOnlySpan // sorted by start time
 	byID map[oteltrace.SpanID]sdktrace.ReadOnlySpan
 }
 
@@ -115,14 +115,14 @@ func (tree *spanTree) named(name string) (found []sdktrace.ReadOnlySpan) {
 	return found
 }
 
-// resent are the spans of a message that may be sent more than once: Raft does so to a follower of which it does not
-// know how far it is.
-var resent = map[string]bool{trace.SpanSend: true, trace.SpanReceive: true, trace.SpanMailbox: true}
+// repeatableSpans may occur more often than expected, because Raft resends messages while it probes
+// a follower's log.
+var repeatableSpans = map[string]bool{trace.SpanSend: true, trace.SpanReceive: true, trace.SpanMailbox: true}
 
 func (tree *spanTree) missing(want map[string]int) string {
 	var parts []string
 	for name, n := range want {
-		if got := len(tree.named(name)); got < n || got > n && !resent[name] {
+		if got := len(tree.named(name)); got < n || got > n && !repeatableSpans[name] {
 			parts = append(parts, fmt.Sprintf("%d of %q, want %d", got, name, n))
 		}
 	}
@@ -132,12 +132,12 @@ func (tree *spanTree) missing(want map[string]int) string {
 func (tree *spanTree) String() string {
 	var b strings.Builder
 	for _, s := range tree.all {
-		fmt.Fprintf(&b, "%s %q below %s %v %v %v\n", s.SpanContext().SpanID(), s.Name(), s.Parent().SpanID(), node(s), s.EndTime().Sub(s.StartTime()), s.Status())
+		fmt.Fprintf(&b, "%s %q below %s %v %v %v\n", s.SpanContext().SpanID(), s.Name(), s.Parent().SpanID(), spanNode(s), s.EndTime().Sub(s.StartTime()), s.Status())
 	}
 	return b.String()
 }
 
-func node(s sdktrace.ReadOnlySpan) int64 {
+func spanNode(s sdktrace.ReadOnlySpan) int64 {
 	v, _ := s.Resource().Set().Value(trace.AttrNode)
 	return v.AsInt64()
 }
@@ -151,21 +151,21 @@ func attr(s sdktrace.ReadOnlySpan, key string) string {
 	return ""
 }
 
-// oneAppend is the tree of one append to the leader's node in a group of three.
-var oneAppend = map[string]int{
+// appendSpanCounts gives the spans of one append that is sent to the leader of three replicas.
+var appendSpanCounts = map[string]int{
 	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
 	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanFsync: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
 }
 
-// parents says below what each span stands.
-var parents = map[string][]string{
+// allowedParents maps each span name to the names that its parent may have.
+var allowedParents = map[string][]string{
 	trace.SpanAppend: {trace.SpanClientAppend, trace.SpanForward}, trace.SpanForward: {trace.SpanAppend}, trace.SpanDispatch: {trace.SpanAppend}, trace.SpanPropose: {trace.SpanAppend},
 	trace.SpanMailbox: {trace.SpanAppend, trace.SpanReplicate}, trace.SpanReplicate: {trace.SpanAppend}, trace.SpanSend: {trace.SpanReplicate}, trace.SpanReceive: {trace.SpanReplicate},
 	trace.SpanWrite: {trace.SpanAppend, trace.SpanReplicate}, trace.SpanAnswer: {trace.SpanReplicate}, trace.SpanCommit: {trace.SpanAppend}, trace.SpanApply: {trace.SpanAppend},
 	trace.SpanReply: {trace.SpanAppend}, trace.SpanFsync: {trace.SpanAppend, trace.SpanReplicate},
 }
 
-// check holds a tree against what every append's is like.
+// check verifies the structure that every append trace must have.
 func (tree *spanTree) check(t *testing.T) {
 	t.Helper()
 	roots := 0
@@ -176,7 +176,7 @@ func (tree *spanTree) check(t *testing.T) {
 			roots++
 		case !ok:
 			t.Errorf("%q has a parent that is not there", s.Name())
-		case !slices.Contains(parents[s.Name()], parent.Name()):
+		case !slices.Contains(allowedParents[s.Name()], parent.Name()):
 			t.Errorf("%q stands below %q", s.Name(), parent.Name())
 		case s.StartTime().Before(parent.StartTime()):
 			t.Errorf("%q begins before %q, below which it stands", s.Name(), parent.Name())
@@ -205,8 +205,8 @@ func (tree *spanTree) check(t *testing.T) {
 	}
 }
 
-// chain checks that spans begin one after the other.
-func chain(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
+// wantStartOrder checks that the spans start in the given order.
+func wantStartOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 	t.Helper()
 	for i, s := range spans[1:] {
 		if s.StartTime().Before(spans[i].StartTime()) {
@@ -215,7 +215,7 @@ func chain(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 	}
 }
 
-func TestASampledAppendIsOneTraceFromTheClientThroughAllReplicas(t *testing.T) {
+func TestTraceAppendCoversAllReplicas(t *testing.T) {
 	t.Parallel()
 	c := startTraced(t, 0)
 	p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
@@ -225,16 +225,16 @@ func TestASampledAppendIsOneTraceFromTheClientThroughAllReplicas(t *testing.T) {
 	_, err = ticket.Wait(c.ctx)
 	must(t, err)
 	must(t, p.Close(c.ctx))
-	tree := c.spans(c.traces(trace.SpanClientAppend, 1)[0], oneAppend)
+	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], appendSpanCounts)
 	tree.check(t)
 	one := func(name string) sdktrace.ReadOnlySpan { return tree.named(name)[0] }
-	chain(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
-	chain(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
-	leader, seen := node(one(trace.SpanAppend)), map[int64]bool{}
+	wantStartOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
+	wantStartOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
+	leader, seen := spanNode(one(trace.SpanAppend)), map[int64]bool{}
 	for _, w := range tree.named(trace.SpanWrite) {
-		seen[node(w)] = true
-		if on := tree.byID[w.Parent().SpanID()]; node(w) == leader != (on.Name() == trace.SpanAppend) {
-			t.Errorf("the write of node %d stands below %q; node %d leads", node(w), on.Name(), leader)
+		seen[spanNode(w)] = true
+		if on := tree.byID[w.Parent().SpanID()]; spanNode(w) == leader != (on.Name() == trace.SpanAppend) {
+			t.Errorf("the write of node %d stands below %q; node %d leads", spanNode(w), on.Name(), leader)
 		}
 	}
 	if len(seen) != 3 {
@@ -252,16 +252,16 @@ func linksTo(from, to sdktrace.ReadOnlySpan) bool {
 	return slices.ContainsFunc(from.Links(), func(l sdktrace.Link) bool { return l.SpanContext.SpanID() == to.SpanContext().SpanID() })
 }
 
-func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLinks(t *testing.T) {
+func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
 	t.Parallel()
 	c := startTraced(t, 0)
 	const together = 16
 	once := map[string]int{}
-	for name, n := range oneAppend {
+	for name, n := range appendSpanCounts {
 		once[name] = n
 	}
-	delete(once, trace.SpanReply) // a unary append's answer is the call's
-	delete(once, trace.SpanFsync) // in one trace of those that share it
+	delete(once, trace.SpanReply) // a unary append has no separate reply span
+	delete(once, trace.SpanFsync) // a shared fsync span appears in only one of the traces
 	for sent, merged := together, false; !merged; sent += together {
 		if c.ctx.Err() != nil {
 			t.Fatal("no two appends were ever merged")
@@ -275,13 +275,14 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 			})
 		}
 		all.Wait()
-		for _, id := range c.traces(trace.SpanClientAppend, sent) {
-			tree := c.spans(id, once)
+		for _, id := range c.awaitTraceIDs(trace.SpanClientAppend, sent) {
+			tree := c.awaitTrace(id, once)
 			tree.check(t)
 			merged = merged || attr(tree.named(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 		}
 	}
-	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool { // which other nodes may export later
+	// Other nodes may export their spans later.
+	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool {
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
 			return w.Name() == trace.SpanWrite && !slices.ContainsFunc(spans, func(f sdktrace.ReadOnlySpan) bool {
@@ -291,8 +292,8 @@ func TestAppendsThatWereMergedIntoOneEntryHaveEachItsWholeTreeAndShareFsyncsByLi
 	})
 }
 
-// traces waits for n traces that have a span of this name.
-func (c *tracedCluster) traces(name string, n int) []string {
+// awaitTraceIDs waits for n traces that contain a span with the given name.
+func (c *tracedCluster) awaitTraceIDs(name string, n int) []string {
 	c.t.Helper()
 	ids := map[string]bool{}
 	testkit.Eventually(c.t, fmt.Sprintf("%d traces have a span %q", n, name), func() bool {
@@ -306,7 +307,7 @@ func (c *tracedCluster) traces(name string, n int) []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderThatServes(t *testing.T) {
+func TestTraceElectionCoversVoters(t *testing.T) {
 	t.Parallel()
 	c := startTraced(t, 0)
 	part := c.create("elects")
@@ -322,17 +323,18 @@ func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderTh
 	var tree *spanTree
 	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
-		return tree.missing(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.orphaned() &&
-			len(tree.named(trace.SpanAnswer)) > 3 // to pre-votes and votes, and of the first entry, on the other nodes
+		return tree.missing(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasOrphan() &&
+			// The followers' responses to pre-votes, votes and the first entry.
+			len(tree.named(trace.SpanAnswer)) > 3
 	})
-	leader, granted := node(tree.named(trace.SpanElection)[0]), map[string]bool{}
+	leader, granted := spanNode(tree.named(trace.SpanElection)[0]), map[string]bool{}
 	for _, v := range tree.named(trace.SpanVote) {
 		if attr(v, trace.AttrResult) == "granted" {
 			granted[attr(v, trace.AttrPreVote)] = true
 		}
 	}
 	for _, s := range tree.named(trace.SpanReceive) {
-		if node(s) == leader {
+		if spanNode(s) == leader {
 			t.Error("the leader was asked by itself")
 		}
 	}
@@ -344,19 +346,21 @@ func TestAnElectionIsATraceOverTheCandidateAndItsVotersUntilTheGroupHasALeaderTh
 	}
 }
 
-// orphaned says whether a parent is missing.
-func (tree *spanTree) orphaned() bool {
+// hasOrphan reports whether any span's parent is missing.
+func (tree *spanTree) hasOrphan() bool {
 	return slices.ContainsFunc(tree.all, func(s sdktrace.ReadOnlySpan) bool {
 		return s.Parent().SpanID().IsValid() && tree.byID[s.Parent().SpanID()] == nil
 	})
 }
 
-func TestASnapshotIsATraceOverItsSenderAndItsReceiver(t *testing.T) {
+func TestTraceSnapshotCoversBothNodes(t *testing.T) {
 	t.Parallel()
-	exporter := &memory{tracetest.NewInMemoryExporter()}
-	a := newAway(t, func(a *away) { a.change = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} } })
-	g, _ := a.leftBehind("t")
-	a.wantBack(g)
+	exporter := &retainingExporter{tracetest.NewInMemoryExporter()}
+	a := newProxiedCluster(t, func(a *proxiedCluster) {
+		a.configure = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} }
+	})
+	g, _ := a.createLaggingTopic("t")
+	a.restartAndCatchUp(g)
 	var tree *spanTree
 	testkit.Eventually(a.t, "a whole trace of the snapshot", func() bool {
 		for _, s := range exporter.GetSpans().Snapshots() {
@@ -364,14 +368,14 @@ func TestASnapshotIsATraceOverItsSenderAndItsReceiver(t *testing.T) {
 				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
 				if tree.missing(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
 					return true
-				} // one that came to nothing may be before it, which nobody put in force
+				} // otherwise this was an earlier snapshot that was never installed
 			}
 		}
 		return false
 	})
 	out, in, install := tree.named(trace.SpanSnapshot)[0], tree.named(trace.SpanSnapshotIn)[0], tree.named(trace.SpanInstall)[0]
-	chain(t, out, in, install)
-	if node(in) != 3 || node(install) != 3 || node(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
+	wantStartOrder(t, out, in, install)
+	if spanNode(in) != 3 || spanNode(install) != 3 || spanNode(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
 		t.Errorf("the trace is\n%s", tree)
 	}
 	if n := attr(out, trace.AttrChunks); n == "" || n == "0" {

@@ -11,16 +11,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// laterFile stands in the data directory from Version3 on. Builds of Version2 refuse a directory that holds what they do not
-// know, before they open, and so change, the store in it. All that they say of it is its name.
-const laterFile = "A-NEWER-MULTIRAFTD-WROTE-THIS"
+// versionFile records the cluster version in the data directory, starting with Version3. Version2
+// builds reject a directory with an unknown file before they open, and thereby modify, the store.
+// Their error shows only the file name, so the name is the message.
+const versionFile = "A-NEWER-MULTIRAFTD-WROTE-THIS"
 
-// raiseAfter is for how long all nodes must have been running builds that know a version before the cluster uses it by itself.
-const raiseAfter = 24 * time.Hour
+// autoRaiseDelay is how long all nodes must have supported a cluster version before the cluster
+// adopts it automatically.
+const autoRaiseDelay = 24 * time.Hour
 
-// raise keeps builds that do not know a version out of the data directory and off the connections, in this order: what is in
-// use here is told to others as soon as they are known to be able to read it.
-func (r *registration) raise(v raftcore.Version) error {
+// raiseVersion locks builds that do not support version v out of the data directory, and then out
+// of the peer connections. The order matters, because the node announces the version to its peers
+// as soon as they are known to support it.
+func (r *registration) raiseVersion(v raftcore.Version) error {
 	if r.cfg.KV == nil {
 		if err := markDataDir(r.cfg.DataDir, v); err != nil {
 			return err
@@ -31,8 +34,8 @@ func (r *registration) raise(v raftcore.Version) error {
 	return nil
 }
 
-// keepRaised makes the fence of an earlier start stand again.
-func (r *registration) keepRaised() error {
+// restoreVersionFence locks older builds out again after a restart, based on the stored version.
+func (r *registration) restoreVersionFence() error {
 	v := r.id.Version()
 	if !v.Has(raftcore.FeatureVersionedState) {
 		return nil
@@ -44,14 +47,14 @@ func (r *registration) keepRaised() error {
 	return markDataDir(r.cfg.DataDir, v)
 }
 
-// markDataDir writes laterFile, durably.
+// markDataDir writes and fsyncs versionFile.
 func markDataDir(dir string, v raftcore.Version) error {
 	text := fmt.Sprintf("%d\nThe node has used version %[1]d of its cluster, and earlier builds can't read what it has stored since: start it with the build that it had.\n", v)
-	path := filepath.Join(dir, laterFile)
+	path := filepath.Join(dir, versionFile)
 	if have, err := os.ReadFile(path); err == nil && string(have) == text {
 		return nil
 	}
-	return writeSynced(dir, laterFile, text)
+	return writeSynced(dir, versionFile, text)
 }
 
 // writeSynced writes a file in dir durably.
@@ -75,9 +78,10 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// markedVersion returns what laterFile says; 0 = there is none, or it was being written when the power went, and the store's format tells.
+// markedVersion returns the version in versionFile. It returns 0 if the file is missing or was torn
+// by a power loss; the store's format version then applies.
 func markedVersion(dir string) (v raftcore.Version, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, laterFile))
+	text, err := os.ReadFile(filepath.Join(dir, versionFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	}
@@ -90,8 +94,9 @@ func markedVersion(dir string) (v raftcore.Version, err error) {
 	return v, nil
 }
 
-// checkMark refuses a directory that a later build has used: by the file alone, since a store that is opened is changed.
-func checkMark(dir string) error {
+// checkVersionFile rejects a directory that a newer build has used. It reads only versionFile,
+// because opening the store would modify it.
+func checkVersionFile(dir string) error {
 	v, err := markedVersion(dir)
 	if v > raftcore.VersionKnown {
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
@@ -99,8 +104,9 @@ func checkMark(dir string) error {
 	return err
 }
 
-// known says since when the node has been running builds that know what this one knows.
-func known(self store.Node, now time.Time) store.Known {
+// supportedVersion returns the highest cluster version that this build supports, and since when the
+// node has run builds that support it.
+func supportedVersion(self store.Node, now time.Time) store.Known {
 	if self.Known.Version == raftcore.VersionKnown && self.Known.Since <= now.Unix() {
 		return self.Known
 	}

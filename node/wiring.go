@@ -18,7 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// counters are those of all rooms of one node.
+// counters holds the metric counters of all components of one node.
 type counters struct {
 	store  store.Counters
 	core   raftcore.Counters
@@ -29,14 +29,14 @@ type counters struct {
 	certs  certCounters
 }
 
-func (h *host) counterSources() []counterSource {
+func (h *nodeState) counterSources() []counterSource {
 	return []counterSource{h.peers.Counters(), &h.counters.store, &h.counters.core, &h.counters.actors, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, linesLost(h.cfg.LogLinesLost), h.audit}
 }
 
-// linesLost is Config.LogLinesLost as a counter.
+// linesLost exports Config.LogLinesLost as a counter.
 type linesLost func() uint64
 
-// Each is part of counterSource.
+// Each implements counterSource.
 func (l linesLost) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if l != nil {
@@ -45,27 +45,29 @@ func (l linesLost) Each(f func(name, label, value, help string, v uint64)) {
 	f("stderr_lines_lost_total", "", "", "Log lines dropped because stderr was not read fast enough.", lost)
 }
 
-// epoch is what nanos counts from: a difference to it comes from the clock that never goes back.
+// epoch is the origin for monotonic clock readings.
 var epoch = time.Now()
 
-// nanos is the clock of durations.
-func nanos() int64 { return int64(time.Since(epoch)) }
+// monotonicNanos returns the nanoseconds since epoch, for measuring durations.
+func monotonicNanos() int64 { return int64(time.Since(epoch)) }
 
-// wallClock is the real time, and nanos.
+// wallClock implements actors.Clock with the system's wall and monotonic clocks.
 type wallClock struct{}
 
-// NowMillis is part of actors.Clock.
+// NowMillis implements actors.Clock.
 func (wallClock) NowMillis() int64 { return time.Now().UnixMilli() }
 
-// SteadyMillis is part of actors.Clock.
+// SteadyMillis implements actors.Clock.
 func (wallClock) SteadyMillis() int64 { return time.Since(epoch).Milliseconds() }
 
-// sender gives the rooms' typed ids to the transport, which knows numbers.
-type sender struct{ t *transport.Transport }
+// transportSender adapts the transport, which takes plain uint64 IDs, to the sender interfaces of
+// the actors and the router.
+type transportSender struct{ t *transport.Transport }
 
-// Send is part of actors.Sender. An append without entries only tells a follower what is committed, and so does the next one
-// with entries: it may wait for that. In the metadata group it goes at once: routers wait for that news.
-func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
+// Send implements actors.Sender. An append without entries only advances the follower's commit
+// index, as the next append does too, so it may be delayed. The metadata group's appends are sent
+// immediately, because routers wait for them.
+func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
 		s.t.SendLater(uint64(to), env)
 		return
@@ -73,29 +75,33 @@ func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	s.t.Send(uint64(to), env)
 }
 
-// Carry is part of actors.Carrier.
-func (s sender) Carry(to raftcore.NodeID, env *raftv1.Envelope, beside []trace.Carried) {
+// Carry implements actors.Carrier.
+func (s transportSender) Carry(to raftcore.NodeID, env *raftv1.Envelope, beside []trace.Carried) {
 	s.t.Carry(uint64(to), env, beside)
 }
 
-// SendSnapshot is part of actors.SnapshotSender.
-func (s sender) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
+// SendSnapshot implements actors.SnapshotSender.
+func (s transportSender) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
 	s.t.SendSnapshot(uint64(to), source)
 }
 
-// SendControl is part of dispatch.Sender.
-func (s sender) SendControl(to raftcore.NodeID, c *raftv1.Control) { s.t.SendControl(uint64(to), c) }
+// SendControl implements dispatch.Sender.
+func (s transportSender) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	s.t.SendControl(uint64(to), c)
+}
 
-// SendReport is part of dispatch.Sender.
-func (s sender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) { s.t.SendReport(uint64(to), r) }
+// SendReport implements dispatch.Sender.
+func (s transportSender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
+	s.t.SendReport(uint64(to), r)
+}
 
-func (h *host) identity() store.Node {
+func (h *nodeState) identity() store.Node {
 	h.idMu.Lock()
 	defer h.idMu.Unlock()
 	return h.id
 }
 
-func (h *host) setIdentity(id store.Node) {
+func (h *nodeState) setIdentity(id store.Node) {
 	h.idMu.Lock()
 	defer h.idMu.Unlock()
 	h.id = id
@@ -105,9 +111,9 @@ func (n *Node) servicesConfig() api.ServicesConfig {
 	return api.ServicesConfig{
 		Core: n.core, Cluster: n.self.Cluster, Recovery: n.self.Recovery, Start: n.self.Start, BootID: n.self.BootID, Counters: &n.counters.router, Logger: n.cfg.Logger,
 		RecordBytesMax: n.cfg.RecordBytesMax, BatchBytesMax: appendBytesMax, ElectionTimeout: n.cfg.ElectionTimeout,
-		AdmittedBytesMax: int64(n.budget.admitted), PartitionBytesMax: int64(n.budget.partition), OutflowBytesMax: n.budget.outflow,
+		AdmittedBytesMax: int64(n.budget.admitted), PartitionBytesMax: int64(n.budget.partition), OutflowBytesMax: n.budget.responses,
 		Failed: n.done, Space: &n.space, TLS: n.certs.client, KafkaAddrs: n.cfg.AdvertiseKafka, KafkaOpen: n.kafkaOpen, LagInterval: n.cfg.LagInterval,
-		Gate: n.gate, Passwords: n.passwords, Quotas: n.quotas, Proven: n.proven, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.loginHeader(),
+		Gate: n.gate, Passwords: n.passwords, Quotas: n.quotas, Proven: n.hasNodeCert, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.basicAuthHeader(),
 		Tracing: api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
 	}
 }
@@ -117,7 +123,7 @@ func (n *Node) serverConfig() api.ServerConfig {
 		PartialBytesMax: n.budget.partial, Logger: n.cfg.Logger}
 }
 
-// startTracing makes the tracer of a node that knows who it is.
+// startTracing creates the tracer. The node's identity must be known.
 func (n *Node) startTracing(ctx context.Context) (err error) {
 	cfg := n.cfg.Tracing
 	cfg.Service, cfg.Version = "multiraftd", n.cfg.Version
@@ -126,10 +132,10 @@ func (n *Node) startTracing(ctx context.Context) (err error) {
 	return err
 }
 
-// traceCloseTimeout bounds how long a node that stops waits for its last spans to be exported.
+// traceCloseTimeout bounds how long Close waits for the remaining spans to be exported.
 const traceCloseTimeout = 2 * time.Second
 
-// stopTracing exports what is left. A collector that does not take it is no failure of the node, and only reported.
+// stopTracing exports the remaining spans. An export error is only logged.
 func (n *Node) stopTracing() {
 	ctx, cancel := context.WithTimeout(context.Background(), traceCloseTimeout)
 	defer cancel()

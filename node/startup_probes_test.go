@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestANodeAnswersProbesWhileItsStoreOpens holds a node up where it looks at its disk, right before it opens the store.
-func TestANodeAnswersProbesWhileItsStoreOpens(t *testing.T) {
+// The test blocks Start in its first free space check, just before the store opens.
+func TestProbesRespondWhileStoreOpens(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -8,12 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestEveryReplicaBeginsWhereItsTopicDoes: the one that the topic was created with, those that a snapshot fills later, and all of them
-// after a restart, with records or without.
-func TestEveryReplicaBeginsWhereItsTopicDoes(t *testing.T) {
+// The first offset applies to the initial replica and to replicas created from a snapshot. It
+// survives restarts, with or without records.
+func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	t.Parallel()
 	const first = 1 << 40
-	a := newAway(t, nil)
+	a := newProxiedCluster(t, nil)
 	_, ready, err := a.client.CreateTopicOf(a.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 1, FirstOffsets: []int64{first}})
 	if err != nil || !ready {
 		t.Fatalf("ready %v, %v", ready, err)
@@ -55,7 +55,7 @@ func TestEveryReplicaBeginsWhereItsTopicDoes(t *testing.T) {
 	testkit.Eventually(a.t, "all have the first record", all(first+1))
 	restart()
 	testkit.Eventually(a.t, "they have it after a restart", all(first+1))
-	if start, high := a.read(3, g); start != first || high != first+1 {
+	if start, high := a.readStore(3, g); start != first || high != first+1 {
 		t.Errorf("node 3 reads [%d, %d)", start, high)
 	}
 }

@@ -12,12 +12,13 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// heldIntake is an intake whose frames stay in mailboxes until the test says so.
-func heldIntake(ctx context.Context) (i *intake, done map[uint64][]func()) {
-	var mu sync.Mutex // of done, while frames go through; the test looks when none does
+// newStalledLimiter returns a frameLimiter whose frames stay queued until the test calls their
+// functions in done.
+func newStalledLimiter(ctx context.Context) (i *frameLimiter, done map[uint64][]func()) {
+	var mu sync.Mutex // guards done during delivery; tests read it only when idle
 	done = map[uint64][]func(){}
-	i = newIntake(ctx, nil, func(node uint64) bool { return node < 10 })
-	i.hand = func(from uint64, _ *raftv1.Frame, f func()) {
+	i = newFrameLimiter(ctx, nil, func(node uint64) bool { return node < 10 })
+	i.deliver = func(from uint64, _ *raftv1.Frame, f func()) {
 		mu.Lock()
 		defer mu.Unlock()
 		done[from] = append(done[from], f)
@@ -25,22 +26,22 @@ func heldIntake(ctx context.Context) (i *intake, done map[uint64][]func()) {
 	return i, done
 }
 
-// frameOf holds so many bytes.
+// frameOf returns a frame with n bytes of entry data.
 func frameOf(n int) *raftv1.Frame {
 	return &raftv1.Frame{Envelopes: []*raftv1.Envelope{nil, {Entries: []*raftv1.LogEntry{nil, {Data: make([]byte, n)}}}}}
 }
 
-func TestAPeersFramesWaitForItsOwnAndForNobodyElses(t *testing.T) {
+func TestFrameLimiterIsolatesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i, done := heldIntake(t.Context())
-		i.Frame(1, frameOf(intakeBytesMax)) // one always fits
+		i, done := newStalledLimiter(t.Context())
+		i.Frame(1, frameOf(peerBytesMax)) // the first frame is always admitted
 		var through atomic.Int64
 		for range 3 {
 			go func() { i.Frame(1, frameOf(1)); through.Add(1) }()
 		}
 		i.Frame(2, frameOf(1000))
 		i.Frame(2, frameOf(1000))
-		i.Frame(11, frameOf(intakeBytesMax)) // strangers have one room for all of them
+		i.Frame(11, frameOf(peerBytesMax)) // all unknown peers share one limit
 		go func() { i.Frame(12, frameOf(1)); through.Add(10) }()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
@@ -52,7 +53,7 @@ func TestAPeersFramesWaitForItsOwnAndForNobodyElses(t *testing.T) {
 			t.Fatalf("%d went through when node 1's frame was done with, want 3", n)
 		}
 		done[11][0]()
-		<-time.After(time.Second) // strangers have a rate as well; the clock is synctest's
+		<-time.After(time.Second) // wait for the unknown peers' rate limit, on synctest's clock
 		synctest.Wait()
 		if through.Load() != 13 {
 			t.Fatal("the other stranger's frame did not go through")
@@ -68,27 +69,27 @@ func TestAPeersFramesWaitForItsOwnAndForNobodyElses(t *testing.T) {
 	})
 }
 
-func TestAFrameThatWaitsIsLetGoWhenTheNodeStops(t *testing.T) {
+func TestFrameLimiterUnblocksOnStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		i, done := heldIntake(ctx)
-		i.Frame(1, frameOf(intakeBytesMax))
+		i, done := newStalledLimiter(ctx)
+		i.Frame(1, frameOf(peerBytesMax))
 		go i.Frame(1, frameOf(1))
 		synctest.Wait()
 		stop()
-		synctest.Wait() // the goroutine ends, or synctest.Test fails
+		synctest.Wait() // synctest.Test fails if the goroutine is still blocked
 		if len(done[1]) != 1 {
 			t.Error("it was handed over")
 		}
 	})
 }
 
-func TestALargeFrameIsHandedOverInPiecesInItsOrder(t *testing.T) {
-	i, done := heldIntake(t.Context())
+func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
+	i, done := newStalledLimiter(t.Context())
 	var got raftv1.Frame
 	var reports []*raftv1.NodeReport
-	hand := i.hand
-	i.hand = func(from uint64, f *raftv1.Frame, then func()) {
+	hand := i.deliver
+	i.deliver = func(from uint64, f *raftv1.Frame, then func()) {
 		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > pieceMessagesMax {
 			t.Errorf("a piece of %d messages", n)
 		}
@@ -126,24 +127,24 @@ func TestALargeFrameIsHandedOverInPiecesInItsOrder(t *testing.T) {
 		t.Errorf("%d pieces", len(done[1]))
 	}
 	small := &raftv1.Frame{Controls: f.GetControls()[:1], Traces: []*raftv1.TraceContext{{GroupId: 1}}}
-	if all := pieces(small); len(all) != 1 || all[0] != small {
+	if all := splitFrame(small); len(all) != 1 || all[0] != small {
 		t.Error("a small frame was cut")
 	}
 }
 
-func TestStrangersAreHeldToARateAndNobodyElseIs(t *testing.T) {
+func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i, _ := heldIntake(t.Context())
-		i.hand = func(_ uint64, _ *raftv1.Frame, done func()) { done() }
+		i, _ := newStalledLimiter(t.Context())
+		i.deliver = func(_ uint64, _ *raftv1.Frame, done func()) { done() }
 		began := time.Now()
 		for range 100 {
-			i.Frame(1, frameOf(strangersPerSecond/10))
+			i.Frame(1, frameOf(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d != 0 {
 			t.Errorf("a node that is known waits for %v", d)
 		}
-		for n := range uint64(21) { // the first passes at once
-			i.Frame(11+n%2, frameOf(strangersPerSecond/10))
+		for n := range uint64(21) { // the first frame passes immediately
+			i.Frame(11+n%2, frameOf(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+time.Millisecond*10 {
 			t.Errorf("two seconds' worth of strangers' frames took %v", d)
@@ -153,6 +154,6 @@ func TestStrangersAreHeldToARateAndNobodyElseIs(t *testing.T) {
 		go i.Frame(11, frameOf(1))
 		synctest.Wait()
 		stop()
-		synctest.Wait() // the goroutine ends, or synctest.Test fails
+		synctest.Wait() // synctest.Test fails if the goroutine is still blocked
 	})
 }

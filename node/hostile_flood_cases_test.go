@@ -31,19 +31,20 @@ const (
 	readPath       = "/multiraft.v1.LogService/Read"
 )
 
-// rawExchange is an Exchange whose messages are bytes: what floods must not take longer to make than to take in.
+// rawExchange is an Exchange stream that sends pre-encoded bytes, so that a flood is cheaper to
+// produce than to receive.
 type rawExchange struct {
 	grpc.ClientStream
-	header []byte // of a frame
+	header []byte // encoded frame header
 }
 
-// stranger opens an Exchange with node 1 as a node that nobody knows.
-func (l *live) stranger(ctx context.Context, id uint64) *rawExchange {
+// unknownPeerExchange opens an Exchange stream to node 1 as a node that is not in the metadata.
+func (l *liveCluster) unknownPeerExchange(ctx context.Context, id uint64) *rawExchange {
 	l.t.Helper()
-	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(plain{}))
+	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
 	l.must(err)
 	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
-	b, err := proto.Marshal(shaking(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.VersionKnown)}))
+	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.VersionKnown)}))
 	l.must(err)
 	l.must(stream.SendMsg(b))
 	l.must(stream.RecvMsg(new([]byte)))
@@ -53,7 +54,7 @@ func (l *live) stranger(ctx context.Context, id uint64) *rawExchange {
 	return x
 }
 
-// frame is an ExchangeRequest with one heartbeat for each of n groups.
+// frame encodes an ExchangeRequest with one heartbeat for each of n groups.
 func (x *rawExchange) frame(n int, group func(i int) uint64) []byte {
 	f := bytes.Clone(x.header)
 	var h []byte
@@ -67,8 +68,9 @@ func (x *rawExchange) frame(n int, group func(i int) uint64) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, 2, protowire.BytesType), f)
 }
 
-// floodSilence opens connections on both addresses, and Exchanges, on which the handshake never comes or never ends.
-func floodSilence(l *live, hold func()) {
+// floodSilentConnections opens connections to both addresses, and Exchange streams, that never
+// complete their handshake.
+func floodSilentConnections(l *liveCluster, hold func()) {
 	var conns []net.Conn
 	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
 		for i := range 100 {
@@ -89,7 +91,7 @@ func floodSilence(l *live, hold func()) {
 	}
 	hold()
 	for _, c := range conns {
-		for err := error(nil); err == nil; { // what the node had to say, then the end
+		for err := error(nil); err == nil; { // read until the node closes the connection
 			_, err = c.Read(make([]byte, 100))
 		}
 		l.must(c.Close())
@@ -104,11 +106,11 @@ func floodSilence(l *live, hold func()) {
 	}
 }
 
-func floodUnknownGroups(l *live, hold func()) {
+func floodUnknownGroups(l *liveCluster, hold func()) {
 	const groups, perFrame = 1_000_000, 4000
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
-	x := l.stranger(ctx, 90)
+	x := l.unknownPeerExchange(ctx, 90)
 	table := len(l.Nodes[1].core.Table().Groups())
 	counted, dropped := l.counter(1, "router_messages_unknown_group_total", ""), l.counter(1, "transport_controls_dropped_total", "queue_full")
 	stored, err := storedGroups(l.Nodes[1])
@@ -117,12 +119,13 @@ func floodUnknownGroups(l *live, hold func()) {
 		l.must(x.SendMsg(x.frame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
 	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counter(1, "router_messages_unknown_group_total", "") == counted+groups })
-	// Nobody takes what the node has to say about them: some of it waits, and the rest was dropped.
+	// The peer never reads the node's control messages, so the queue fills and the rest are
+	// dropped.
 	if d := l.counter(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
 		l.t.Errorf("%d controls were dropped", d)
 	}
 	more := x.frame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
-	end := again(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
+	end := repeatInBackground(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
 	defer end()
 	hold()
 	end()
@@ -133,8 +136,9 @@ func floodUnknownGroups(l *live, hold func()) {
 	}
 }
 
-// floodRefusedFrames sends what costs most to refuse: messages of a group that is here.
-func floodRefusedFrames(l *live, hold func()) {
+// floodRefusedFrames sends the messages that cost most to reject: those for a group that the node
+// hosts.
+func floodRefusedFrames(l *liveCluster, hold func()) {
 	const connections, perFrame = 4, 4000
 	frames := fullOr(500, 25)
 	ctx, cancel := context.WithCancel(l.ctx)
@@ -145,7 +149,7 @@ func floodRefusedFrames(l *live, hold func()) {
 	before := refused()
 	var sent sync.WaitGroup
 	for i := range uint64(connections) {
-		x := l.stranger(ctx, 91+i)
+		x := l.unknownPeerExchange(ctx, 91+i)
 		f := x.frame(perFrame, func(int) uint64 { return uint64(hostileGroup) })
 		sent.Go(func() {
 			for range frames {
@@ -158,8 +162,8 @@ func floodRefusedFrames(l *live, hold func()) {
 	testkit.Eventually(l.t, "all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
 }
 
-func floodOneConnection(l *live, hold func()) {
-	cs, end := l.raws(1, l.clientAddr(1))
+func floodOneConnection(l *liveCluster, hold func()) {
+	cs, end := l.dialRawMany(1, l.clientAddr(1))
 	defer end()
 	for range 10_000 {
 		_, err := cs[0].Open(appendPath)
@@ -178,11 +182,11 @@ func floodOneConnection(l *live, hold func()) {
 	}))
 }
 
-func floodManyConnections(l *live, hold func()) {
-	cs, end := l.raws(fullOr(100, 10), l.clientAddr(1))
+func floodManyConnections(l *liveCluster, hold func()) {
+	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
 	defer end()
 	shed := l.counter(1, "router_shed_total", "call")
-	each(cs, func(c *guardtest.Client) {
+	forEachConn(cs, func(c *guardtest.Client) {
 		for range 900 {
 			if _, err := c.Open(appendPath); err != nil {
 				l.t.Error(err)
@@ -203,21 +207,22 @@ func floodManyConnections(l *live, hold func()) {
 	}))
 }
 
-// floodConnections takes all connections that a host gets, on both addresses. Of the client address it gets three quarters,
-// less what others have; who looks after the cluster from there gets through all the same.
-func floodConnections(l *live, hold func()) {
+// floodConnections opens as many connections as one host may have, on both addresses. On the client
+// address that is three quarters of the limit, minus the connections of other hosts. Admin calls
+// from that host must still succeed.
+func floodConnections(l *liveCluster, hold func()) {
 	const clientsMin = hostileConnections * 3 / 5
 	shed := func() (clients, peers uint64) {
 		return l.counter(1, "router_shed_total", "connection"), l.counter(1, "transport_shed_total", "connection")
 	}
 	clientsBefore, peersBefore := shed()
-	clients, end := l.raws(hostileConnections, l.clientAddr(1))
+	clients, end := l.dialRawMany(hostileConnections, l.clientAddr(1))
 	defer end()
-	peers, endPeers := l.raws(200, l.peerAddr(1))
+	peers, endPeers := l.dialRawMany(200, l.peerAddr(1))
 	defer endPeers()
 	for _, all := range [][]*guardtest.Client{clients, peers} {
 		for _, c := range all {
-			_ = c.Ping() // it fails on those that are closed
+			_ = c.Ping() // fails on connections that the node has closed
 		}
 	}
 	testkit.Eventually(l.t, "those too many are refused", func() bool {
@@ -244,12 +249,12 @@ func floodConnections(l *live, hold func()) {
 	}
 }
 
-// floodResets breaks off calls as soon as they have begun. After some thousand the connection is closed, and what is
-// left of the allowance is for a few more.
-func floodResets(l *live, hold func()) {
+// floodResets resets streams right after opening them. The node closes the connection after a few
+// thousand resets, and later connections get only the rest of the allowance.
+func floodResets(l *liveCluster, hold func()) {
 	shed := l.counter(1, "router_shed_total", "resets")
 	flood := func(context.Context) {
-		cs, end := l.raws(1, l.clientAddr(1))
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
 		defer end()
 		for done := false; !done; {
 			for range 100 {
@@ -263,27 +268,27 @@ func floodResets(l *live, hold func()) {
 	}
 	flood(l.ctx)
 	testkit.Eventually(l.t, "it is counted", func() bool { return l.counter(1, "router_shed_total", "resets") > shed })
-	stop := again(l.ctx, flood)
+	stop := repeatInBackground(l.ctx, flood)
 	defer stop()
 	hold()
 	stop()
 }
 
-// floodUnfinished begins requests of 15 MiB on both addresses and leaves out the last byte.
-func floodUnfinished(l *live, hold func()) {
+// floodUnfinished sends 15 MiB requests without their last byte, to both addresses.
+func floodUnfinished(l *liveCluster, hold func()) {
 	for _, at := range []struct{ addr, path, shed string }{
 		{l.clientAddr(1), appendOncePath, "router_shed_total"}, {l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
 	} {
 		before := l.counter(1, at.shed, "upload")
-		cs, end := l.raws(fullOr(40, 3), at.addr)
+		cs, end := l.dialRawMany(fullOr(40, 3), at.addr)
 		defer end()
-		each(cs, func(c *guardtest.Client) { l.leaveUnfinished(c, at.path) })
+		forEachConn(cs, func(c *guardtest.Client) { l.leaveUnfinished(c, at.path) })
 		testkit.Eventually(l.t, "some are closed", func() bool { return l.counter(1, at.shed, "upload") > before })
 	}
 	hold()
 }
 
-func (l *live) leaveUnfinished(c *guardtest.Client, path string) {
+func (l *liveCluster) leaveUnfinished(c *guardtest.Client, path string) {
 	const calls, size = 4, 15 << 20
 	content := make([]byte, size-1)
 	for range calls {
@@ -291,37 +296,37 @@ func (l *live) leaveUnfinished(c *guardtest.Client, path string) {
 		if err == nil {
 			err = c.Send(id, guardtest.Prefix(false, size), false)
 		}
-		if err == nil { // gRPC makes room for a message when it has seen how large it is
+		if err == nil { // gRPC enlarges the flow control window once it knows the message size
 			err = c.Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Closed || seen.Window[id] >= size-8<<20 })
 		}
 		if err != nil || c.Send(id, content, false) != nil {
-			return // it was closed to make room for others
+			return // the node closed the connection to free memory
 		}
 	}
 }
 
-func floodElements(l *live, hold func()) {
+func floodEmptyItems(l *liveCluster, hold func()) {
 	empty := make([]byte, fullOr(14<<20, 2<<20))
 	for i := range empty {
-		empty[i] = []byte{0x0a, 0}[i%2] // items without content
+		empty[i] = []byte{0x0a, 0}[i%2] // encodes empty items
 	}
 	conn := l.dial(l.clientAddr(1))
 	send := func(ctx context.Context) {
-		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath, grpc.ForceCodecV2(plain{}))
+		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath, grpc.ForceCodecV2(rawCodec{}))
 		if err == nil {
 			err = stream.SendMsg(empty)
 		}
 		if err == nil || errors.Is(err, io.EOF) {
 			err = stream.RecvMsg(new([]byte))
 		}
-		// Many such requests at once are too much to have begun at once.
+		// Concurrent requests of this size may exceed the limit on partly received bytes.
 		if code := status.Code(err); code != codes.Internal && code != codes.Unavailable && ctx.Err() == nil {
 			l.t.Errorf("a request of empty elements was answered %v", err)
 		}
 	}
 	var ends []func()
 	for range fullOr(16, 1) {
-		end := again(l.ctx, send)
+		end := repeatInBackground(l.ctx, send)
 		defer end()
 		ends = append(ends, end)
 	}
@@ -331,16 +336,17 @@ func floodElements(l *live, hold func()) {
 	}
 }
 
-// floodInflated sends reads that go on for ever, each with 15 MiB that nobody asked for, in 15 KiB.
-func floodInflated(l *live, hold func()) {
+// floodCompressionBombs starts endless reads whose 15 KiB requests decompress to a 15 MiB unknown
+// field.
+func floodCompressionBombs(l *liveCluster, hold func()) {
 	req, err := proto.Marshal(&multiraftv1.ReadRequest{TopicId: l.topic, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, Follow: true})
 	l.must(err)
 	req = protowire.AppendBytes(protowire.AppendTag(req, 99, protowire.BytesType), make([]byte, 15<<20))
-	small := squeezed(req)
+	small := gzipBytes(req)
 	refused := l.counter(1, "router_shed_total", "inflated")
-	cs, end := l.raws(fullOr(100, 10), l.clientAddr(1))
+	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
 	defer end()
-	each(cs, func(c *guardtest.Client) {
+	forEachConn(cs, func(c *guardtest.Client) {
 		for range 10 {
 			id, err := c.Open(readPath, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 			l.must(err)
@@ -351,16 +357,16 @@ func floodInflated(l *live, hold func()) {
 	hold()
 }
 
-func floodSlowReaders(l *live, hold func()) {
-	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.big, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+func floodSlowReaders(l *liveCluster, hold func()) {
+	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	l.must(err)
 	connect := func() (cs []*guardtest.Client, end func()) {
-		cs, end = l.raws(fullOr(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
-		each(cs, func(c *guardtest.Client) {
+		cs, end = l.dialRawMany(fullOr(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+		forEachConn(cs, func(c *guardtest.Client) {
 			for range 100 {
 				id, err := c.Open(readPath)
 				if err != nil || c.Send(id, req, true) != nil {
-					return // those who come late find others closed for their sake, and perhaps themselves
+					return // the node may close any connection, including this one, to free memory
 				}
 			}
 		})
@@ -374,8 +380,8 @@ func floodSlowReaders(l *live, hold func()) {
 	defer endMore()
 	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
 	hold()
-	// Somebody who takes what he asks for gets it, from that very node.
-	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.big, From: &multiraftv1.ReadRequest_Offset{}})
+	// The same node still serves a client that reads its responses.
+	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}})
 	l.must(err)
 	for next := int64(0); ; {
 		resp, err := rpc.Recv()
@@ -390,20 +396,20 @@ func floodSlowReaders(l *live, hold func()) {
 	}
 }
 
-func floodDeafAppends(l *live, hold func()) {
+func floodUnreadAppendResults(l *liveCluster, hold func()) {
 	req := &multiraftv1.AppendRequest{}
-	for i := range uint64(1000) { // answered at once, with an error
+	for i := range uint64(1000) { // each item fails immediately, because the topic is unknown
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 99})
 	}
 	b, err := guardtest.Message(req)
 	l.must(err)
-	cs, end := l.raws(fullOr(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+	cs, end := l.dialRawMany(fullOr(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
 	defer end()
-	each(cs, func(c *guardtest.Client) {
+	forEachConn(cs, func(c *guardtest.Client) {
 		for range 40 {
 			id, err := c.Open(appendPath)
 			l.must(err)
-			for range 8 { // as much as a window takes
+			for range 8 { // fills the flow control window
 				l.must(c.Send(id, b, false))
 			}
 		}
@@ -412,53 +418,54 @@ func floodDeafAppends(l *live, hold func()) {
 	hold()
 }
 
-func floodHeaders(l *live, hold func()) {
+func floodHeaders(l *liveCluster, hold func()) {
 	headers := func(n int) (all []hpack.HeaderField) {
 		for range n {
-			all = append(all, hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}) // never indexed
+			// Sensitive prevents HPACK indexing.
+			all = append(all, hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true})
 		}
 		return all
 	}
 	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
-		cs, end := l.raws(1, addr)
+		cs, end := l.dialRawMany(1, addr)
 		defer end()
-		for range 10 { // more than 8 KiB in all
+		for range 10 { // each stream has more than 8 KiB of headers
 			id, err := cs[0].Open(appendPath, headers(100)...)
 			l.must(err)
 			l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Ends[id] == "RST FRAME_SIZE_ERROR" }))
 		}
 		_, err := cs[0].Open(appendPath, hpack.HeaderField{Name: "x-long", Value: strings.Repeat("x", 9000)})
 		l.must(err)
-		l.must(cs[0].Await(l.ctx, closed))
+		l.must(cs[0].Await(l.ctx, connClosed))
 	}
-	long := headers(10_000) // 1 MiB, in some sixty CONTINUATION frames
-	stop := again(l.ctx, func(context.Context) {
-		cs, end := l.raws(1, l.clientAddr(1))
+	long := headers(10_000) // 1 MiB, in about 60 CONTINUATION frames
+	stop := repeatInBackground(l.ctx, func(context.Context) {
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
 		defer end()
-		_, _ = cs[0].Open(appendPath, long...) // it fails when the node has had enough
-		l.must(cs[0].Await(l.ctx, closed))
+		_, _ = cs[0].Open(appendPath, long...) // fails once the node closes the connection
+		l.must(cs[0].Await(l.ctx, connClosed))
 	})
 	defer stop()
 	hold()
 	stop()
 }
 
-func closed(seen *guardtest.Seen) bool { return seen.Closed }
+func connClosed(seen *guardtest.Seen) bool { return seen.Closed }
 
-func floodPings(l *live, hold func()) {
+func floodPings(l *liveCluster, hold func()) {
 	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
-		cs, end := l.raws(1, addr)
+		cs, end := l.dialRawMany(1, addr)
 		defer end()
-		stop := again(l.ctx, func(context.Context) { _ = cs[0].Ping() })
+		stop := repeatInBackground(l.ctx, func(context.Context) { _ = cs[0].Ping() })
 		l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
 			return seen.Closed && seen.GoAway == "ENHANCE_YOUR_CALM too_many_pings"
 		}))
 		stop()
 	}
-	stop := again(l.ctx, func(context.Context) {
-		cs, end := l.raws(1, l.clientAddr(1))
+	stop := repeatInBackground(l.ctx, func(context.Context) {
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
 		for range 100 {
-			_ = cs[0].Ping() // it fails once the node has had enough
+			_ = cs[0].Ping() // fails once the node closes the connection
 		}
 		end()
 	})

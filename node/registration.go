@@ -25,7 +25,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// registerInterval is the pause between two looks at the metadata, and between two attempts to register.
+// registerInterval is the time between two checks of the metadata, and between registration
+// attempts.
 const registerInterval = 50 * time.Millisecond
 
 // Ready waits until the node can serve requests: it knows the metadata leader, is registered in the
@@ -38,7 +39,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	case <-n.done:
 		return n.Err()
 	case <-ctx.Done():
-		return errors.Join(ctx.Err(), n.unready())
+		return errors.Join(ctx.Err(), n.notReadyReason())
 	}
 }
 
@@ -52,18 +53,18 @@ func (n *Node) Ticks() uint64 {
 	return uint64(n.core.Liveness().Tick())
 }
 
-// registration records the node in the metadata group, and finds the others where they are now.
+// registration registers the node in the cluster metadata and tracks the addresses of its peers.
 type registration struct {
-	*host
-	origin *origin
+	*nodeState
+	setup *clusterSetup
 
-	moved     map[uint64]moved // nodes that are not where they were, as seek found them
-	sought    time.Time
+	moved     map[uint64]addrChange // address changes that findMovedPeers discovered, by node ID
+	lastSeek  time.Time
 	readyOnce sync.Once
 }
 
-// unready says what this node, as it is now, lacks to serve; nil = nothing.
-func (r *registration) unready() error {
+// notReadyReason returns why the node cannot serve requests now, or nil if it is ready.
+func (r *registration) notReadyReason() error {
 	if err := r.Err(); err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (r *registration) unready() error {
 	if !ok {
 		return errors.New("this node's replica of the metadata Raft group has not started")
 	}
-	if !hearsLeader(h.Board.Load(), r.core.Liveness()) {
+	if !hasLiveLeader(h.Board.Load(), r.core.Liveness()) {
 		return errors.New("no leader of the metadata Raft group is in contact with this node")
 	}
 	if !r.registered(t.Meta) {
@@ -92,43 +93,45 @@ func (r *registration) unready() error {
 	if !r.kafkaOpen() {
 		return errKafkaClosed
 	}
-	// Until it has caught up, a node enforces ACLs as soon as a user exists, even if authorization is off.
+	// Until it has caught up, a node enforces ACLs as soon as a user exists, even if authorization
+	// is off.
 	if !r.core.CaughtUp() {
 		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
 	if r.gate.On() && !r.core.Informed() {
 		return errors.New("this node has not confirmed with the metadata leader that its ACLs are up to date")
 	}
-	if r.foundsAccess() {
+	if r.bootstrappingAccess() {
 		return errors.New("the new cluster is still setting up authorization and its initial user (--user)")
 	}
 	return nil
 }
 
-// registrar records this start of the node and its addresses in the metadata, follows the addresses of the
-// others there, and says how far replicas are that come here. A node that hears of no metadata leader for long
-// asks whether it is still a member: one that was removed is told nothing more.
-func (r *registration) registrar(ctx context.Context) {
+// registrationLoop registers this start of the node and its addresses in the metadata, passes peer
+// address changes to the transport, and logs the progress of new replicas. After a long time
+// without a metadata leader it registers again to check that it is still a member, because a
+// removed node receives no more updates.
+func (r *registration) registrationLoop(ctx context.Context) {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
 	var seen *metadata.State
 	ready := false
-	coming := newProgress(r.sayProgress)
-	led := time.Now()
+	catchUp := newCatchUpTracker(r.logCatchUp)
+	leaderSeenAt := time.Now()
 	for {
 		if meta := r.core.Table().Meta; meta != seen {
 			seen = meta
 			r.setPeers()
 		}
-		r.forgetMoved()
-		coming.look(r.core.Table())
-		if r.metadataLed() {
-			led = time.Now()
+		r.expireMovedPeers()
+		catchUp.update(r.core.Table())
+		if r.hasMetadataLeader() {
+			leaderSeenAt = time.Now()
 		}
-		lonely := time.Since(led) > lonelyElectionTimeouts*r.cfg.ElectionTimeout
-		if lonely || !r.registered(seen) {
+		leaderless := time.Since(leaderSeenAt) > leaderlessElectionTimeouts*r.cfg.ElectionTimeout
+		if leaderless || !r.registered(seen) {
 			r.register(ctx)
-		} else if !ready && r.unready() == nil {
+		} else if !ready && r.notReadyReason() == nil {
 			ready = true
 			r.readyOnce.Do(func() { close(r.ready) })
 		}
@@ -140,20 +143,22 @@ func (r *registration) registrar(ctx context.Context) {
 	}
 }
 
-// lonelyElectionTimeouts is how long a node without a metadata leader waits before it asks whether it is a member.
-const lonelyElectionTimeouts = 10
+// leaderlessElectionTimeouts is how many election timeouts a node waits without a metadata leader
+// before it checks that it is still a member.
+const leaderlessElectionTimeouts = 10
 
-func (r *registration) metadataLed() bool {
+func (r *registration) hasMetadataLeader() bool {
 	h, ok := r.core.Table().Hosted(raftcore.MetadataGroup)
-	return ok && hearsLeader(h.Board.Load(), r.core.Liveness())
+	return ok && hasLiveLeader(h.Board.Load(), r.core.Liveness())
 }
 
-// hearsLeader says whether a replica has a leader that was heard of lately: a learner never lets go of the last one.
-func hearsLeader(st *actors.Status, live *dispatch.Liveness) bool {
+// hasLiveLeader reports whether a replica has a leader whose node was in contact recently.
+// st.Leader alone is not enough, because a learner never clears it.
+func hasLiveLeader(st *actors.Status, live *dispatch.Liveness) bool {
 	return st != nil && st.Leader != 0 && live.Alive(st.Leader)
 }
 
-func (r *registration) sayProgress(stage string, g raftcore.GroupID) {
+func (r *registration) logCatchUp(stage string, g raftcore.GroupID) {
 	if topic, partition, ok := r.core.Table().Meta.Partition(g); ok {
 		r.cfg.Logger.Info(stage, "node", r.self.NodeID, "group", g, "topic", topic.GetName(), "partition", partition)
 		return
@@ -165,34 +170,36 @@ func (r *registration) registered(m *metadata.State) bool {
 	rec, ok := m.Node(r.self.NodeID)
 	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start && bytes.Equal(rec.GetBootId(), r.self.BootID) &&
 		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer && rec.GetRack() == r.cfg.Rack &&
-		rec.GetRules() == uint32(raftcore.VersionKnown) && r.kafkaRecorded(rec)
+		rec.GetRules() == uint32(raftcore.VersionKnown) && r.kafkaAddrsRegistered(rec)
 }
 
-// register records this start with the metadata group. A node that comes back with another address knows no leader,
-// since nobody can reach it: it asks the others where they serve clients, and registers there.
+// register records this start of the node in the metadata group. A node that restarts with a new
+// address knows no leader, because its peers cannot reach it. It then probes the peers for their
+// client addresses and registers through one of them.
 func (r *registration) register(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
 		ClientAddr: r.cfg.AdvertiseClient, PeerAddr: r.cfg.AdvertisePeer, Rack: r.cfg.Rack,
 		BootId: r.self.BootID, EarlierBootIds: r.self.EarlierBootIDs, Rules: uint32(raftcore.VersionKnown), KafkaAddrs: r.kafkaAddrs(),
 	}
-	here, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
-	_, err := r.services.RegisterNode(here, req)
+	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
+	_, err := r.services.RegisterNode(localCtx, req)
 	cancel()
-	if err != nil && api.IsRetriable(err) && !r.metadataLed() {
-		r.seek(ctx)
+	if err != nil && api.IsRetriable(err) && !r.hasMetadataLeader() {
+		r.findMovedPeers(ctx)
 		err = r.registerElsewhere(ctx, req)
 	}
 	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
-		return // Unimplemented: the address that was probed, or the one it gave, is of something else now
+		return // Unimplemented means that another service now uses the peer's address
 	}
-	r.fail(r.refused(err))
+	r.fail(r.fatalRegisterError(err))
 }
 
-// refused is what a final answer to register means.
-func (r *registration) refused(err error) error {
+// fatalRegisterError converts a permanent RegisterNode error to the error that fails the node.
+func (r *registration) fatalRegisterError(err error) error {
 	switch status.Code(err) {
-	case codes.FailedPrecondition, codes.NotFound: // it was removed, or this is not its store, or an old copy
+	// The node was removed, or its store is the wrong one or an old copy.
+	case codes.FailedPrecondition, codes.NotFound:
 		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d. If the cluster still lists the node, run mrctl node remove %d --force. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
@@ -200,47 +207,51 @@ func (r *registration) refused(err error) error {
 	return fmt.Errorf("registering this node with the cluster: %w", err)
 }
 
-// moved says that a node is at an address which is not the one recorded for it.
-type moved struct{ from, to string }
+// addrChange holds a node's recorded peer address and the address where it was found instead.
+type addrChange struct{ from, to string }
 
-// seek looks for the other nodes at the addresses of --join. When most of them have moved at once, metadata say where
-// nobody is any more, and can't be changed: that takes a leader, and nobody reaches anybody who could vote for one. Who
-// answers has to be a node that is known here and is not where it was: an address of --join may be one for several nodes.
-// Each connection checks the rest.
-func (r *registration) seek(ctx context.Context) {
-	recorded, found := r.recordedAddrs(), map[uint64]moved{}
+// findMovedPeers looks for other nodes at the --join addresses. If most nodes change address
+// together, the addresses in the metadata are stale and cannot be updated, because no leader can be
+// elected.
+//
+// An address is used only if the responding node is known and no longer responds at its recorded
+// address, because one --join address may front several nodes. The transport's handshake verifies
+// the rest.
+func (r *registration) findMovedPeers(ctx context.Context) {
+	recorded, found := r.recordedAddrs(), map[uint64]addrChange{}
 	for _, addr := range r.cfg.Join {
 		id := r.nodeAt(ctx, addr)
 		from, known := recorded[id]
-		if r.metadataLed() {
+		if r.hasMetadataLeader() {
 			return
 		}
 		if known && from != addr && r.nodeAt(ctx, from) != id {
-			found[id] = moved{from, addr}
+			found[id] = addrChange{from, addr}
 			r.cfg.Logger.Debug("found another node at a new peer address, which is listed in --join", "node", id, "from", from, "to", addr)
 		}
 	}
-	r.moved, r.sought = found, time.Now()
+	r.moved, r.lastSeek = found, time.Now()
 	r.setPeers()
 }
 
-// forgetMoved ends what seek has found when there was no need to seek for a while: who had moved has registered.
-func (r *registration) forgetMoved() {
-	if len(r.moved) > 0 && time.Since(r.sought) > lonelyElectionTimeouts*r.cfg.ElectionTimeout {
+// expireMovedPeers drops the addresses from findMovedPeers once no search has been needed for a
+// while. By then the moved nodes have registered their new addresses.
+func (r *registration) expireMovedPeers() {
+	if len(r.moved) > 0 && time.Since(r.lastSeek) > leaderlessElectionTimeouts*r.cfg.ElectionTimeout {
 		r.moved = nil
 		r.setPeers()
 	}
 }
 
-// nodeAt returns which node of this cluster is at a peer address; 0 = none.
+// nodeAt returns the ID of the cluster member at a peer address, or 0 if there is none.
 func (r *registration) nodeAt(ctx context.Context, addr string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	answer, err := r.probePeer(ctx, addr)
-	if err != nil || answer.GetClusterId() != r.self.Cluster {
+	resp, err := r.probePeer(ctx, addr)
+	if err != nil || resp.GetClusterId() != r.self.Cluster {
 		return 0
 	}
-	return answer.GetNodeId()
+	return resp.GetNodeId()
 }
 
 func (r *registration) registerElsewhere(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (err error) {
@@ -253,37 +264,38 @@ func (r *registration) registerElsewhere(ctx context.Context, req *multiraftv1.R
 	return err
 }
 
-// registerAt registers with the node at a peer address.
+// registerAt registers this node through the node at a peer address.
 func (r *registration) registerAt(ctx context.Context, addr string, req *multiraftv1.RegisterNodeRequest) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	answer, err := r.probePeer(ctx, addr)
+	resp, err := r.probePeer(ctx, addr)
 	if err != nil {
 		return err
 	}
 	// The peer would reject this node as removed, which would stop it before the transport has
 	// learned of the recovery and marked the data directory.
-	if answer.GetClusterId() == r.self.Cluster && answer.GetRecovery() > r.self.Recovery {
-		r.diskIsOld(answer.GetNodeId())
-		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", answer.GetNodeId())
+	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
+		r.failExcluded(resp.GetNodeId())
+		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
 	}
-	if answer.GetClusterId() != r.self.Cluster || answer.GetClientAddr() == "" {
-		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", answer.GetNodeId(), addr)
+	if resp.GetClusterId() != r.self.Cluster || resp.GetClientAddr() == "" {
+		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", resp.GetNodeId(), addr)
 	}
-	return r.origin.callAdmin(answer.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
-		_, err := a.RegisterNode(api.ForCluster(r.cfg.loggedIn(ctx), r.self.Cluster), req)
+	return r.setup.callAdmin(resp.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
+		_, err := a.RegisterNode(api.ForCluster(r.cfg.withCredentials(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d (%s) belongs to another cluster", answer.GetNodeId(), answer.GetClientAddr())
+			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d (%s) belongs to another cluster", resp.GetNodeId(), resp.GetClientAddr())
 		}
 		return err
 	})
 }
 
-// setPeers tells the transport where the other nodes are: as metadata says, or, where it does not know yet,
-// as the node was told when it founded or joined the cluster.
+// setPeers passes the peer addresses to the transport. They come from the metadata or, for nodes
+// that it does not list yet, from the addresses stored at bootstrap or join.
 func (r *registration) setPeers() { r.peers.SetPeers(r.peerAddrs()) }
 
-// peerAddrs is where the other nodes are. Addresses that seek has found hold until others are recorded.
+// peerAddrs returns the addresses of the other nodes. An address from findMovedPeers applies until
+// the node's recorded address changes.
 func (r *registration) peerAddrs() map[uint64]string {
 	peers := r.recordedAddrs()
 	for id, m := range r.moved {
@@ -299,7 +311,7 @@ func (r *registration) recordedAddrs() map[uint64]string {
 	meta := r.core.Table().Meta
 	for _, set := range []string{r.self.Bootstrap, r.self.Contacts} {
 		known, err := parseContacts(set)
-		if err != nil { // it was parsed when it was stored
+		if err != nil { // unexpected: the list was validated before it was stored
 			r.cfg.Logger.Error("cannot parse the stored addresses of other nodes", "stored", set, "err", err)
 		}
 		for id, addr := range known {
@@ -315,21 +327,23 @@ func (r *registration) recordedAddrs() map[uint64]string {
 	return peers
 }
 
-// known is what the metadata says about a peer's store and start (rule 19).
-func (r *registration) known(id uint64) (store transport.Registered, ok bool) {
+// lookupPeer returns a peer's registered store ID and start, which the transport uses to detect a
+// wrong or outdated data directory (invariant 19 in docs/invariants.md).
+func (r *registration) lookupPeer(id uint64) (store transport.Registered, ok bool) {
 	if !r.started.Load() {
 		return store, false
 	}
 	meta := r.core.Table().Meta
 	if _, removed := meta.Removed(raftcore.NodeID(id)); removed {
-		return transport.Registered{StoreID: removedStore}, true
+		return transport.Registered{StoreID: removedStoreID}, true
 	}
 	rec, ok := meta.Node(raftcore.NodeID(id))
 	return transport.Registered{Start: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, StoreID: rec.GetStoreId()}, ok
 }
 
-// removedStore is what the transport compares the store id of a removed node with: no store has it.
-const removedStore = "none: the node was removed from the cluster"
+// removedStoreID is the store ID reported for a removed node. It matches no real store, so the
+// transport rejects that node.
+const removedStoreID = "none: the node was removed from the cluster"
 
 func (r *registration) probe() *raftv1.ProbeResponse {
 	id := r.identity()
@@ -340,13 +354,13 @@ func (r *registration) probe() *raftv1.ProbeResponse {
 }
 
 // ID returns the node ID.
-func (h *host) ID() raftcore.NodeID { return h.self.NodeID }
+func (h *nodeState) ID() raftcore.NodeID { return h.self.NodeID }
 
 // Cluster returns the cluster's UUID.
-func (h *host) Cluster() string { return h.self.Cluster }
+func (h *nodeState) Cluster() string { return h.self.Cluster }
 
 // ClientAddr returns the advertised address for gRPC clients.
-func (h *host) ClientAddr() string { return h.cfg.AdvertiseClient }
+func (h *nodeState) ClientAddr() string { return h.cfg.AdvertiseClient }
 
 // HTTPAddr returns the HTTP listen address, or "" if HTTP is disabled.
 func (n *Node) HTTPAddr() string { return addrOf(n.httpLis) }
@@ -358,4 +372,4 @@ func addrOf(l net.Listener) string {
 	return l.Addr().String()
 }
 
-var _ transport.Receiver = (*intake)(nil)
+var _ transport.Receiver = (*frameLimiter)(nil)

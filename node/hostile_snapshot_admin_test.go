@@ -11,32 +11,32 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// installSnapshots are snapshots that the follower would take of the partition's leader, but for what spoil does.
-func (s *stranger) installSnapshots() (all []hostileCase) {
-	add := func(input string, spoil func(*raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest) {
+// installSnapshotCases returns snapshots from the partition's leader, each made invalid in one way.
+func (s *hostileClient) installSnapshotCases() (all []hostileCase) {
+	add := func(input string, mutate func(*raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest) {
 		all = append(all, hostileCase{"RaftService.InstallSnapshot", input, s.toFollower, func() error {
-			h, b := s.between(s.leader, s.follower), s.board(s.follower, hostileGroup)
-			return s.install(spoil(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
+			h, b := s.replicaHeader(s.leader, s.follower), s.replicaStatus(s.follower, hostileGroup)
+			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
 				SnapshotId: 1, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}})...)
 		}})
 	}
-	one := func(input string, spoil func(*raftv1.InstallSnapshotRequest)) {
+	one := func(input string, mutate func(*raftv1.InstallSnapshotRequest)) {
 		add(input, func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
-			spoil(r)
+			mutate(r)
 			return []*raftv1.InstallSnapshotRequest{r}
 		})
 	}
 	one("no header", func(r *raftv1.InstallSnapshotRequest) { r.Header = nil })
-	for _, row := range s.headerRows() {
+	for _, row := range s.invalidHeaders() {
 		one(row.input, func(r *raftv1.InstallSnapshotRequest) {
-			row.spoil(r.GetHeader())
+			row.mutate(r.GetHeader())
 			r.LeaderId = r.GetHeader().GetFromReplica()
 		})
 	}
 	one("a leader that is not the sender", func(r *raftv1.InstallSnapshotRequest) { r.LeaderId++ })
 	one("term 0", func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 })
 	one("term 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Term = math.MaxUint64 })
-	one("a term 2^32+1 ahead", func(r *raftv1.InstallSnapshotRequest) { r.Term += farAhead })
+	one("a term 2^32+1 ahead", func(r *raftv1.InstallSnapshotRequest) { r.Term += termJumpTooLarge })
 	one("an earlier term", func(r *raftv1.InstallSnapshotRequest) { r.Term, r.LastIncludedTerm = r.GetTerm()-1, 1 })
 	one("a log that contradicts what is applied", func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 })
 	one("index 0", func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 })
@@ -47,23 +47,24 @@ func (s *stranger) installSnapshots() (all []hostileCase) {
 	one("a learner that is a voter", func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{3} })
 	one("voter 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Voters = []uint64{math.MaxUint64} })
 	one("a wrong checksum", func(r *raftv1.InstallSnapshotRequest) { r.Data, r.Checksum = []byte("data"), 1 })
-	one("a chunk above the limit", func(r *raftv1.InstallSnapshotRequest) { fill(r, make([]byte, actors.SnapshotChunkBytesMax+1)) })
-	one("content that is no snapshot", func(r *raftv1.InstallSnapshotRequest) { fill(r, []byte("no snapshot")); r.Done = true })
-	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { fill(r, nil) })
+	one("a chunk above the limit", func(r *raftv1.InstallSnapshotRequest) { setChunk(r, make([]byte, actors.SnapshotChunkBytesMax+1)) })
+	one("content that is no snapshot", func(r *raftv1.InstallSnapshotRequest) { setChunk(r, []byte("no snapshot")); r.Done = true })
+	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { setChunk(r, nil) })
 	one("offset 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Offset = math.MaxUint64 })
 	add("chunks of two nodes on one stream", func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
-		return []*raftv1.InstallSnapshotRequest{fill(r, nil), {Header: s.header(s.other), Term: r.GetTerm()}}
+		return []*raftv1.InstallSnapshotRequest{setChunk(r, nil), {Header: s.header(s.other), Term: r.GetTerm()}}
 	})
 	return all
 }
 
-func fill(r *raftv1.InstallSnapshotRequest, data []byte) *raftv1.InstallSnapshotRequest {
+func setChunk(r *raftv1.InstallSnapshotRequest, data []byte) *raftv1.InstallSnapshotRequest {
 	r.Data, r.Checksum = data, actors.SnapshotChecksum(data)
 	return r
 }
 
-// install sends chunks, and returns how the call ended.
-func (s *stranger) install(rs ...*raftv1.InstallSnapshotRequest) error {
+// sendSnapshot sends snapshot chunks to the follower, and returns the call's error. An installed
+// snapshot is an error too.
+func (s *hostileClient) sendSnapshot(rs ...*raftv1.InstallSnapshotRequest) error {
 	stream, err := s.peer(s.follower).InstallSnapshot(s.ctx)
 	if err != nil {
 		return err
@@ -80,8 +81,8 @@ func (s *stranger) install(rs ...*raftv1.InstallSnapshotRequest) error {
 	return err
 }
 
-// nodeCalls are what is asked about members: those that are none, and what must not happen to those that are.
-func (s *stranger) nodeCalls() (all []hostileCase) {
+// nodeAdminCases returns admin calls about unknown nodes, and forbidden changes to existing nodes.
+func (s *hostileClient) nodeAdminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
 		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
 	}
@@ -106,10 +107,10 @@ func (s *stranger) nodeCalls() (all []hostileCase) {
 		_, err := s.admin().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.other)})
 		return err
 	})
-	join := func(input string, spoil func(*multiraftv1.JoinNodeRequest)) {
+	join := func(input string, mutate func(*multiraftv1.JoinNodeRequest)) {
 		add("JoinNode", input, func() error {
 			req := &multiraftv1.JoinNodeRequest{StoreId: "a new one", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2"}
-			spoil(req)
+			mutate(req)
 			_, err := s.admin().JoinNode(s.ctx, req)
 			return err
 		})
@@ -119,10 +120,10 @@ func (s *stranger) nodeCalls() (all []hostileCase) {
 	join("a store id of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = strings.Repeat("s", 5<<20) })
 	join("a rack of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.Rack = strings.Repeat("r", 5<<20) })
 	join("another node's store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = s.storeOf(s.other) })
-	return append(all, s.partitionCalls()...)
+	return append(all, s.partitionAdminCases()...)
 }
 
-func (s *stranger) partitionCalls() (all []hostileCase) {
+func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
 		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
 	}
@@ -182,11 +183,11 @@ func (s *stranger) partitionCalls() (all []hostileCase) {
 	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"}})
 	remove("topic 2^64-1", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})
 	remove("a name of 1 MiB", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}})
-	return append(all, s.deletedCalls()...)
+	return append(all, s.deletedTopicCases()...)
 }
 
-// deletedCalls are about topics that are deleted and can be taken back.
-func (s *stranger) deletedCalls() (all []hostileCase) {
+// deletedTopicCases returns invalid calls for undeleting topics and for retaining deleted ones.
+func (s *hostileClient) deletedTopicCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
 		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
 	}

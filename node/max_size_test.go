@@ -16,29 +16,30 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// largest appends the largest record and the largest batch that a node takes, and knows what is to be read.
-type largest struct {
-	*away
-	producer *client.Producer
-	record   int                 // bytes that one may have
-	stored   [][sha256.Size]byte // of the values, by offset
+// maxSizeFixture appends records and batches of the maximum size, and tracks the expected contents.
+type maxSizeFixture struct {
+	*proxiedCluster
+	producer    *client.Producer
+	recordBytes int                 // maximum record size
+	stored      [][sha256.Size]byte // hashes of the record values, by offset
 }
 
-func (l *largest) newProducer() *client.Producer {
+func (l *maxSizeFixture) newProducer() *client.Producer {
 	l.t.Helper()
 	p, err := l.client.NewProducer(l.ctx, "t", client.ProducerConfig{BufferBytes: 4 * appendBytesMax})
 	must(l.t, err)
 	return p
 }
 
-// batchOf returns a batch of the largest size that a node takes, and more: records of less than half of it each.
-func (l *largest) batchOf(more int) (batch []byte, values [][]byte) {
+// batchOf returns a batch that is extra bytes larger than the maximum. Each record takes less than
+// half of it.
+func (l *maxSizeFixture) batchOf(extra int) (batch []byte, values [][]byte) {
 	l.t.Helper()
-	rest := appendBytesMax + more
+	rest := appendBytesMax + extra
 	for i := 0; rest > 0; i++ {
 		bytes := min(3<<20, rest)
 		rest -= bytes
-		values = append(values, value(len(l.stored)+i, bytes))
+		values = append(values, recordValue(len(l.stored)+i, bytes))
 	}
 	encode := func() []byte {
 		var records []client.Record
@@ -49,20 +50,20 @@ func (l *largest) batchOf(more int) (batch []byte, values [][]byte) {
 		must(l.t, err)
 		return b
 	}
-	values[0] = values[0][len(encode())-appendBytesMax-more:] // what encoding adds
-	if batch = encode(); len(batch) != appendBytesMax+more {
-		l.t.Fatalf("a batch of %d bytes, not %d", len(batch), appendBytesMax+more)
+	values[0] = values[0][len(encode())-appendBytesMax-extra:] // trim the encoding overhead
+	if batch = encode(); len(batch) != appendBytesMax+extra {
+		l.t.Fatalf("a batch of %d bytes, not %d", len(batch), appendBytesMax+extra)
 	}
 	return batch, values
 }
 
-// recordOf returns a value of the largest size, and more.
-func (l *largest) recordOf(more int) []byte {
-	return value(len(l.stored), l.record)[:l.record+more]
+// recordOf returns a value that is extra bytes larger than the maximum record size.
+func (l *maxSizeFixture) recordOf(extra int) []byte {
+	return recordValue(len(l.stored), l.recordBytes)[:l.recordBytes+extra]
 }
 
-// append appends one of each, and nothing that is one byte larger.
-func (l *largest) append() {
+// append appends one batch and one record of the maximum size.
+func (l *maxSizeFixture) append() {
 	l.t.Helper()
 	batch, values := l.batchOf(0)
 	ticket, err := l.producer.AppendBatch(l.ctx, 0, batch)
@@ -74,7 +75,7 @@ func (l *largest) append() {
 	l.wantStored(ticket, v)
 }
 
-func (l *largest) wantStored(ticket client.Ticket, values ...[]byte) {
+func (l *maxSizeFixture) wantStored(ticket client.Ticket, values ...[]byte) {
 	l.t.Helper()
 	at, err := ticket.Wait(l.ctx)
 	if err != nil || at != int64(len(l.stored)) {
@@ -85,7 +86,7 @@ func (l *largest) wantStored(ticket client.Ticket, values ...[]byte) {
 	}
 }
 
-func (l *largest) wantRefused() {
+func (l *maxSizeFixture) wantRefused() {
 	l.t.Helper()
 	p := l.newProducer()
 	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.recordOf(1)}); !errors.Is(err, client.RecordTooLarge) {
@@ -99,8 +100,9 @@ func (l *largest) wantRefused() {
 	}
 }
 
-// wantRead reads a topic, whose first record was so many offsets later in the first one, and returns where it starts.
-func (l *largest) wantRead(topic string, shift int64) int64 {
+// wantRead checks a topic's records, whose offsets are lower than the original ones by shift. It
+// returns the log start offset.
+func (l *maxSizeFixture) wantRead(topic string, shift int64) int64 {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, topic, client.ReadConfig{})
 	must(l.t, err)
@@ -127,8 +129,9 @@ func (l *largest) wantRead(topic string, shift int64) int64 {
 	return start
 }
 
-// lag stops node 3, appends until the others have discarded what it needs, and starts it again.
-func (l *largest) lag(g raftcore.GroupID) {
+// forceSnapshotCatchUp stops node 3, appends until the others have truncated the entries that it
+// needs, and restarts it.
+func (l *maxSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 	l.t.Helper()
 	last := l.status(3, g).Last
 	l.stop(3)
@@ -138,20 +141,20 @@ func (l *largest) lag(g raftcore.GroupID) {
 	testkit.Eventually(l.t, "both others have discarded what node 3 needs", func() bool {
 		return l.status(1, g).FirstIndex > last+1 && l.status(2, g).FirstIndex > last+1
 	})
-	l.wantBack(g)
+	l.restartAndCatchUp(g)
 	if l.Nodes[3].counters.actors.SnapshotsInstalled.Load() == 0 {
 		l.t.Fatal("node 3 is back without a snapshot")
 	}
 }
 
-// Limits that do not fit each other show only here: an entry that one of them lets in and a later one does not would keep
-// its partition from ever going on.
-func TestTheLargestRecordAndBatchPassEveryLimitOnTheirWay(t *testing.T) {
+// The size limits must be consistent. An entry that passes one limit but not a later one would
+// block its partition permanently.
+func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	testkit.Long(t, "replicates hundreds of MiB")
 	for name, most := range map[string]int{"by default": 0, "as large as can be configured": recordBytesMaxLimit} {
 		t.Run(name, func(t *testing.T) {
-			l := &largest{record: cmp.Or(most, recordBytesMaxDefault)}
-			l.away = newAway(t, func(a *away) { a.change = func(c *Config) { c.RecordBytesMax = most } })
+			l := &maxSizeFixture{recordBytes: cmp.Or(most, recordBytesMaxDefault)}
+			l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configure = func(c *Config) { c.RecordBytesMax = most } })
 			_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
 			if err != nil || !ready {
 				t.Fatalf("ready %v, %v", ready, err)
@@ -159,9 +162,9 @@ func TestTheLargestRecordAndBatchPassEveryLimitOnTheirWay(t *testing.T) {
 			g := l.group("t")
 			l.producer = l.newProducer()
 			l.append()
-			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.alike(g) })
+			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.caughtUp(g) })
 			l.wantRefused()
-			l.lag(g)
+			l.forceSnapshotCatchUp(g)
 			must(t, l.producer.Close(l.ctx))
 			for id := range l.Configs {
 				l.stop(id)
@@ -169,13 +172,14 @@ func TestTheLargestRecordAndBatchPassEveryLimitOnTheirWay(t *testing.T) {
 				must(t, l.Nodes[id].Ready(l.ctx))
 			}
 			l.wantRead("t", 0)
-			l.wantRead("again", l.restored(l.ctx, "t", "again"))
+			l.wantRead("again", l.backupAndRestore(l.ctx, "t", "again"))
 		})
 	}
 }
 
-// restored backs a topic up and restores it under another name, and returns by how much its offsets are smaller there.
-func (l *largest) restored(ctx context.Context, topic, as string) int64 {
+// backupAndRestore backs up a topic and restores it under another name. It returns by how much the
+// restored offsets are lower.
+func (l *maxSizeFixture) backupAndRestore(ctx context.Context, topic, as string) int64 {
 	l.t.Helper()
 	dir := filepath.Join(l.t.TempDir(), "backup")
 	_, err := backup.Backup(ctx, l.client, backup.Options{Dir: dir, Topics: []string{topic}})

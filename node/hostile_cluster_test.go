@@ -27,32 +27,32 @@ import (
 
 const (
 	hostileTimeout     = 10 * time.Minute // ends a test that hangs; it does not measure speed
-	hostileConnections = 600              // to each client address
+	hostileConnections = 600              // connection limit of each client address
 )
 
-// live is a cluster of three nodes in this process, on real connections, with one topic "t" of one
-// partition, and a client that means well.
-type live struct {
+// liveCluster is an in-process cluster of three nodes on real connections. It has a topic "t" with
+// one partition, and a well-behaved client.
+type liveCluster struct {
 	*cluster
-	t      *testing.T // of the case under way
-	whole  *testing.T
-	ctx    context.Context
-	client *client.Client
-	topic  uint64
-	big    uint64 // a topic of some MiB, see stuff
+	t        *testing.T // the current subtest
+	rootT    *testing.T
+	ctx      context.Context
+	client   *client.Client
+	topic    uint64
+	bigTopic uint64 // ID of the topic that fillBigTopic creates
 
-	floodHost string // where a flood comes from
-	stored    int    // records that the client has appended
+	floodHost string // source address of the current flood
+	stored    int    // number of records that the client has appended
 }
 
-const hostileGroup raftcore.GroupID = 2 // of the topic's only partition
+const hostileGroup raftcore.GroupID = 2 // the Raft group of the topic's only partition
 
-func startLive(t *testing.T, options ...func(*Config)) *live {
+func startLiveCluster(t *testing.T, options ...func(*Config)) *liveCluster {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), hostileTimeout)
 	t.Cleanup(cancel)
 	limit := func(cfg *Config) { cfg.ClientConnectionsMax = hostileConnections }
-	l := &live{cluster: startCluster(t, 3, append(options, limit)...), t: t, whole: t, ctx: ctx}
+	l := &liveCluster{cluster: startCluster(t, 3, append(options, limit)...), t: t, rootT: t, ctx: ctx}
 	l.client = openClient(t, client.Config{Addrs: clientAddrs(l.cluster)})
 	var err error
 	var ready bool
@@ -75,15 +75,15 @@ func startLive(t *testing.T, options ...func(*Config)) *live {
 	return l
 }
 
-func (l *live) must(err error) {
+func (l *liveCluster) must(err error) {
 	l.t.Helper()
 	if err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-// append stores one record, as anybody may.
-func (l *live) append() {
+// append appends one record with the well-behaved client.
+func (l *liveCluster) append() {
 	l.t.Helper()
 	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.stored)})
 	if l.must(err); receipt.Offset != int64(l.stored) {
@@ -92,8 +92,8 @@ func (l *live) append() {
 	l.stored++
 }
 
-// wantAll reads the partition and wants what append has stored, and nothing else.
-func (l *live) wantAll() {
+// wantAllRecords checks that the partition holds exactly the records that append has stored.
+func (l *liveCluster) wantAllRecords() {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, "t", client.ReadConfig{})
 	l.must(err)
@@ -112,8 +112,8 @@ func (l *live) wantAll() {
 	}
 }
 
-// board is what node id's replica of g shows.
-func (l *live) board(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
+// replicaStatus returns the published status of group g's replica on a node.
+func (l *liveCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
 	l.t.Helper()
 	h, ok := l.Nodes[id].core.Table().Hosted(g)
 	if !ok {
@@ -129,18 +129,19 @@ func (l *live) board(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
 	return *s
 }
 
-// state is the hash chain of every group, at an applied index that all its replicas have reached.
-type state map[raftcore.GroupID]actors.Status
+// groupStatuses holds each group's status, including its hash chain, at an applied index that all
+// replicas have reached.
+type groupStatuses map[raftcore.GroupID]actors.Status
 
-// settled waits until the replicas of each group agree, and have nothing left to commit or apply.
-func (l *live) settled() state {
+// awaitSettled waits until the replicas of each group agree and have applied their whole logs.
+func (l *liveCluster) awaitSettled() groupStatuses {
 	l.t.Helper()
-	s := state{}
+	s := groupStatuses{}
 	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, hostileGroup} {
 		testkit.Eventually(l.t, "the replicas agree", func() bool {
 			var all []actors.Status
 			for _, id := range slices.Sorted(maps.Keys(l.Nodes)) {
-				all = append(all, l.board(id, g))
+				all = append(all, l.replicaStatus(id, g))
 			}
 			s[g] = all[0]
 			return !slices.ContainsFunc(all, func(r actors.Status) bool {
@@ -148,7 +149,7 @@ func (l *live) settled() state {
 			})
 		})
 		for id := range l.Nodes {
-			if r := l.board(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
+			if r := l.replicaStatus(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
 				l.t.Fatalf("group %d at %d: node %d has another hash", g, r.Applied, id)
 			}
 		}
@@ -156,14 +157,14 @@ func (l *live) settled() state {
 	return s
 }
 
-// wantUnchanged: each hash chain goes on from before with nothing, or with the entries with which leaders open
-// their terms, should there have been an election.
-func (l *live) wantUnchanged(before, after state) {
+// wantUnchanged checks that no group has applied anything between before and after, except for the
+// empty entries of newly elected leaders.
+func (l *liveCluster) wantUnchanged(before, after groupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
 		hash := b.Hash
 		for i := b.Applied + 1; i <= after[g].Applied; i++ {
-			hash = raftcore.Chain(hash, l.entry(g, i), 0, nil)
+			hash = raftcore.Chain(hash, l.entryPosition(g, i), 0, nil)
 		}
 		if after[g].Applied < b.Applied || hash != after[g].Hash {
 			l.t.Fatalf("group %d has changed: from %+v to %+v", g, b, after[g])
@@ -171,8 +172,8 @@ func (l *live) wantUnchanged(before, after state) {
 	}
 }
 
-// entry returns where an entry of some node's log stands.
-func (l *live) entry(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position) {
+// entryPosition returns the index and term of a log entry, read from any node.
+func (l *liveCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position) {
 	l.t.Helper()
 	for _, n := range l.Nodes {
 		v, err := n.kv.View()
@@ -187,10 +188,10 @@ func (l *live) entry(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position
 	return at
 }
 
-// leads returns the node that leads the partition, and one that follows.
-func (l *live) leads() (leader, follower raftcore.NodeID) {
+// leaderAndFollower returns the partition's leader and one running follower.
+func (l *liveCluster) leaderAndFollower() (leader, follower raftcore.NodeID) {
 	l.t.Helper()
-	leader = l.settled()[hostileGroup].Leader
+	leader = l.awaitSettled()[hostileGroup].Leader
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		if id != leader && l.Nodes[id] != nil {
 			return leader, id
@@ -200,16 +201,16 @@ func (l *live) leads() (leader, follower raftcore.NodeID) {
 	return 0, 0
 }
 
-func (l *live) peerAddr(id raftcore.NodeID) string   { return l.Configs[id].PeerAddr }
-func (l *live) clientAddr(id raftcore.NodeID) string { return l.Configs[id].ClientAddr }
+func (l *liveCluster) peerAddr(id raftcore.NodeID) string   { return l.Configs[id].PeerAddr }
+func (l *liveCluster) clientAddr(id raftcore.NodeID) string { return l.Configs[id].ClientAddr }
 
-// dial connects as a real client does, but for how much it is ready to send.
-func (l *live) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
+// dial opens a gRPC connection with message size limits far above those of a real client.
+func (l *liveCluster) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
 	l.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(128<<20), grpc.MaxCallRecvMsgSize(128<<20)))...)
 	l.must(err)
-	l.whole.Cleanup(func() {
+	l.rootT.Cleanup(func() {
 		if err := conn.Close(); err != nil {
 			l.t.Error(err)
 		}
@@ -217,26 +218,28 @@ func (l *live) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
 	return conn
 }
 
-// hostileHost is where those come from who mean harm: to the nodes another host than the client's.
+// hostileHost is the source address of hostile connections, so that the nodes count them separately
+// from the well-behaved client.
 const hostileHost = "127.0.0.2"
 
-// raw connects as nobody should.
-func (l *live) raw(addr string, settings ...http2.Setting) *guardtest.Client {
+// dialRaw opens a raw HTTP/2 connection from hostileHost, which can violate the protocol.
+func (l *liveCluster) dialRaw(addr string, settings ...http2.Setting) *guardtest.Client {
 	l.t.Helper()
 	c, err := guardtest.Dial(l.ctx, hostileHost, addr, settings...)
 	l.must(err)
-	l.whole.Cleanup(func() { _ = c.Close() }) // the node may have closed it
+	l.rootT.Cleanup(func() { _ = c.Close() }) // the node may have closed it
 	return c
 }
 
-// header is what node id says of itself in this incarnation. Anybody can know it: nodes say it in handshakes.
-func (l *live) header(id raftcore.NodeID) *raftv1.Header {
+// header returns the identity of a node's current start. It is not secret, because nodes send it in
+// handshakes.
+func (l *liveCluster) header(id raftcore.NodeID) *raftv1.Header {
 	n := l.Nodes[id]
 	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}
 }
 
 // counter reads one of a node's counters; label may be empty.
-func (l *live) counter(id raftcore.NodeID, name, label string) (v uint64) {
+func (l *liveCluster) counter(id raftcore.NodeID, name, label string) (v uint64) {
 	l.t.Helper()
 	known := false
 	for _, s := range l.Nodes[id].counterSources() {
@@ -252,10 +255,11 @@ func (l *live) counter(id raftcore.NodeID, name, label string) (v uint64) {
 	return v
 }
 
-// liveBytes is what was reachable at a collection made now, goroutines' stacks included.
-func liveBytes() int64 {
+// liveHeapBytes runs the garbage collector and returns the size of the live heap and goroutine
+// stacks.
+func liveHeapBytes() int64 {
 	runtime.GC()
-	runtime.GC() // pools give back what they hold at the second one
+	runtime.GC() // a sync.Pool is emptied only by the second collection
 	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(sample)
 	return int64(sample[0].Value.Uint64() + sample[1].Value.Uint64())

@@ -22,9 +22,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// rotten is a cluster of three nodes whose stores lose what a test says, and somebody who appends all the time.
-type rotten struct {
-	*away
+// corruptionCluster is a three-node cluster whose stores a test can corrupt, with an optional
+// background producer.
+type corruptionCluster struct {
+	*proxiedCluster
 	mu    sync.Mutex
 	disks map[raftcore.NodeID]*rot.KV
 
@@ -33,13 +34,15 @@ type rotten struct {
 	appended int
 }
 
-func newRotten(t *testing.T) *rotten {
-	r := &rotten{disks: map[raftcore.NodeID]*rot.KV{}, stop: make(chan struct{})}
-	r.away = newAway(t, func(a *away) {
-		a.change = func(cfg *Config) {
+func newCorruptionCluster(t *testing.T) *corruptionCluster {
+	r := &corruptionCluster{disks: map[raftcore.NodeID]*rot.KV{}, stop: make(chan struct{})}
+	r.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
+		a.configure = func(cfg *Config) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			cfg.ElectionTimeout = 250 * time.Millisecond // a repair takes several; the producer retries through leader changes
+			// A repair takes several election timeouts; the producer retries through leader
+			// changes.
+			cfg.ElectionTimeout = 250 * time.Millisecond
 			r.disks[cfg.ID] = rot.Wrap(cfg.KV)
 			cfg.KV = r.disks[cfg.ID]
 		}
@@ -47,8 +50,8 @@ func newRotten(t *testing.T) *rotten {
 	return r
 }
 
-// appendAlways appends numbered records to a topic until all is over.
-func (r *rotten) appendAlways(topic string) {
+// appendInBackground appends numbered records to a topic until r.stop is closed.
+func (r *corruptionCluster) appendInBackground(topic string) {
 	r.appender.Go(func() {
 		p, err := r.client.NewProducer(r.ctx, topic, client.ProducerConfig{})
 		if err != nil {
@@ -64,7 +67,7 @@ func (r *rotten) appendAlways(topic string) {
 				return
 			default:
 			}
-			ticket, err := p.Append(r.ctx, 0, client.Record{Value: value(r.appended, 100)})
+			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.appended, 100)})
 			if err == nil {
 				_, err = ticket.Wait(r.ctx)
 			}
@@ -77,8 +80,8 @@ func (r *rotten) appendAlways(topic string) {
 	})
 }
 
-// wantAll ends the appends, and wants each record once, as it was.
-func (r *rotten) wantAll(topic string) {
+// wantAllRecords stops the producer and checks that every record is stored intact, exactly once.
+func (r *corruptionCluster) wantAllRecords(topic string) {
 	r.t.Helper()
 	close(r.stop)
 	r.appender.Wait()
@@ -88,7 +91,7 @@ func (r *rotten) wantAll(topic string) {
 	for i := range r.appended {
 		rec, err := reader.Next(r.ctx)
 		must(r.t, err)
-		if rec.Offset != int64(i) || !slices.Equal(rec.Value, value(i, 100)) {
+		if rec.Offset != int64(i) || !slices.Equal(rec.Value, recordValue(i, 100)) {
 			r.t.Fatalf("record %d is another one, at offset %d", i, rec.Offset)
 		}
 	}
@@ -97,8 +100,9 @@ func (r *rotten) wantAll(topic string) {
 	}
 }
 
-// damage loses all entries of a group on one node, and waits until another replica is a voter there and has everything.
-func (r *rotten) damage(id raftcore.NodeID, g raftcore.GroupID, found func()) {
+// corruptAndAwaitReplacement corrupts all of a group's entries on one node, and calls detect to
+// trigger detection. It then waits until a new replica on that node is a voter.
+func (r *corruptionCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g raftcore.GroupID, detect func()) {
 	r.t.Helper()
 	high := r.status(id, g).HighWatermark
 	testkit.Eventually(r.t, "appends go on", func() bool { return r.status(id, g).HighWatermark >= high+50 })
@@ -106,20 +110,20 @@ func (r *rotten) damage(id raftcore.NodeID, g raftcore.GroupID, found func()) {
 	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
 		r.t.Fatalf("%d entries are lost: %v", n, err)
 	}
-	found()
+	detect()
 	testkit.Eventually(r.t, fmt.Sprintf("node %d has another replica than %d of group %d", id, old, g), func() bool {
 		now := r.status(id, g)
 		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) && len(now.VoterIDs) == 3 && !now.Joint
 	})
-	for id, n := range r.Nodes { // each by itself: the order does not matter
+	for id, n := range r.Nodes { // nodes are independent: the order does not matter
 		if n.Err() != nil {
 			r.t.Fatalf("node %d has failed: %v", id, n.Err())
 		}
 	}
 }
 
-// readAt reads the records of a node as a client does that goes nowhere else.
-func (r *rotten) readAt(id raftcore.NodeID, topic string) {
+// readAt reads a topic from one node, without retrying on other nodes.
+func (r *corruptionCluster) readAt(id raftcore.NodeID, topic string) {
 	r.t.Helper()
 	conn, err := grpc.NewClient(r.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(r.t, err)
@@ -131,14 +135,16 @@ func (r *rotten) readAt(id raftcore.NodeID, topic string) {
 	for err == nil {
 		_, err = stream.Recv()
 	}
-	// The replica may have found it first: then another node has answered.
-	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable { // REPLICA_FAILED: clients go on elsewhere
+	// The read succeeds if the replica detected the corruption first, because another node then
+	// serves it.
+	// REPLICA_FAILED, which clients retry on another node.
+	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
 		r.t.Errorf("a read of damaged records ended with %v", err)
 	}
 }
 
-// metric returns the first value of a metric.
-func (r *rotten) metric(id raftcore.NodeID, name string) float64 {
+// metric returns the value of a metric's first series.
+func (r *corruptionCluster) metric(id raftcore.NodeID, name string) float64 {
 	for _, m := range r.Nodes[id].metrics() {
 		if m.name == name && len(m.points) > 0 {
 			return m.points[0].value
@@ -148,26 +154,26 @@ func (r *rotten) metric(id raftcore.NodeID, name string) float64 {
 	return 0
 }
 
-func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
+func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 	t.Parallel()
-	r := newRotten(t)
+	r := newCorruptionCluster(t)
 	for _, disk := range r.disks { // disks are independent: the order does not matter
 		disk.RejectRepairs()
 	}
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
 	g := r.group("t")
-	r.appendAlways("t")
+	r.appendInBackground("t")
 	for range 2 {
 		testkit.Eventually(r.t, "there is a leader", func() bool { return r.status(1, g).Leader != 0 })
 		leader := r.status(1, g).Leader
-		r.damage(leader, g, func() { r.disks[leader].Scrub() })
+		r.corruptAndAwaitReplacement(leader, g, func() { r.disks[leader].Scrub() })
 		follower := leader%3 + 1
-		r.damage(follower, g, func() { r.readAt(follower, "t") })
+		r.corruptAndAwaitReplacement(follower, g, func() { r.readAt(follower, "t") })
 	}
-	r.wantAll("t")
+	r.wantAllRecords("t")
 	counted := 0.0
-	for id := range r.Nodes { // a sum: the order does not matter
+	for id := range r.Nodes { // the order does not matter for a sum
 		counted += r.metric(id, "router_replicas_damaged_total")
 	}
 	if counted != 4 {
@@ -176,11 +182,11 @@ func TestADamagedReplicaIsFilledAnewOnItsNodeAndNoRecordIsLost(t *testing.T) {
 	t.Logf("%d records were appended meanwhile", r.appended)
 }
 
-// Two replicas each have a different corrupt entry, and the third is behind. Every entry has an intact
+// Two replicas each have a different corrupt entry, and the third lags. Every entry has an intact
 // copy, so both are repaired in place and no replica is replaced.
 func TestRepairTwoCorruptReplicas(t *testing.T) {
 	t.Parallel()
-	r := newRotten(t)
+	r := newCorruptionCluster(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
 	g := r.group("t")
@@ -196,7 +202,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
 		return r.status(3, g).Applied >= last && r.status(1, g).Damage+r.status(2, g).Damage == ""
 	})
-	r.wantAll("t")
+	r.wantAllRecords("t")
 	for id := raftcore.NodeID(1); id <= 2; id++ {
 		if repaired, replaced := r.metric(id, "replica_entries_repaired_total"), r.metric(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
 			t.Errorf("node %d repaired %v entries and replaced %v replicas", id, repaired, replaced)
@@ -205,8 +211,8 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 }
 
 // stop3AndAppend appends five entries that only nodes 1 and 2 have.
-func (r *rotten) stop3AndAppend(g raftcore.GroupID) {
-	r.away.stop(3)
+func (r *corruptionCluster) stop3AndAppend(g raftcore.GroupID) {
+	r.proxiedCluster.stop(3)
 	for ; r.appended < 5; r.appended++ {
 		r.append("t", r.appended, r.appended+1, 100)
 	}
@@ -217,7 +223,7 @@ func (r *rotten) stop3AndAppend(g raftcore.GroupID) {
 
 func TestRepairMetadataEntries(t *testing.T) {
 	t.Parallel()
-	r := newRotten(t)
+	r := newCorruptionCluster(t)
 	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.EntryAt(2)); n == 0 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
@@ -225,10 +231,10 @@ func TestRepairMetadataEntries(t *testing.T) {
 	must(t, r.Nodes[2].Err())
 }
 
-// A node that cannot load its metadata stops, stays out, and prints how to replace it.
+// A node that cannot load its metadata stops, refuses to restart, and explains how to replace it.
 func TestCorruptMetadataStopsNode(t *testing.T) {
 	t.Parallel()
-	r := newRotten(t)
+	r := newCorruptionCluster(t)
 	r.Stop(2)
 	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.State); n == 0 || err != nil {
 		t.Fatalf("%d values are lost: %v", n, err)
@@ -251,12 +257,12 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	_, err := Start(r.ctx, Config{KV: r.disks[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr})
 	wantOut(err)
 	_, _, err = r.client.CreateTopic(r.ctx, "t", 1, 2)
-	must(t, err) // the others go on
+	must(t, err) // the other nodes keep working
 }
 
-func TestAPartitionWithOneReplicaGoesOnDamagedAndHealthSaysSo(t *testing.T) {
+func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 	t.Parallel()
-	r := newRotten(t)
+	r := newCorruptionCluster(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
 	must(t, err)
 	r.append("t", 0, 10, 10)

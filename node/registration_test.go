@@ -19,10 +19,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// freezer is a dispatcher that runs no actor while it is locked.
-type freezer struct{ sync.RWMutex }
+// freezableDispatcher runs no actor while it is locked.
+type freezableDispatcher struct{ sync.RWMutex }
 
-func (f *freezer) Schedule(run func()) {
+func (f *freezableDispatcher) Schedule(run func()) {
 	go func() {
 		f.RLock()
 		defer f.RUnlock()
@@ -30,16 +30,16 @@ func (f *freezer) Schedule(run func()) {
 	}()
 }
 
-func (*freezer) Throughput() int { return workers.Throughput }
+func (*freezableDispatcher) Throughput() int { return workers.Throughput }
 
 // A learner never campaigns, so Raft keeps naming the last leader. The node must still report that
 // it is not ready when that leader hangs with its connections open.
 //
 // The test freezes the leader's actors. Stopping only its clock is not a hang: it would keep
 // responding to the coordinator replicas that the controller places on the second node.
-func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
+func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	t.Parallel()
-	var leader freezer
+	var leader freezableDispatcher
 	c := startCluster(t, 1, func(cfg *Config) { cfg.Dispatcher = &leader })
 	joiner := testConfig(t)
 	joiner.Join = []string{c.Configs[1].PeerAddr}
@@ -47,7 +47,7 @@ func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
 	c.Start(2)
 	n := c.Nodes[2]
 	testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
-		s := n.sight()
+		s := n.newScrapeState()
 		return len(s.groups) > 1 && s.leaderless == 0
 	})
 	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
@@ -57,10 +57,10 @@ func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
 	leader.Lock()
 	defer leader.Unlock()
 	testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
-		if err := n.unready(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
+		if err := n.notReadyReason(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
 			return fmt.Errorf("its readiness error is %v", err)
 		}
-		if s := n.sight(); s.leaderless != len(s.groups)-s.leading {
+		if s := n.newScrapeState(); s.leaderless != len(s.groups)-s.leading {
 			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderless, len(s.groups), s.leading)
 		}
 		return nil
@@ -71,19 +71,19 @@ func TestANodeThatDoesNotVoteNoticesThatItsLeaderIsSilent(t *testing.T) {
 // authorization off. Ready must not return during that time.
 func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 	t.Parallel()
-	// The node catches up on a tick, so a long tick keeps that time from passing unnoticed.
+	// The node catches up on a tick, so a long tick makes the window long enough to observe.
 	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
-	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: keysOf(t, "secret")})
+	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
 	must(t, err)
 	if n.gate.On() {
 		t.Error("a ready node enforces ACLs although authorization is off")
 	}
 }
 
-func TestOnlyANodeWhoseDataIsRefusedIsToldToBeReplaced(t *testing.T) {
+func TestRegisterErrorSuggestsReplacement(t *testing.T) {
 	n := newNode()
 	for code, replace := range map[codes.Code]bool{codes.FailedPrecondition: true, codes.NotFound: true, codes.InvalidArgument: false, codes.Internal: false} {
-		err := n.refused(status.Error(code, "why"))
+		err := n.fatalRegisterError(status.Error(code, "why"))
 		if got := strings.Contains(err.Error(), "mrctl node remove"); got != replace || !strings.Contains(err.Error(), "why") {
 			t.Errorf("%v: %v", code, err)
 		}
@@ -93,7 +93,7 @@ func TestOnlyANodeWhoseDataIsRefusedIsToldToBeReplaced(t *testing.T) {
 	}
 }
 
-func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.T) {
+func TestRegisterSkipsOtherCluster(t *testing.T) {
 	t.Parallel()
 	ctx, other := testkit.Context(t), startNode(t)
 	n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })
@@ -104,7 +104,7 @@ func TestANodeDoesNotRegisterWithAnotherClusterAtAPeersClientAddress(t *testing.
 	}
 }
 
-func TestNodesThatHaveAllMovedFindEachOther(t *testing.T) {
+func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	t.Parallel()
 	// A node looks for its peers after ten election timeouts without a leader.
 	c := startCluster(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 300 * time.Millisecond })
@@ -124,7 +124,7 @@ func TestRegisterDetectsRecovery(t *testing.T) {
 	c := startCluster(t, 2)
 	recovered, old := c.Nodes[1], c.Nodes[2]
 	recovered.idMu.Lock()
-	recovered.id.Recovery++ // only probes show this copy
+	recovered.id.Recovery++ // changes only the identity in Probe responses
 	recovered.idMu.Unlock()
 	if err := old.registerAt(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
 		t.Error("the node has registered")

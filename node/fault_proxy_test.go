@@ -1,0 +1,140 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// installSnapshotHPACK is the path /multiraft.raft.v1.RaftService/InstallSnapshot as it appears in
+// a connection's first call: Huffman-coded according to RFC 7541.
+var installSnapshotHPACK = []byte("\x62\x9b\x68\x49\xac\x1c\xa9\x5e\xc1\xca\x95\xfb\x85\x7d\xa3\x95\x3b\x8b\x67\x73\x10\xac\x64\xa9\x09\x1d\x14\x6e\xa8\x75\xa2\x73\xa7")
+
+// faultProxy is a TCP proxy that injects faults into snapshot traffic. Every few hundred KiB it
+// either cuts all connections or flips a bit in a large read, until cuts and flips are used up.
+type faultProxy struct {
+	t         *testing.T
+	l         net.Listener
+	to        string
+	cuts      atomic.Int32
+	flips     atomic.Int32
+	blackhole atomic.Bool // accept new connections but do not forward them
+	// If set, snapshots wait until the channel is closed.
+	held            atomic.Pointer[chan struct{}]
+	all             sync.WaitGroup
+	mu              sync.Mutex
+	open            map[net.Conn]bool
+	random          *rand.Rand
+	bytesUntilFault int
+}
+
+func newFaultProxy(t *testing.T, to string) *faultProxy {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	w := &faultProxy{t: t, l: l, to: to, open: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
+	w.all.Go(w.accept)
+	t.Cleanup(func() {
+		must(t, l.Close())
+		w.cut()
+		w.all.Wait()
+	})
+	return w
+}
+
+func (w *faultProxy) addr() string { return w.l.Addr().String() }
+
+func (w *faultProxy) accept() {
+	for {
+		near, err := w.l.Accept()
+		if err != nil {
+			return
+		}
+		if w.blackhole.Load() {
+			w.mu.Lock()
+			w.open[near] = true
+			w.mu.Unlock()
+			continue
+		}
+		far, err := net.Dial("tcp", w.to)
+		if err != nil {
+			_ = near.Close() // simulates a node that is down
+			continue
+		}
+		w.mu.Lock()
+		w.open[near], w.open[far] = true, true
+		w.mu.Unlock()
+		w.all.Go(func() { w.forward(far, near, true) })
+		w.all.Go(func() { w.forward(near, far, false) })
+	}
+}
+
+func (w *faultProxy) forward(to, from net.Conn, spoils bool) {
+	defer w.closeConns(to, from)
+	buf, snapshot := make([]byte, 64<<10), false
+	for {
+		n, err := from.Read(buf)
+		snapshot = snapshot || spoils && bytes.Contains(buf[:n], installSnapshotHPACK)
+		if held := w.held.Load(); snapshot && held != nil {
+			<-*held
+		}
+		if snapshot && !w.injectFault(buf[:n]) {
+			return
+		}
+		if n > 0 {
+			if _, err := to.Write(buf[:n]); err != nil {
+				return
+			}
+		}
+		if err != nil {
+			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
+				return // a stopped node has reset the connection
+			}
+			return
+		}
+	}
+}
+
+func (w *faultProxy) closeConns(conns ...net.Conn) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range conns {
+		_ = c.Close() // both directions close it, so one call fails
+		delete(w.open, c)
+	}
+}
+
+func (w *faultProxy) cut() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for c := range w.open {
+		_ = c.Close()
+		delete(w.open, c)
+	}
+}
+
+// injectFault injects a fault if one is due. It returns false if it has cut the connections.
+func (w *faultProxy) injectFault(b []byte) bool {
+	w.mu.Lock()
+	if w.bytesUntilFault -= len(b); w.bytesUntilFault > 0 || len(b) < 16<<10 {
+		w.mu.Unlock()
+		return true
+	}
+	w.bytesUntilFault = 300<<10 + w.random.IntN(400<<10)
+	flips, cuts := w.flips.Load() > 0, w.cuts.Load() > 0
+	w.mu.Unlock()
+	switch {
+	case flips:
+		w.flips.Add(-1)
+		b[len(b)/2] ^= 8
+	case cuts:
+		w.cuts.Add(-1)
+		w.cut()
+		return false
+	}
+	return true
+}

@@ -1,0 +1,217 @@
+package node
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+)
+
+// hostileClient sends invalid requests. It knows everything that is visible from outside the
+// cluster: IDs, start numbers and terms.
+type hostileClient struct {
+	*liveCluster
+	leader, follower, other raftcore.NodeID
+	conns                   map[string]*grpc.ClientConn
+	stoppedHeader           *raftv1.Header // the header of node other before it was stopped
+	stoppedReplica          uint64
+}
+
+func newHostileClient(l *liveCluster) *hostileClient {
+	s := &hostileClient{liveCluster: l, conns: map[string]*grpc.ClientConn{}}
+	s.leader, s.follower = l.leaderAndFollower()
+	s.other = 6 - s.leader - s.follower
+	// Restart the node, so that cases can use an outdated start number.
+	l.Stop(s.other)
+	l.Start(s.other)
+	return s
+}
+
+func (s *hostileClient) stopOther() {
+	s.stoppedHeader, s.stoppedReplica = s.header(s.other), uint64(s.replicaStatus(s.other, hostileGroup).Replica)
+	s.Stop(s.other)
+}
+
+// term returns the partition's term according to the follower.
+func (s *hostileClient) term() uint64 { return s.replicaStatus(s.follower, hostileGroup).Term }
+
+// awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the cases
+// assume. It transfers the leadership back if necessary.
+func (s *hostileClient) awaitOriginalLeader() (now groupStatuses) {
+	testkit.Eventually(s.t, "the same node leads again", func() bool {
+		now = s.awaitSettled()
+		if now[hostileGroup].Leader == s.leader {
+			return true
+		}
+		_, err := s.client.TransferLeader(s.ctx, "t", 0, uint64(s.leader))
+		s.t.Logf("node %d led; leadership goes back: %v", now[hostileGroup].Leader, err)
+		return false
+	})
+	return now
+}
+
+func (s *hostileClient) conn(addr string) *grpc.ClientConn {
+	if s.conns[addr] == nil {
+		s.conns[addr] = s.dial(addr)
+	}
+	return s.conns[addr]
+}
+
+func (s *hostileClient) peer(id raftcore.NodeID) raftv1.RaftServiceClient {
+	return raftv1.NewRaftServiceClient(s.conn(s.peerAddr(id)))
+}
+
+func (s *hostileClient) log() multiraftv1.LogServiceClient {
+	return multiraftv1.NewLogServiceClient(s.conn(s.clientAddr(s.follower)))
+}
+
+func (s *hostileClient) admin() multiraftv1.AdminServiceClient {
+	return multiraftv1.NewAdminServiceClient(s.conn(s.clientAddr(s.follower)))
+}
+
+func (s *hostileClient) toFollower() raftcore.NodeID { return s.follower }
+func (s *hostileClient) toLeader() raftcore.NodeID   { return s.leader }
+
+func (s *hostileClient) cases() (all []hostileCase) {
+	all = append(all, s.genericCases()...)
+	all = append(all, s.appendEntriesCases()...)
+	all = append(all, s.requestVoteCases()...)
+	all = append(all, s.installSnapshotCases()...)
+	all = append(all, s.handshakeCases()...)
+	all = append(all, s.harmfulFrameCases()...)
+	all = append(all, s.panicFrameCases()...)
+	all = append(all, s.malformedFrameCases()...)
+	all = append(all, s.falseClaimFrameCases()...)
+	all = append(all, s.appendCases()...)
+	all = append(all, s.readCases()...)
+	all = append(all, s.adminCases()...)
+	all = append(all, s.lagCases()...)
+	return append(all, s.nodeAdminCases()...)
+}
+
+// Names of the inputs in testdata/hostile.md that apply to any RPC.
+const (
+	inputMalformed       = "bytes that are no message"
+	inputTooLarge        = "a message above the limit"
+	inputCompressionBomb = "a small message that inflates above the limit"
+	inputWrongAddress    = "on the other address"
+)
+
+// rawCodec is a gRPC codec that sends arbitrary bytes.
+type rawCodec struct{}
+
+func (rawCodec) Name() string { return "proto" }
+
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
+	return mem.BufferSlice{mem.SliceBuffer(v.([]byte))}, nil
+}
+
+func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
+
+// sendBytes calls a method with b as its only message, and returns the call's error.
+func (s *hostileClient) sendBytes(addr, method string, b []byte) error {
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	stream, err := s.conn(addr).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method, grpc.ForceCodecV2(rawCodec{}))
+	if err != nil {
+		return err
+	}
+	if err := stream.SendMsg(b); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if err := stream.CloseSend(); err != nil {
+		return err
+	}
+	for err == nil {
+		err = stream.RecvMsg(new([]byte))
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// zeros20MiB is cached, because compressing it takes over a second with the race detector.
+var zeros20MiB = sync.OnceValue(func() []byte { return gzipBytes(make([]byte, 20<<20)) })
+
+// sendInflated sends a request of a few KiB that decompresses to 20 MiB.
+func (s *hostileClient) sendInflated(addr, method string) error {
+	bomb := zeros20MiB() // compress before dialing, or the handshake could time out
+	c, err := guardtest.Dial(s.ctx, hostileHost, addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	id, err := c.Open(method, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
+	if err != nil {
+		return err
+	}
+	if err := c.Send(id, append(guardtest.Prefix(true, len(bomb)), bomb...), true); err != nil {
+		return err
+	}
+	var end string
+	if err := c.Await(s.ctx, func(seen *guardtest.Seen) bool { end = seen.Ends[id]; return end != "" }); err != nil {
+		return err
+	}
+	number, text, _ := strings.Cut(end, " ")
+	var code codes.Code
+	if err := code.UnmarshalJSON([]byte(number)); err != nil {
+		return fmt.Errorf("it ended with %q: %w", end, err)
+	}
+	return status.Error(code, text)
+}
+
+// gzipBytes compresses b. Writes to a bytes.Buffer cannot fail.
+func gzipBytes(b []byte) []byte {
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	_, _ = w.Write(b)
+	_ = w.Close()
+	return out.Bytes()
+}
+
+// genericCases returns the invalid inputs that apply to any RPC, for every method.
+func (s *hostileClient) genericCases() (all []hostileCase) {
+	for _, svc := range services {
+		addr, elsewhere := s.clientAddr, s.peerAddr
+		if svc.peer {
+			addr, elsewhere = s.peerAddr, s.clientAddr
+		}
+		var methods []string
+		for _, m := range svc.desc.Methods {
+			methods = append(methods, m.MethodName)
+		}
+		for _, m := range svc.desc.Streams {
+			methods = append(methods, m.StreamName)
+		}
+		for i, m := range methods {
+			rpc, path := svc.name+"."+m, "/"+svc.desc.ServiceName+"/"+m
+			add := func(input string, send func() error) {
+				all = append(all, hostileCase{rpc, input, s.toFollower, send})
+			}
+			add(inputMalformed, func() error { return s.sendBytes(addr(s.follower), path, []byte{0xff, 0xff}) })
+			add(inputTooLarge, func() error { return s.sendBytes(addr(s.follower), path, make([]byte, 20<<20)) })
+			add(inputCompressionBomb, func() error { return s.sendInflated(addr(s.follower), path) })
+			if i == 0 {
+				add(inputWrongAddress, func() error { return s.sendBytes(elsewhere(s.follower), path, nil) })
+			}
+		}
+	}
+	return all
+}
