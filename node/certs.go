@@ -8,22 +8,22 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// certs are a node's certificates, by address; nil Files = plaintext.
+// certs holds the certificates of the client and peer listeners. A nil field means plaintext.
 type certs struct{ client, peer *tlsfiles.Files }
 
-// certCounters count what became of certificate files that changed.
+// certCounters counts successful and failed reloads of certificate files.
 type certCounters struct{ client, peer tlsfiles.Counters }
 
-// Each is part of counterSource.
+// Each implements counterSource.
 func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c.client.Each("client", f)
 	c.peer.Each("peer", f)
 }
 
-// loadCerts reads all certificates, or reports every fault.
+// loadCerts loads the client and peer certificates, and returns a message for every problem.
 func (c *Config) loadCerts(counters *certCounters) (all certs, faults []string) {
 	var more []string
-	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.lenient, Logger: c.Logger, Counters: &counters.client})
+	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.clientCertOptional, Logger: c.Logger, Counters: &counters.client})
 	all.peer, more = tlsfiles.Load(tlsfiles.Config{Paths: c.PeerTLS, Name: "peer-tls", Mutual: true, Optional: c.TLSOptional, Logger: c.Logger, Counters: &counters.peer})
 	return all, append(faults, more...)
 }
@@ -43,28 +43,6 @@ func (c *Config) validateTLS(bad func(string, ...any)) {
 	}
 }
 
-// loadCerts is a step of Start.
-func (n *Node) loadCerts(context.Context) error {
-	all, faults := n.cfg.loadCerts(&n.counters.certs)
-	if len(faults) > 0 { // they have changed since Validate
-		return &UsageError{faults}
-	}
-	n.certs = all
-	return nil
-}
-
-// ownCert refuses to be a node that this one's certificate does not speak for: the others would. 0 = not known yet.
-func (n *Node) ownCert(context.Context) error {
-	id := n.identity().NodeID
-	if id == 0 {
-		return nil
-	}
-	if err := n.certs.peer.Own(uint64(id)); err != nil {
-		return &UsageError{[]string{err.Error()}}
-	}
-	return nil
-}
-
-func (h *host) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
+func (h *nodeState) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
 	return transport.Probe(ctx, addr, h.certs.peer)
 }

@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// made is what mrctl cert prints as JSON.
-type made struct {
+// certOutput is the JSON output of "mrctl cert".
+type certOutput struct {
 	Cert, Key string
 	Until     time.Time
 }
@@ -34,8 +35,8 @@ func readCert(t *testing.T, name string) *x509.Certificate {
 	return c
 }
 
-func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
-	c := &ctl{t, new(clienttest.Cluster)} // no node: none is asked
+func TestCertCreatesAndNeverOverwrites(t *testing.T) {
+	c := &cliFixture{t, new(clienttest.Cluster)} // the cert commands contact no node
 	dir := filepath.Join(t.TempDir(), "certs")
 	roots := x509.NewCertPool()
 	for _, tc := range []struct {
@@ -52,8 +53,8 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 		{[]string{"client", dir, "app", "--days", "730"}, "client-app", 2, "", []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, 0},
 	} {
 		args := append([]string{"cert", "-o", "json"}, tc.args...)
-		var m made
-		if err := json.Unmarshal([]byte(c.must("", args...)), &m); err != nil {
+		var m certOutput
+		if err := json.Unmarshal([]byte(c.mustRun("", args...)), &m); err != nil {
 			t.Fatal(err)
 		}
 		cert := readCert(t, m.Cert)
@@ -77,19 +78,19 @@ func TestCertificatesAreMadeAsTheyAreAskedForAndNeverOverwritten(t *testing.T) {
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: the key's file has mode %v: %v", tc.name, info.Mode(), err)
 		}
-		if r := c.run(nil, args...); r.code != exitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
+		if r := c.run(nil, args...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("%s once more: %+v", tc.name, r)
 		}
 	}
 }
 
-func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
-	c := &ctl{t, new(clienttest.Cluster)}
+func TestCertErrorMessages(t *testing.T) {
+	c := &cliFixture{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
-	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != exitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
+	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("without a CA: %+v", r)
 	}
-	c.must("", "cert", "ca", dir, "--days", "400")
+	c.mustRun("", "cert", "ca", dir, "--days", "400")
 	for want, args := range map[string][]string{
 		`invalid node ID "0"`:          {"node", dir, "0", "host"},
 		`invalid node ID "01"`:         {"node", dir, "01", "host"},
@@ -101,9 +102,9 @@ func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 		"the CA expires at":            {"client", dir, "x", "--days", "500"},
 		`"host:1" is not a host name`:  {"node", dir, "1", "host:1"},
 	} {
-		code := exitUsage
+		code := cli.ExitUsage
 		if strings.HasPrefix(want, "the CA") || strings.HasPrefix(want, `"host`) {
-			code = exitFailed
+			code = cli.ExitFailed
 		}
 		if r := c.run(nil, append([]string{"cert"}, args...)...); r.code != code || !strings.Contains(r.stderr, want) {
 			t.Errorf("%v: %+v, want %q", args, r, want)
@@ -111,15 +112,15 @@ func TestCertificatesThatCannotBeMadeSayWhy(t *testing.T) {
 	}
 }
 
-func TestTLSSettingsThatCannotBeUsedAreAUsageErrorAndPlaintextIsSaid(t *testing.T) {
-	c := start(t, 1)
+func TestTLSMisconfigurationErrors(t *testing.T) {
+	c := startCluster(t, 1)
 	dir := t.TempDir()
-	c.must("", "cert", "ca", dir)
-	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != exitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
-		t.Errorf("half a pair: %+v", r)
+	c.mustRun("", "cert", "ca", dir)
+	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
+		t.Errorf("certificate without key: %+v", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != exitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
+	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
 		t.Errorf("TLS to plaintext: %+v", r)
 	}
 }

@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// commandTree returns all commands as run sets them up.
+// commandTree returns the root command, set up as in run.
 func commandTree() *cobra.Command {
-	root := newRoot(&options{stdout: &stdout{Writer: io.Discard}, stderr: &together{Writer: io.Discard}})
+	root := newRoot(cli.NewOptions(version, io.Discard, io.Discard))
 	addBuiltins(root)
-	finish(root)
+	setUpUsageErrors(root)
 	return root
 }
 
@@ -64,7 +66,7 @@ func TestHelpHasValidExamples(t *testing.T) {
 	})
 }
 
-func TestPageHasValidExamples(t *testing.T) {
+func TestDocsHaveValidExamples(t *testing.T) {
 	page, err := os.ReadFile("../../docs/mrctl.md")
 	if err != nil {
 		t.Fatal(err)

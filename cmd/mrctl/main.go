@@ -13,57 +13,66 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cluster"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/consumer"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// A reader that went away ("| head") shows as a failed write, not as a signal that kills.
+	// Ignore SIGPIPE, so that a closed pipe ("| head") causes a write error instead of killing
+	// mrctl.
 	signal.Ignore(syscall.SIGPIPE)
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-// run is main without the process.
+// run executes one mrctl command line and returns the exit code. Tests call it in place of main.
 func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer) int {
-	o := &options{stdout: &stdout{Writer: out}, stderr: &together{Writer: stderr}}
-	o.ask = o.askTerminal
+	o := cli.NewOptions(version, out, stderr)
 	root := newRoot(o)
 	root.SetArgs(args)
 	root.TraverseChildren = hasTwoPasswords(root, args)
 	root.SetIn(stdin)
-	root.SetOut(o.stdout)
-	root.SetErr(o.stderr)
+	root.SetOut(o.Stdout)
+	root.SetErr(o.Stderr)
 	addBuiltins(root) // after SetOut, because the completion command keeps the writer
-	finish(root)
+	setUpUsageErrors(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return exitDone
+		return cli.ExitOK
 	}
-	code := exitCode(err)
-	if !errors.Is(err, errNo) {
+	code := cli.ExitCode(err)
+	if !errors.Is(err, cli.ErrCheckFailed) {
 		fmt.Fprintf(stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
 		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
-	if code == exitUnreachable {
-		fmt.Fprintf(stderr, "mrctl: %s\n", o.askedWhom(cmd))
+	if code == cli.ExitUnreachable {
+		fmt.Fprintf(stderr, "mrctl: %s\n", o.AddrHint(cmd))
 	}
-	if code == exitUsage {
+	if code == cli.ExitUsage {
 		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
 	}
 	return code
 }
 
-// hasTwoPasswords says that the command gives somebody a password. Then --password-file means that one's behind the command, and before it
-// that of who asks, as usual.
+// hasTwoPasswords reports whether the command in args defines its own --password-file for a new
+// password. For such a command, the flag names the login password before the command name, and the
+// new password after it.
 func hasTwoPasswords(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
-	return err == nil && cmd.Flags().Lookup(passwordFlag) != root.PersistentFlags().Lookup(passwordFlag) && cmd.Flags().Lookup(passwordFlag) != nil
+	return err == nil && cmd.Flags().Lookup(security.PasswordFlag) != root.PersistentFlags().Lookup(security.PasswordFlag) && cmd.Flags().Lookup(security.PasswordFlag) != nil
 }
 
-func newRoot(o *options) *cobra.Command {
+func newRoot(o *cli.Options) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "mrctl",
 		Short: "Produce and consume records, and administer a multiraftd cluster",
@@ -72,7 +81,7 @@ func newRoot(o *options) *cobra.Command {
 mrctl connects to the client (gRPC) addresses of the nodes, not to their Kafka
 addresses. Results are written to stdout; progress, warnings and errors are written to
 stderr.`,
-		Example: examples(
+		Example: cli.Examples(
 			"mrctl topic create orders",
 			"echo hello | mrctl produce orders",
 			"mrctl consume orders",
@@ -81,38 +90,47 @@ stderr.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
-		RunE:          needCommand,
+		RunE:          cli.RequireSubcommand,
 		Version:       versionString(),
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cliutil.Flag(cmd, foreign(cmd, err))) })
-	o.bind(root.PersistentFlags())
-	root.AddCommand(newTopic(o), newAppend(o), newRead(o), newConsumer(o), newCluster(o), newNode(o), newPartition(o), newGroup(o),
-		newUser(o), newACL(o), newBackup(o), newRestore(o), newTrace(o), newCert(o), newVersion(o))
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cli.UsageError(cliutil.Flag(cmd, addForeignFlagHint(cmd, err)))
+	})
+	o.Bind(root.PersistentFlags())
+	root.AddCommand(
+		topic.NewCommand(o),
+		records.NewAppendCommand(o),
+		records.NewReadCommand(o),
+		consumer.NewCommand(o),
+		cluster.NewCommand(o),
+		cluster.NewNodeCommand(o),
+		cluster.NewPartitionCommand(o),
+		cluster.NewGroupCommand(o),
+		security.NewUserCommand(o),
+		security.NewACLCommand(o),
+		backup.NewCommand(o),
+		backup.NewRestoreCommand(o),
+		trace.NewCommand(o),
+		security.NewCertCommand(o),
+		newVersionCommand(o),
+	)
 	return root
 }
 
-// needCommand is what a command does that only groups others.
-func needCommand(cmd *cobra.Command, _ []string) error {
-	cmd.SetOut(cmd.ErrOrStderr()) // stdout is for data
-	if err := cmd.Help(); err != nil {
-		return err
-	}
-	return usage(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
-}
-
-// finish makes every complaint about arguments a usage error, also of what cobra brings along, whose groups print
-// their help as if it had been asked for.
-func finish(cmd *cobra.Command) {
+// setUpUsageErrors makes argument errors of cmd and all its subcommands exit with the usage code,
+// and sets the "did you mean" suggestions. This includes cobra's built-in command groups, which
+// would otherwise print their help and succeed when the subcommand is missing.
+func setUpUsageErrors(cmd *cobra.Command) {
 	if !cmd.Runnable() {
-		cmd.RunE = needCommand
+		cmd.RunE = cli.RequireSubcommand
 	}
 	if rule := cmd.Args; rule != nil {
 		check := cliutil.Args(rule)
-		cmd.Args = func(cmd *cobra.Command, args []string) error { return usage(check(cmd, args)) }
+		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.UsageError(check(cmd, args)) }
 	}
-	cmd.SuggestFor = otherWords[cmd.CommandPath()]
+	cmd.SuggestFor = commandSynonyms[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {
-		finish(sub)
+		setUpUsageErrors(sub)
 	}
 }

@@ -3,10 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
-	c := start(t, 1)
+func TestUsageErrorsNameTheProblem(t *testing.T) {
+	c := startCluster(t, 1)
 	for line, want := range map[string]string{
 		"topic create":               "mrctl topic create needs NAME",
 		"consumer reset":             "needs GROUP, --to and --topic",
@@ -26,15 +28,15 @@ func TestAWrongCommandLineSaysWhatIsWrongByName(t *testing.T) {
 		"append":                  "mrctl append needs TOPIC",
 	} {
 		r := c.run(strings.NewReader(""), strings.Fields(line)...)
-		if r.code != exitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
+		if r.code != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
 			t.Errorf("mrctl %s: %+v, want %q", line, r, want)
 		}
 	}
 }
 
-func TestTheVersionIsAFlagToo(t *testing.T) {
-	c := start(t, 1)
-	if flag, command := c.must("", "--version"), c.must("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
+func TestVersionFlagMatchesCommand(t *testing.T) {
+	c := startCluster(t, 1)
+	if flag, command := c.mustRun("", "--version"), c.mustRun("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
 		t.Errorf("%q and %q", flag, command)
 	}
 }

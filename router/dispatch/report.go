@@ -6,6 +6,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/controller"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -56,7 +57,7 @@ func (r *reporter) report(ctx actor.Context) {
 
 func (r *reporter) forwardToController(ctx actor.Context, from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if r.controller != nil {
-		ctx.Send(r.controller, &actors.Reported{From: from, Report: rep})
+		ctx.Send(r.controller, &controller.Reported{From: from, Report: rep})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/controller"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -11,14 +12,14 @@ import (
 // Raise requests that this node's store be upgraded to version v, after which the cluster follows;
 // see Router.raise. It never blocks.
 func (c *Core) Raise(v raftcore.Version) {
-	c.system.Root.Send(c.router, &actors.AskRaise{Version: v})
+	c.system.Root.Send(c.router, &controller.AskRaise{Version: v})
 }
 
 // raise upgrades the version of the local store. It runs on the metadata leader, which then records
 // the version in the metadata. The caller has checked that all nodes support the version. A node
 // that has restarted since may run an older build, so raise does nothing until that node has
 // registered again.
-func (r *Router) raise(ctx actor.Context, m *actors.AskRaise) {
+func (r *Router) raise(ctx actor.Context, m *controller.AskRaise) {
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}

@@ -1,0 +1,163 @@
+package actors
+
+import (
+	"errors"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// campaignsMax is the number of early campaigns after which a replica falls back to its election
+// timeout. Retries are needed because peers may not have started their replicas, or noticed the
+// leader's exit, yet.
+const campaignsMax = 10
+
+// campaignStaggerTicks is the delay between the early campaigns of two replicas. Like etcd/raft's
+// randomized timeouts, it avoids split votes.
+const campaignStaggerTicks = 3
+
+// campaigner starts early campaigns, which are elections that do not wait for the election timeout.
+type campaigner struct {
+	*sharedState
+	campaignsLeft   int                // remaining early campaigns
+	ticksToCampaign int                // until the next early campaign
+	lostLeader      raftcore.ReplicaID // the exited leader that triggered them, or 0
+}
+
+// advance ticks Raft, which may start an election, and then starts an early campaign if one is due.
+func (c *campaigner) advance(ticks int) {
+	if !c.awaitingCampaign() && !c.diskBacklogged() {
+		for range ticks {
+			c.core.Tick()
+		}
+	}
+	if c.campaignsLeft > 0 {
+		c.campaign(ticks)
+	}
+}
+
+func (c *campaigner) busy() bool { return c.campaignsLeft > 0 }
+
+func (c *campaigner) shutdown() {}
+
+// awaitingCampaign reports whether the replica is waiting for a scheduled early campaign or for
+// pre-vote responses. Its election timeout is paused meanwhile, so that it cannot disturb the
+// staggered order.
+func (c *campaigner) awaitingCampaign() bool {
+	if c.campaignsLeft == 0 {
+		return false
+	}
+	st := c.core.Status()
+	return st.Leader == 0 && st.Role != raftcore.Candidate
+}
+
+// diskBacklogged reports whether this non-leader's log writes lag by more than an election timeout.
+// Its own vote, and its first entry as leader, would become durable too late to be useful. It
+// therefore pauses its election timeout and does not campaign, even for a leadership transfer.
+func (c *campaigner) diskBacklogged() bool {
+	return c.leaderTerm == 0 && c.cfg.Backlog.Log() > c.cfg.ElectionTicks
+}
+
+// campaign starts an early campaign, at most once per tick, while the group has no leader. A
+// needless campaign is harmless, because a pre-vote changes no state on peers.
+func (c *campaigner) campaign(ticks int) {
+	c.ticksToCampaign -= ticks
+	if c.ticksToCampaign > 0 {
+		return
+	}
+	st := c.core.Status()
+	if st.Leader != 0 {
+		c.campaignsLeft = 0
+		return
+	}
+	if st.Role == raftcore.Candidate || c.diskBacklogged() {
+		return
+	}
+	c.campaignsLeft--
+	c.ticksToCampaign = 1
+	if err := c.core.Campaign(); err != nil {
+		c.cfg.Logger.Warn("cannot start leader election", "group", c.cfg.Group, "err", err)
+	}
+}
+
+// onVoteRequest reacts to a vote or pre-vote request that arrives while there is no leader.
+//
+// If this replica's log is more up to date, it has rejected the candidate and campaigns instead.
+// That happens in about half of the groups when a node fails under load, and in every group whose
+// first voter was down before a full cluster restart.
+//
+// Otherwise it defers its own campaign. With thousands of concurrent elections, one can outlast the
+// stagger, and a second candidate would split the vote until the election timeouts expire.
+func (c *campaigner) onVoteRequest(m *raftpb.Message) {
+	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || c.core.Status().Leader != 0 {
+		return
+	}
+	last, err := c.log.LastIndex()
+	if err != nil {
+		return // ignore the request; a scheduled campaign still starts
+	}
+	term, err := c.log.Term(last)
+	switch {
+	case err != nil: // ignore the request, as above
+	case term > m.GetLogTerm() || term == m.GetLogTerm() && last > m.GetIndex():
+		c.campaignInstead(m.GetFrom())
+	case m.GetType() == raftpb.MsgVote:
+		c.campaignsLeft = 0 // granting the vote restarts the election timeout
+	default:
+		c.ticksToCampaign = max(c.ticksToCampaign, campaignStaggerTicks)
+	}
+}
+
+// campaignInstead schedules a campaign in place of a candidate that cannot win. Several voters may
+// get its request together and would split the vote repeatedly (simulator seed 340013316), so they
+// stagger their campaigns. A repeated request counts as a tick, because a replica on a starting
+// node may not receive ticks yet.
+func (c *campaigner) campaignInstead(candidate uint64) {
+	lost := uint64(c.lostLeader)
+	if c.campaignsLeft == 0 {
+		lost = 0
+	}
+	rank, ok := campaignRank(c.cfg.Group, c.state.ConfState.GetVoters(), uint64(c.log.Replica()), candidate, lost)
+	switch {
+	case !ok:
+	case c.campaignsLeft == 0:
+		c.campaignsLeft, c.ticksToCampaign = 1, rank*campaignStaggerTicks
+	default:
+		c.ticksToCampaign = min(c.ticksToCampaign-1, rank*campaignStaggerTicks)
+	}
+}
+
+// onNodeGone forgets a leader whose process has exited, and schedules early campaigns. The first
+// remaining voter campaigns after the given number of ticks. The others follow in case its log is
+// too short (see onVoteRequest). The order differs per group, so that no single node inherits all
+// leaderships. A false report is safe: the voting rules are unchanged, and a live leader keeps its
+// term unless a majority has forgotten it.
+func (c *campaigner) onNodeGone(n raftcore.NodeID, after int) {
+	leader := c.core.Status().Leader
+	if leader == 0 || c.nodeOf(leader) != n || leader == c.log.Replica() {
+		return
+	}
+	if err := c.core.ForgetLeader(); err != nil {
+		if !errors.Is(err, raftcore.ErrQuarantine) {
+			c.cfg.Logger.Warn("Raft leader's process has exited, but this follower cannot start an early election", "group", c.cfg.Group, "err", err)
+		}
+		return
+	}
+	c.cfg.Counters.LeadersGone.Add(1)
+	if rank, ok := campaignRank(c.cfg.Group, c.state.ConfState.GetVoters(), uint64(c.log.Replica()), uint64(leader)); ok {
+		c.campaignsLeft, c.ticksToCampaign, c.lostLeader = campaignsMax, after+rank*campaignStaggerTicks, leader
+	}
+}
+
+// campaignRank returns how many voters campaign before self, not counting those in without. It
+// returns false if self is not an eligible voter.
+func campaignRank(g raftcore.GroupID, voters []uint64, self uint64, without ...uint64) (rank int, ok bool) {
+	left := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return slices.Contains(without, id) })
+	at := slices.Index(left, self)
+	if at < 0 {
+		return 0, false
+	}
+	return (at + int(g%raftcore.GroupID(len(left)))) % len(left), true
+}

@@ -1,0 +1,95 @@
+package actors
+
+import (
+	"testing"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/rot"
+)
+
+// newCorruptLeader returns a leader without an entry cache that has committed three payloads, and
+// then corrupts its stored entries.
+func newCorruptLeader(t *testing.T, change func(*ReplicaConfig)) *fixture {
+	var kv *rot.KV
+	r := newFixtureWith(t, func(under store.KV) store.KV { kv = rot.Wrap(under); return kv }, func(c *ReplicaConfig) {
+		c.CacheBytes = 1
+		change(c)
+	})
+	r.elect()
+	for _, p := range []string{"a", "b", "c"} {
+		ms, _ := proposals(t, p)
+		r.post(ms...)
+		r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.run()
+	}
+	if n, err := kv.Rot(testGroupID, rot.Entry); n < 3 || err != nil {
+		t.Fatalf("%d entries are lost: %v", n, err)
+	}
+	return r
+}
+
+// laggingAck returns the response of a follower that has only the first entry of the term.
+func laggingAck(r *fixture) *Inbound {
+	return inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: r.status().Term, Index: 2})
+}
+
+// A leader that cannot read the entries a follower needs keeps leading, and sends no snapshot,
+// which would fail at the same entries.
+func TestCorruptLeaderKeepsLeading(t *testing.T) {
+	r := newCorruptLeader(t, func(*ReplicaConfig) {})
+	r.post(laggingAck(r))
+	r.run()
+	if n := r.counters.SnapshotsAnnounced.Load(); len(r.panics) != 0 || n != 0 {
+		t.Fatalf("panics %v, %d snapshots", r.panics, n)
+	}
+	wantAppend(t, r)
+}
+
+// A replica never retires itself, even if all its peers respond: they may be corrupt too.
+func TestCorruptReplicaKeepsRunning(t *testing.T) {
+	r := newCorruptLeader(t, func(*ReplicaConfig) {})
+	r.post(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &Damaged{&store.DamageError{Group: testGroupID, File: rot.File}})
+	r.run()
+	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.File || st.Failure != "" || !st.Standing().Corrupt {
+		t.Fatalf("panics %v, status %+v", r.panics, st)
+	}
+	wantAppend(t, r)
+}
+
+func TestRepairStatusIsPublished(t *testing.T) {
+	r := newFixture(t, nil)
+	r.run()
+	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.File, r.actor.log.Generation()}, {testGroupID, RepairStalled, rot.File, r.actor.log.Generation()}, {Group: testGroupID}} {
+		r.post(&want)
+		if r.run(); r.status().Repair != want.State || r.status().Damage != want.File {
+			t.Errorf("after %+v the status is %+v", want, r.status())
+		}
+	}
+}
+
+// A stalled repair of the replica that this one has replaced does not make this one corrupt.
+func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
+	r := newFixture(t, nil)
+	r.run()
+	r.post(&RepairStatus{testGroupID, RepairStalled, rot.File, r.actor.log.Generation() + 1})
+	if r.run(); r.status().Repair != NoRepair || r.status().Damage != "" {
+		t.Errorf("the status is %+v", r.status())
+	}
+}
+
+func wantAppend(t *testing.T, r *fixture) {
+	t.Helper()
+	ms, results := proposals(t, "d")
+	r.post(ms...)
+	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.run()
+	if !results[0].ended || results[0].Err != nil {
+		t.Errorf("an append ended with %+v", results[0])
+	}
+}
+
+func heartbeatResponse(r *fixture, from raftcore.NodeID) *Inbound {
+	return inbound(from, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term})
+}

@@ -1,0 +1,267 @@
+package actors
+
+import (
+	"io"
+	"log/slog"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// queueDispatcher runs scheduled mailboxes sequentially, when the test calls run or runOne.
+type queueDispatcher struct{ queue []func() }
+
+func (d *queueDispatcher) Schedule(f func()) { d.queue = append(d.queue, f) }
+func (d *queueDispatcher) Throughput() int   { return 1 << 30 }
+
+func (d *queueDispatcher) run() {
+	for len(d.queue) > 0 {
+		d.runOne()
+	}
+}
+
+// runOne runs the mailbox that was scheduled first.
+func (d *queueDispatcher) runOne() {
+	f := d.queue[0]
+	d.queue = d.queue[1:]
+	f()
+}
+
+type sentMessage struct {
+	to  raftcore.NodeID
+	env *raftv1.Envelope
+}
+
+type sentControl struct {
+	to raftcore.NodeID
+	*raftv1.Control
+}
+
+// fixture runs replica 1 of a group with members 1, 2 and 3, with a LogWriter on an in-memory
+// store. Outgoing messages are only recorded. Actors run only during run.
+type fixture struct {
+	t       testing.TB
+	disp    *queueDispatcher
+	system  *actor.ActorSystem
+	kv      store.KV
+	machine *listMachine
+	writer  *actor.PID
+	stalled bool // divert all writes to held
+	held    []any
+	now     int64 // fake clock, in milliseconds since the start
+	// holdApplies diverts writes of applied state to held, and lets log appends through.
+	holdApplies bool
+	replica     *actor.PID
+	actor       *Replica // for direct access to internal state
+	board       *Board
+	ticks       *TickCount
+	counters    Counters
+	core        raftcore.Counters
+	out         []sentMessage
+	controls    []sentControl
+	failed      []error
+	panics      []any
+}
+
+// testGroupID is even, so that the lower of two remaining voters campaigns first.
+const testGroupID raftcore.GroupID = 8
+
+// listMachine keeps payloads in memory. It panics on the payload "panic".
+type listMachine struct{ payloads []string }
+
+func (m *listMachine) Apply(_ raftcore.Position, e *raftcore.Entry, _ *store.Batch) []raftcore.Outcome {
+	var outcomes []raftcore.Outcome
+	for _, p := range e.Payloads {
+		if string(p) == "panic" {
+			panic("planted")
+		}
+		outcomes = append(outcomes, raftcore.Outcome{Offset: raftcore.Offset(len(m.payloads)), Count: 1})
+		m.payloads = append(m.payloads, string(p))
+	}
+	return outcomes
+}
+
+func (m *listMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
+	return 0, raftcore.Offset(len(m.payloads))
+}
+
+func (r *fixture) Send(to raftcore.NodeID, env *raftv1.Envelope) {
+	r.out = append(r.out, sentMessage{to, env})
+}
+func (r *fixture) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	r.controls = append(r.controls, sentControl{to, c})
+}
+func (r *fixture) SteadyMillis() int64 { return r.now }
+func (r *fixture) NowMillis() int64    { return 1_700_000_000_000 + r.now }
+
+// failingKV calls fail instead of committing, once commitsLeft commits have succeeded.
+type failingKV struct {
+	store.KV
+	commitsLeft int
+	fail        func() error
+}
+
+func (k *failingKV) Commit(b *store.Batch, sync bool) error {
+	if k.commitsLeft--; k.commitsLeft < 0 {
+		return k.fail()
+	}
+	return k.KV.Commit(b, sync)
+}
+
+func newFixture(t testing.TB, wrap func(store.KV) store.KV) *fixture {
+	t.Helper()
+	return newFixtureWith(t, wrap, func(*ReplicaConfig) {})
+}
+
+// newFixtureWith is like newFixture, and lets change modify the replica's configuration.
+func newFixtureWith(t testing.TB, wrap func(store.KV) store.KV, change func(*ReplicaConfig)) *fixture {
+	t.Helper()
+	r := &fixture{t: t, disp: &queueDispatcher{}, machine: &listMachine{}, board: &Board{}, ticks: &TickCount{}}
+	r.kv = store.NewMem()
+	b := new(store.Batch)
+	store.PutBirth(b, store.Birth{Group: testGroupID, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+	if err := r.kv.Commit(b, true); err != nil {
+		t.Fatal(err)
+	}
+	if wrap != nil {
+		r.kv = wrap(r.kv)
+	}
+	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
+	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
+	opts := []actor.PropsOption{actor.WithDispatcher(r.disp), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { r.panics = append(r.panics, reason) }))}
+	var asked ReplicaConfig
+	change(&asked)
+	r.writer = r.system.Root.Spawn(LogWriterProps(LogWriterConfig{
+		Log: r.kv, Sender: r, Tracing: asked.Tracing, OnFailure: func(err error) { r.failed = append(r.failed, err) }, Counters: &r.counters, Gate: asked.Gate, Backlog: asked.Backlog,
+	}, opts...))
+	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		w, ok := ctx.Message().(*Write)
+		if !ok {
+			return
+		}
+		if done, ok := w.Done.(*Persisted); r.stalled || ok && done.Applied && r.holdApplies {
+			r.held = append(r.held, w)
+			return
+		}
+		ctx.Send(r.writer, w)
+	}, opts...))
+	cfg := ReplicaConfig{
+		Group: testGroupID, Node: 1, Start: 1, Incarnation: 1, Log: r.kv, Writer: gate, Sender: r, Clock: r,
+		OpenMachine: func(store.View, []byte) (Machine, error) { return r.machine, nil },
+		Campaign:    true, Board: r.board, Ticks: r.ticks, Counters: &r.counters, Core: &r.core, Logger: silent,
+	}
+	change(&cfg)
+	opts = append(opts, actor.WithMailbox(func() actor.Mailbox { return newDrainMailbox(0) }))
+	// Like ReplicaProps, but keeps a pointer to the Replica.
+	r.replica = r.system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor {
+		r.actor = newReplica(cfg)
+		return r.actor
+	}, opts...))
+	return r
+}
+
+// post queues messages without running the replica, so that one iteration handles them all.
+func (r *fixture) post(ms ...any) {
+	for _, m := range ms {
+		r.system.Root.Send(r.replica, m)
+	}
+}
+
+// run runs the actors until they are idle, and returns the messages that they sent.
+func (r *fixture) run() []sentMessage {
+	r.out = nil
+	r.disp.run()
+	return r.out
+}
+
+// inbound returns an Inbound with envelopes from the given node, addressed to replica 1 by default.
+func inbound(from raftcore.NodeID, envs ...*raftv1.Envelope) *Inbound {
+	for _, e := range envs {
+		e.GroupId, e.FromReplica = uint64(testGroupID), uint64(from)
+		if e.ToReplica == 0 {
+			e.ToReplica = 1
+		}
+	}
+	return &Inbound{From: from, Envelopes: envs}
+}
+
+func (r *fixture) status() *Status {
+	r.t.Helper()
+	s := r.board.Load()
+	if s == nil {
+		r.t.Fatal("the replica has not opened")
+	}
+	return s
+}
+
+// elect makes replica 1 the leader with node 2's vote, and commits its first entry.
+func (r *fixture) elect() {
+	r.t.Helper()
+	for _, step := range []struct{ ask, answer raftv1.MessageType }{
+		{raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE},
+		{raftv1.MessageType_MESSAGE_TYPE_VOTE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE},
+	} {
+		ask := onlyMessage(r.t, r.run(), step.ask, 2)
+		r.post(inbound(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
+	}
+	app := onlyMessage(r.t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(ack(app))
+	r.run()
+	if s := r.status(); s.Role != raftcore.Leader || s.Commit != s.Last {
+		r.t.Fatalf("not elected: %+v", s)
+	}
+}
+
+// ack returns node 2's acknowledgment of an append.
+func ack(app *raftv1.Envelope) *Inbound {
+	last := app.Index + uint64(len(app.Entries))
+	return inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: app.Term, Index: last})
+}
+
+// onlyMessage returns the message of the given type to the given node, and fails the test unless
+// there is exactly one.
+func onlyMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, to raftcore.NodeID) *raftv1.Envelope {
+	t.Helper()
+	var found *raftv1.Envelope
+	for _, s := range out {
+		if s.env.Type == typ && s.to == to {
+			if found != nil {
+				t.Fatalf("more than one %v to node %d", typ, to)
+			}
+			found = s.env
+		}
+	}
+	if found == nil {
+		t.Fatalf("no %v to node %d among %v", typ, to, out)
+	}
+	return found
+}
+
+// proposalResult records the result of a Propose. A second result fails the test.
+type proposalResult struct {
+	t     testing.TB
+	ended bool
+	ProposeResult
+}
+
+func (r *proposalResult) Proposed(res ProposeResult) {
+	if r.ended {
+		r.t.Error("a proposal ended twice")
+	}
+	r.ended, r.ProposeResult = true, res
+}
+
+func proposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {
+	var ms []any
+	var rs []*proposalResult
+	for _, p := range payloads {
+		res := &proposalResult{t: t}
+		rs = append(rs, res)
+		ms = append(ms, &Propose{Payload: []byte(p), Reply: res})
+	}
+	return ms, rs
+}

@@ -1,0 +1,129 @@
+package actors
+
+import (
+	"errors"
+	"testing"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+func newCoordinatorFixture(t *testing.T) *fixture {
+	t.Helper()
+	return newFixtureWith(t, nil, func(c *ReplicaConfig) {
+		c.OpenMachine = func(v store.View, prefix []byte) (Machine, error) { return coordinator.Open(v, prefix) }
+	})
+}
+
+// replyRecorder records the results of coordinator requests.
+type replyRecorder struct{ errs []error }
+
+func (a *replyRecorder) reply(err error) { a.errs = append(a.errs, err) }
+
+func (a *replyRecorder) commit() *Coordinate {
+	return &Coordinate{Request: &coordinator.Commit{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}}, Reply: a.reply}}
+}
+
+func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r.elect()
+	r.post(got.commit())
+	out := r.run()
+	if len(got.errs) > 0 {
+		t.Fatalf("answered %v before anybody else has it", got.errs)
+	}
+	r.post(ack(onlyMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.run()
+	if len(got.errs) != 1 || got.errs[0] != nil {
+		t.Errorf("got %v", got.errs)
+	}
+}
+
+func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r.disp.run()
+	r.post(got.commit())
+	r.run()
+	var not *NotLeaderError
+	if len(got.errs) != 1 || !errors.As(got.errs[0], &not) {
+		t.Errorf("a follower says %v", got.errs)
+	}
+}
+
+func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
+	r := newCoordinatorFixture(t)
+	r.elect()
+	res := &proposalResult{t: t}
+	r.post(&Propose{Payload: []byte("decided earlier"), Term: r.status().Term - 1, Reply: res})
+	r.run()
+	var not *NotLeaderError
+	if !errors.As(res.Err, &not) {
+		t.Errorf("got %+v", res)
+	}
+	last := r.status().Last
+	if last != raftcore.Index(2) {
+		t.Errorf("the log ends at %d", last)
+	}
+}
+
+func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r.elect()
+	join := &coordinator.Join{Group: "h", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}
+	r.post(got.commit(), &Coordinate{Request: join})
+	r.run()
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.run()
+	if len(got.errs) != 2 || !errors.Is(got.errs[0], ErrOutcomeUnknown) || got.errs[1] == nil {
+		t.Errorf("got %v", got.errs)
+	}
+}
+
+func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r.elect()
+	beat := &Coordinate{Request: &coordinator.Heartbeat{Group: "g", Member: "a", Reply: got.reply}}
+	r.now += 1000
+	r.post(beat)
+	if r.run(); len(got.errs) != 1 {
+		t.Fatalf("a leader that is there has answered %v", got.errs)
+	}
+	r.now += 5000
+	r.ticks.add()
+	r.post(tick{}) // a tick that precedes the request must not hide the pause
+	r.run()
+	surveyed := false
+	r.post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
+	if r.run(); !surveyed {
+		t.Error("who looks time and again has it ask, and so wakes a quiet group")
+	}
+	r.post(beat)
+	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	if len(got.errs) != 1 {
+		t.Fatalf("nobody has confirmed that it leads, and it answers %v", got.errs)
+	}
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
+	if r.run(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
+		t.Fatalf("got %v", got.errs)
+	}
+	r.post(beat)
+	if r.run(); len(got.errs) != 3 {
+		t.Errorf("it asks once more: %v", got.errs)
+	}
+}
+
+func TestCoordinatorRebalanceBlocksBalancing(t *testing.T) {
+	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r.elect()
+	r.post(&Coordinate{Request: &coordinator.Join{Group: "g", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}})
+	r.run()
+	balance, stop := r.transfer(Transfer{Replica: 2, Term: r.status().Term}), r.transfer(Transfer{To: 2})
+	if r.run(); !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.ended {
+		t.Errorf("a transfer for balance: %+v, another one: %+v", balance, stop)
+	}
+}

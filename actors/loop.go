@@ -1,0 +1,219 @@
+package actors
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// runIteration flushes the work that messages have queued since the last iteration. The order
+// matters:
+//
+//  1. Ticks run after Raft messages, which were stepped on arrival. A heartbeat that waited in the
+//     mailbox must count before the timeout that it prevents.
+//  2. A leadership transfer is driven before proposals, which wait for it to end.
+//  3. Proposals and reads are submitted, so that one flush covers them all.
+//  4. The flush passes Raft's output to the disk, the peers and the state machine.
+//  5. Snapshots and unary RPCs are stepped and flushed one at a time, so that Raft's response can
+//     be identified.
+//  6. A follower may quiesce, now that all earlier work is stored or in progress.
+//  7. The status is published.
+func (r *Replica) runIteration() {
+	if r.failure != nil {
+		r.shutdown()
+		return
+	}
+	r.tick()
+	r.leaderTransfer.drive()
+	r.groupCoordinator.activate()
+	r.proposer.propose()
+	r.settings.confirmRenewals()
+	r.reads.startRound()
+	r.flush(nil)
+	r.groupCoordinator.deliverResults()
+	r.installSnapshots()
+	r.stepUnaries()
+	r.applier.truncateDeferred()
+	r.leaderTransfer.scheduleIfDrained()
+	r.quiescence.tryQuiesceFollower(r.busy)
+	r.traces.endIteration()
+	r.publish()
+}
+
+// tick passes the accumulated ticks to the components, but at most ElectionTicks-1. More could fire
+// CheckQuorum twice and depose a healthy leader.
+func (r *Replica) tick() {
+	n := r.cfg.Ticks.take()
+	if r.quiescence.quiesced {
+		r.tickQuiesced(n)
+		return
+	}
+	r.quiescence.requestTicks += n
+	r.advanceExpiry(r.quiescence.takeSkippedTicks())
+	if n > 0 && r.quiescence.tryQuiesceLeader(r.busy) {
+		r.quiescence.skippedTicks = n
+		r.traces.endOnQuiesce()
+		return
+	}
+	n = min(n, r.cfg.ElectionTicks-1)
+	for _, p := range r.components() {
+		p.advance(n)
+	}
+	r.traces.advance(n)
+	if n > 0 {
+		r.quiescence.clearChanged()
+		r.log.LetGo(r.reconfigurer.replicatedIndex())
+	}
+}
+
+// tickQuiesced runs the expiry checks of a quiesced leader, every RetentionTicks, and wakes it if
+// they propose anything.
+func (r *Replica) tickQuiesced(ticks int) {
+	if r.advanceExpiry(ticks); len(r.proposer.proposals) > 0 {
+		r.quiescence.wake()
+	}
+}
+
+// advanceExpiry advances the timers that run even while a group is quiesced: retention and the
+// expiry of producers and consumer groups.
+func (r *Replica) advanceExpiry(ticks int) {
+	if ticks > 0 {
+		r.retention.advance(ticks)
+		r.producerExpiry.advance(ticks)
+		r.groupCoordinator.advance(ticks)
+	}
+}
+
+// busy reports whether any component has work in progress.
+func (r *Replica) busy() bool {
+	for _, p := range r.components() {
+		if p.busy() {
+			return true
+		}
+	}
+	return false
+}
+
+// flush processes Readys until there are none. Raft's response to u, if u is set, goes to u.Reply
+// instead of the network.
+func (r *Replica) flush(u *Unary) (answered bool) {
+	for {
+		eff, ok := r.core.Effects()
+		if !ok {
+			return answered
+		}
+		r.cfg.Counters.Readies.Add(1)
+		if eff.LeaderChanged && r.cfg.Tracing.Tracer != nil {
+			r.traces.updateElection(&eff)
+		}
+		if r.traces.pending != nil || r.traces.change != nil {
+			r.traces.assignIndexes(eff.Append)
+		}
+		// Submit to the disk before sending to peers. Go runs the most recently woken goroutine
+		// first, and the round trip to a follower's disk is the longer path.
+		if eff.Append != nil {
+			if r.disk.write(&eff, u) {
+				u, answered = nil, true
+			}
+		}
+		for _, m := range eff.Messages {
+			if u.isAnsweredBy(m) {
+				u.Reply.Answered(r.rpcs.buildAnswer(u, m))
+				u, answered = nil, true
+				continue
+			}
+			r.send(m)
+		}
+		r.traces.endProposeSpans()
+		if eff.Apply != nil {
+			r.applier.apply(eff.Apply)
+		}
+		r.reads.confirm(eff.ReadStates)
+		r.updateLeadership()
+	}
+}
+
+// send sends a Raft message. A leader with a stalled disk drops its heartbeats and appends, which
+// would reset the followers' election timeouts, so that they elect another leader. If the disk
+// recovers first, Raft resends what was dropped.
+func (r *Replica) send(m *raftpb.Message) {
+	if t := m.GetType(); (t == raftpb.MsgHeartbeat || t == raftpb.MsgApp) && r.disk.stalled() {
+		r.cfg.Counters.LeaderMessagesHeld.Add(1)
+		return
+	}
+	if m.GetType() == raftpb.MsgSnap {
+		r.snapshotsOut.send(m)
+		return
+	}
+	node := r.nodeOf(raftcore.ReplicaID(m.GetTo()))
+	if node == 0 {
+		r.cfg.Counters.UnknownMember.Add(1)
+		return
+	}
+	r.metrics.recordSent(m)
+	if r.traces.active() {
+		if contexts := r.traces.contextsFor(m); contexts != nil {
+			r.cfg.Tracing.Carrier.Carry(node, raftcore.ToEnvelope(r.cfg.Group, m), contexts)
+			return
+		}
+	}
+	r.cfg.Sender.Send(node, raftcore.ToEnvelope(r.cfg.Group, m))
+}
+
+// onPersisted steps the storage responses of a completed write. It ignores writes of an earlier
+// incarnation of the replica.
+func (r *Replica) onPersisted(m *Persisted) {
+	if m.Incarnation != r.cfg.Incarnation || r.failure != nil {
+		return
+	}
+	if m.Activated {
+		r.applier.reload()
+	}
+	for _, resp := range m.Responses {
+		if err := r.core.StepLocal(resp); err != nil {
+			panic(err)
+		}
+		if r.traces.entries != nil {
+			r.traces.recordAck(resp)
+		}
+	}
+	r.disk.pendingWrites--
+	if m.nothingStored {
+		return
+	}
+	r.disk.stallTicks, r.disk.transferAtTicks = 0, r.cfg.ElectionTicks
+	if m.Applied {
+		r.readWaiters.setReadable(m.Readable)
+		return
+	}
+	r.metrics.recordWritten(m)
+}
+
+// updateLeadership detects a gain or loss of leadership, and fails the work of a term that has
+// ended. Proposals that the same Ready committed have already been completed.
+func (r *Replica) updateLeadership() {
+	leading, st := uint64(0), r.core.Status()
+	if st.Role == raftcore.Leader {
+		leading = st.Term
+	}
+	r.metrics.recordRole(st)
+	if leading == r.leaderTerm {
+		return
+	}
+	r.proposer.waiters.failAll(ErrOutcomeUnknown)
+	if r.leaderTerm != 0 {
+		r.traces.failAll(ErrOutcomeUnknown)
+	}
+	r.reads.failRounds(r.notLeaderError())
+	r.snapshotsOut.cancelOtherTerms(leading)
+	r.metrics.timed, r.metrics.unwrittenAppends = r.metrics.timed[:0], 0
+	r.leaderTerm, r.proposer.awaitingTime, r.proposer.awaitingTimeTicks = leading, false, 0
+	r.quiescence.changed = true
+	r.settings.invalidate()
+	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
+	if leading != 0 {
+		r.campaigner.campaignsLeft = 0
+		r.cfg.Counters.LeaderStarts.Add(1)
+		r.cfg.Logger.Info("became leader", r.traces.withElectionTrace("group", r.cfg.Group, "term", leading)...)
+	}
+}

@@ -1,0 +1,263 @@
+package actors
+
+import (
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// proposer batches proposals into Raft entries, and replies to each when its entry is applied.
+type proposer struct {
+	*sharedState
+	disk           *diskTracker
+	leaderTransfer *leaderTransfer
+	metrics        *replicaMetrics
+	traces         *traces
+
+	proposals []*Propose // queued and not yet proposed to Raft
+	waiters   waiterQueue
+	nextSeq   uint64
+	// awaitingTime is set while proposals wait for more voters to report their clocks.
+	// awaitingTimeTicks is how long they have waited in this term.
+	awaitingTime      bool
+	awaitingTimeTicks int
+}
+
+// propose merges the queued proposals into as few entries as EntryBytesMax allows and proposes them
+// together. Each stays queued until it is rejected or has a waiter, so a panic loses none.
+func (a *proposer) propose() {
+	if len(a.proposals) == 0 || a.leaderTransfer.busy() { // hold them until the transfer ends
+		return
+	}
+	if a.leaderTerm == 0 {
+		a.rejectAll(a.notLeaderError())
+		return
+	}
+	if a.disk.stalled() {
+		a.rejectAll(ErrDiskStalled)
+		return
+	}
+	if a.rejectInvalid(); len(a.proposals) == 0 {
+		return
+	}
+	now, ok := a.entryTime()
+	if !ok {
+		return
+	}
+	buf := mergeBuffers.Get().(*[]byte)
+	entries := a.merge(a.proposals, now, buf)
+	err := a.core.Propose(entries)
+	if cap(*buf) <= mergeRetainedBytes {
+		mergeBuffers.Put(buf)
+	}
+	if err != nil {
+		a.rejectAll(a.proposeError(err))
+		return
+	}
+	proposed := a.cfg.Counters.now()
+	for _, p := range a.proposals {
+		if p.proposeSpan != nil {
+			a.traces.addPending(a.nextSeq, p.proposeSpan)
+		}
+		a.waiters.push(a.nextSeq, waiter{p.Reply, proposed})
+		a.nextSeq++
+	}
+	a.metrics.recordProposed(a.proposals, proposed)
+	a.cfg.Counters.Proposals.Add(uint64(len(a.proposals)))
+	a.cfg.Counters.Entries.Add(uint64(len(entries)))
+	clear(a.proposals)
+	a.proposals = a.proposals[:0]
+}
+
+// entryTime returns the timestamp for this iteration's entries. While too few voters have reported
+// their clocks, or the clocks disagree, proposals wait for more reports, for at most one election
+// timeout per term. After that it returns the best estimate, or rejects the proposals if there is
+// none.
+func (a *proposer) entryTime() (millis int64, ok bool) {
+	t := a.voterTime()
+	if a.awaitingTime = !t.Agreed && !t.Final; !a.awaitingTime {
+		a.awaitingTimeTicks = 0
+		return t.Millis, true
+	}
+	if a.awaitingTimeTicks < a.cfg.ElectionTicks {
+		return 0, false
+	}
+	if !t.Known {
+		a.rejectAll(ErrNoTime)
+	}
+	return t.Millis, t.Known
+}
+
+// advance counts how long proposals have waited for the voters' clocks.
+func (a *proposer) advance(ticks int) {
+	if a.awaitingTime {
+		a.awaitingTimeTicks += ticks
+	}
+}
+
+func (a *proposer) busy() bool { return len(a.proposals) > 0 || a.waiters.len() > 0 }
+
+// shutdown fails all proposals. Queued ones were not stored, and the outcome of those in the log is
+// unknown.
+func (a *proposer) shutdown() {
+	a.rejectAll(ErrStopped)
+	a.waiters.failAll(ErrOutcomeUnknown)
+}
+
+// completeProposals replies to the proposals in an applied entry. began is the time, by
+// Counters.Nanos, at which the entry's batch was found committed.
+func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, began int64) {
+	// If the replica lost leadership in the iteration that committed the entry, it only knows that
+	// a majority has the entry.
+	fsynced := max(a.core.FsyncedReplicas(at.Index), len(a.state.ConfState.GetVoters())/2+1)
+	now, settled, proposed := a.cfg.Counters.now(), 0, int64(0)
+	for i := range outcomes {
+		if w, ok := a.waiters.take(e.FirstSeq + uint64(i)); ok {
+			w.Proposed(ProposeResult{Outcome: outcomes[i], At: at, Fsynced: fsynced, Settled: now})
+			settled, proposed = settled+1, w.proposedAt
+		}
+	}
+	if a.cfg.Counters.Nanos != nil && settled > 0 { // an entry's proposals share one start time
+		a.cfg.Counters.StageCommit.ObserveN(began-proposed, settled)
+		a.cfg.Counters.StageApply.ObserveN(now-began, settled)
+	}
+}
+
+// rejectInvalid rejects proposals that are too large for an entry or are tied to an earlier term.
+func (a *proposer) rejectInvalid() {
+	a.proposals = slices.DeleteFunc(a.proposals, func(p *Propose) bool {
+		switch {
+		case len(p.Payload) > a.cfg.EntryBytesMax:
+			p.reject(ErrTooLarge)
+		case p.Term != 0 && p.Term != a.leaderTerm:
+			p.reject(a.notLeaderError())
+		default:
+			return false
+		}
+		return true
+	})
+}
+
+func (a *proposer) rejectAll(err error) {
+	for i, p := range a.proposals {
+		a.proposals[i] = nil
+		p.reject(err)
+	}
+	a.proposals = a.proposals[:0]
+}
+
+// reject fails a proposal that has not entered the log.
+func (m *Propose) reject(err error) {
+	if m.proposeSpan != nil {
+		m.proposeSpan.Fail(err)
+		m.proposeSpan.End()
+	}
+	m.Reply.Proposed(ProposeResult{Err: err})
+}
+
+func (a *proposer) proposeError(err error) error {
+	if errors.Is(err, raftcore.ErrNotLeader) {
+		return a.notLeaderError()
+	}
+	return ErrOverloaded
+}
+
+// mergeBuffers pools the buffers in which entries are encoded. Reuse is safe because etcd/raft
+// copies proposed data.
+var mergeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// mergeRetainedBytes is the capacity of the largest buffer that is returned to mergeBuffers.
+const mergeRetainedBytes = 4 << 20
+
+// merge encodes the payloads into entries, using buf. An entry holds at most EntryBytesMax bytes
+// and TurnMessagesMax payloads. The second limit bounds the entry's overhead when many proposals
+// have piled up during a leadership transfer or a wait for clocks. Sequence numbers start at
+// nextSeq, which the caller advances once Raft accepts the entries.
+func (a *proposer) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
+	var entries [][]byte
+	total := 0
+	for _, p := range waiting {
+		total += len(p.Payload)
+	}
+	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadMax(len(waiting)))
+	*buf = rest
+	e := raftcore.Entry{Origin: a.origin, FirstSeq: a.nextSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
+	size := 0
+	cut := func() {
+		encoded := e.AppendTo(rest)
+		entries, rest = append(entries, encoded), encoded[len(encoded):]
+		a.cfg.Counters.EntryAppends.Observe(len(e.Payloads))
+		e.FirstSeq += uint64(len(e.Payloads))
+		e.Payloads, size = e.Payloads[:0], 0
+	}
+	for _, p := range waiting {
+		if size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
+			cut()
+		}
+		e.Payloads = append(e.Payloads, p.Payload)
+		size += len(p.Payload)
+	}
+	cut()
+	return entries
+}
+
+// waiterQueue holds the replies of proposals that are in the log but not yet applied, ordered by
+// sequence number. The numbers are contiguous, because one leader assigns them within one term.
+type waiterQueue struct {
+	firstSeq uint64 // sequence number of replies[head]
+	replies  []waiter
+	head     int
+}
+
+// waiter is a pending reply and the time of its proposal, by Counters.Nanos.
+type waiter struct {
+	ProposeReply
+	proposedAt int64
+}
+
+func (q *waiterQueue) push(seq uint64, r waiter) {
+	if q.head == len(q.replies) {
+		q.replies, q.head, q.firstSeq = q.replies[:0], 0, seq
+	}
+	q.replies = append(q.replies, r)
+}
+
+// take removes and returns the waiter for seq, if there is one. Earlier waiters fail with
+// ErrOutcomeUnknown, because the log skipped their proposals and they may have been lost.
+func (q *waiterQueue) take(seq uint64) (w waiter, ok bool) {
+	if seq < q.firstSeq {
+		return w, false
+	}
+	for q.head < len(q.replies) && q.firstSeq < seq {
+		q.pop().Proposed(ProposeResult{Err: ErrOutcomeUnknown})
+	}
+	if q.head == len(q.replies) {
+		return w, false
+	}
+	return q.pop(), true
+}
+
+func (q *waiterQueue) pop() waiter {
+	r := q.replies[q.head]
+	q.replies[q.head] = waiter{}
+	q.head++
+	q.firstSeq++
+	if q.head == len(q.replies) {
+		q.replies, q.head = q.replies[:0], 0
+	} else if q.head > 1024 && q.head*2 > len(q.replies) {
+		n := copy(q.replies, q.replies[q.head:])
+		clear(q.replies[n:])
+		q.replies, q.head = q.replies[:n], 0
+	}
+	return r
+}
+
+func (q *waiterQueue) failAll(err error) {
+	for q.head < len(q.replies) {
+		q.pop().Proposed(ProposeResult{Err: err})
+	}
+}
+
+func (q *waiterQueue) len() int { return len(q.replies) - q.head }

@@ -1,0 +1,387 @@
+package actors
+
+import (
+	"testing"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// newQuiescedGroup returns a group that has committed one payload and quiesced.
+func newQuiescedGroup(t *testing.T) *testGroup {
+	t.Helper()
+	g := newGroupWithQuiescence(t, Keep{}, true)
+	g.propose("one")
+	g.tickUntil("all are quiet", g.allQuiesced)
+	return g
+}
+
+func (g *testGroup) allQuiesced() bool {
+	for _, id := range []raftcore.NodeID{1, 2, 3} {
+		if !g.nodes[id].status().Quiet {
+			return false
+		}
+	}
+	return true
+}
+
+func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
+	g := newQuiescedGroup(t)
+	before, term := g.sent, g.nodes[1].status().Term
+	g.tick(50 * ElectionTicksDefault)
+	if n := g.sent - before; n != 0 || !g.allQuiesced() {
+		t.Fatalf("%d messages while it was quiet; quiet still: %v", n, g.allQuiesced())
+	}
+	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
+		t.Fatalf("%+v", st)
+	}
+	g.propose("two") // commits without a tick
+	for id, m := range g.nodes {
+		if m.status().Quiet {
+			t.Errorf("node %d is quiet after an append", id)
+		}
+	}
+	if c := &g.nodes[1].counters; c.QuietStarts.Load() != 1 || c.QuietEnds.Load() != 1 {
+		t.Errorf("counted: %d starts, %d ends", c.QuietStarts.Load(), c.QuietEnds.Load())
+	}
+	g.tickUntil("all are quiet again", g.allQuiesced)
+	if st := g.nodes[2].status(); st.Term != term || len(g.nodes[2].machine.payloads) != 2 {
+		t.Errorf("%+v, %q", st, g.nodes[2].machine.payloads)
+	}
+}
+
+func TestQuiescedAppendSendsNoHeartbeat(t *testing.T) {
+	g := newQuiescedGroup(t)
+	for range 5 {
+		before := g.sent
+		g.propose("more")
+		g.tick(1)
+		if !g.allQuiesced() {
+			t.Fatal("awake after a tick without anything to do")
+		}
+		// Each follower accounts for four messages: the append, its acknowledgment, the commit
+		// update and KIND_QUIESCE.
+		if n := g.sent - before; n != 8 {
+			t.Errorf("%d messages", n)
+		}
+	}
+}
+
+func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
+	g := newGroupWithQuiescence(t, Keep{}, true)
+	g.tickUntil("all are quiet", g.allQuiesced)
+	g.delayCommits[3] = true
+	g.propose("one")
+	term := g.nodes[1].status().Term
+	g.tick(1)
+	if !g.nodes[1].status().Quiet || g.nodes[3].status().Quiet {
+		t.Fatalf("quiet: leader %v, who has not heard of the commit %v", g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
+	}
+	g.tick(ElectionTicksDefault - 2)
+	if st := g.nodes[3].status(); !g.allQuiesced() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
+		t.Errorf("%+v", st)
+	}
+}
+
+func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
+	g := newGroupWithQuiescence(t, Keep{}, false)
+	g.delayCommits[3] = true
+	g.propose("one")
+	m, st := g.nodes[3], g.nodes[1].status()
+	m.post(&Quiesce{1, st.Term, st.Commit})
+	g.run()
+	before := g.sent
+	if m.status().Quiet || m.status().Last != st.Commit || m.status().Commit == st.Commit {
+		t.Fatalf("%+v", m.status())
+	}
+	for _, tell := range g.delayedCommits {
+		tell()
+	}
+	g.run()
+	if !m.status().Quiet || g.sent != before {
+		t.Errorf("quiet: %v, and %d messages", m.status().Quiet, g.sent-before)
+	}
+}
+
+func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
+	g := newGroupWithQuiescence(t, Keep{}, false)
+	g.propose("one")
+	m := g.nodes[2]
+	g.tickUntil("node 2 has applied it", func() bool {
+		return m.status().Applied == m.status().Last && m.status().Commit == g.nodes[1].status().Last
+	})
+	st := m.status()
+	for name, q := range map[string]Quiesce{
+		"another term":       {1, st.Term - 1, st.Commit},
+		"a later term":       {1, st.Term + 1, st.Commit},
+		"commit is further":  {1, st.Term, st.Commit + 1},
+		"commit is not here": {1, st.Term, st.Commit - 1},
+		"not its leader":     {3, st.Term, st.Commit},
+	} {
+		m.post(&q)
+		g.run()
+		if m.status().Quiet {
+			t.Errorf("%s: it went quiet", name)
+		}
+	}
+	g.nodes[1].post(&Quiesce{2, st.Term, st.Commit})
+	m.post(&Quiesce{1, st.Term, st.Commit})
+	g.run()
+	if !m.status().Quiet || g.nodes[1].status().Quiet {
+		t.Errorf("node 2 is quiet: %v; node 1, which leads: %v", m.status().Quiet, g.nodes[1].status().Quiet)
+	}
+}
+
+func TestQuiesceBlockedByPendingWork(t *testing.T) {
+	for name, hinder := range map[string]func(*testGroup){
+		"a member is silent": func(g *testGroup) {
+			g.isolated[3] = true
+			g.propose("two")
+		},
+		"a target is not reached": func(g *testGroup) { g.setUnreachableTarget() },
+		"a target has come while leadership was to go to who did not take it": func(g *testGroup) {
+			g.startLostTransfer()
+			g.setUnreachableTarget()
+		},
+		"somebody reads": func(g *testGroup) {
+			g.nodes[1].post(&ReadEnd{new(readErrorReply)})
+			g.isolated[2], g.isolated[3] = true, true
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newQuiescedGroup(t)
+			before := g.nodes[1].counters.QuietStarts.Load()
+			hinder(g)
+			g.tick(6 * ElectionTicksDefault)
+			if n := g.nodes[1].counters.QuietStarts.Load() - before; n != 0 {
+				t.Errorf("it went quiet %d times", n)
+			}
+		})
+	}
+}
+
+// startLostTransfer starts a leadership transfer to node 2 whose messages are dropped.
+func (g *testGroup) startLostTransfer() {
+	g.isolated[2] = true
+	g.nodes[1].post(&Transfer{To: 2})
+	g.run()
+	g.isolated[2] = false
+}
+
+// setUnreachableTarget sets a target membership that includes node 4, which does not exist.
+func (g *testGroup) setUnreachableTarget() {
+	for _, m := range g.nodes {
+		m.post(&SetTarget{raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}}})
+	}
+}
+
+// readErrorReply records the error of a ReadEnd.
+type readErrorReply struct{ err error }
+
+func (e *readErrorReply) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) { e.err = err }
+
+func TestQuiescedFollowersFailOverOnSuspect(t *testing.T) {
+	g := newQuiescedGroup(t)
+	g.isolated[1] = true
+	for _, id := range []raftcore.NodeID{2, 3} {
+		g.nodes[id].post(&Suspect{Node: 5 - id}) // first suspect the other follower
+		g.nodes[id].post(&Suspect{Node: 1})
+	}
+	g.run()
+	if st := g.nodes[2].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
+		t.Errorf("node 2: %+v", st)
+	}
+}
+
+func TestQuiesceCanceledBySuspectedLeader(t *testing.T) {
+	g := newGroupWithQuiescence(t, Keep{}, false)
+	g.propose("one")
+	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })
+	st := g.nodes[1].status()
+	g.isolated[1] = true
+	for _, id := range []raftcore.NodeID{2, 3} {
+		g.nodes[id].post(&Quiesce{From: 1, Term: st.Term, Commit: st.Commit})
+		g.nodes[id].post(&Suspect{Node: 1})
+	}
+	g.tick(5 * ElectionTicksDefault)
+	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
+		t.Errorf("they have no other leader: %+v", st)
+	}
+}
+
+func TestQuiescedLeaderWakesOnSuspect(t *testing.T) {
+	g := newQuiescedGroup(t)
+	g.isolated[3] = true
+	g.nodes[1].post(&Suspect{Node: 9}) // node 9 is not a member
+	g.run()
+	if !g.nodes[1].status().Quiet {
+		t.Error("a stranger wakes it")
+	}
+	g.nodes[1].post(&Suspect{Node: 3})
+	g.tick(3 * ElectionTicksDefault)
+	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
+		t.Errorf("%+v", st)
+	}
+	g.isolated[3] = false
+	g.tickUntil("all are quiet again", g.allQuiesced)
+	// The leader quiesced on the member's first response, and must have published that progress.
+	if st := g.nodes[1].status(); st.UnderReplicated() {
+		t.Errorf("a member that is back is shown as away for as long as the group is quiet: %+v", st)
+	}
+}
+
+func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
+	g := newQuiescedGroup(t)
+	g.gone[3], g.isolated[3] = true, true
+	g.propose("two") // node 3 misses this entry
+	for _, id := range []raftcore.NodeID{1, 2} {
+		g.nodes[id].post(&Suspect{Node: 3})
+	}
+	g.tickUntil("both others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
+		t.Fatalf("%+v", st)
+	}
+	before := g.sent
+	g.tick(5 * ElectionTicksDefault)
+	if n := g.sent - before; n != 0 {
+		t.Fatalf("%d messages while it was quiet", n)
+	}
+	delete(g.gone, 3)
+	delete(g.isolated, 3)
+	for _, id := range []raftcore.NodeID{1, 2} {
+		g.nodes[id].post(&NodeBack{3})
+	}
+	g.run()
+	if g.nodes[1].status().Quiet {
+		t.Fatal("the leader sleeps on")
+	}
+	g.tickUntil("all are quiet", g.allQuiesced)
+	if st := g.nodes[3].status(); st.Commit != g.nodes[1].status().Commit || g.nodes[1].status().UnderReplicated() {
+		t.Errorf("node 3: %+v", st)
+	}
+}
+
+func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
+	g := newQuiescedGroup(t)
+	leader := g.nodes[1]
+	answer := func(h *raftv1.GroupHeartbeat) {
+		h.GroupId, h.FromReplica, h.ToReplica, h.Response = uint64(testGroupID), 2, 1, true
+		leader.post(&Inbound{From: 2, Heartbeats: []*raftv1.GroupHeartbeat{h}})
+		g.run()
+	}
+	term := leader.status().Term
+	stepped := leader.core.Stepped.Load()
+	for range 3 {
+		answer(&raftv1.GroupHeartbeat{Term: term})
+	}
+	if !g.allQuiesced() || leader.core.Stepped.Load() != stepped+3 {
+		t.Fatal("an answer to what was said before wakes the group, or is not taken")
+	}
+	// A late response for a read that other members have confirmed.
+	answer(&raftv1.GroupHeartbeat{Term: term, Context: make([]byte, 8)})
+	stored := func(reject bool) {
+		leader.post(&Inbound{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1, Term: term,
+			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Index: uint64(leader.status().Last), Reject: reject}}})
+		g.run()
+	}
+	stored(false)
+	if !g.allQuiesced() {
+		t.Error("an answer to news of a commit wakes the leader")
+	}
+	stored(true)
+	if leader.status().Quiet {
+		t.Error("a member that lacks something does not wake the leader")
+	}
+}
+
+func TestQuiesceRequiresQuorum(t *testing.T) {
+	g := newQuiescedGroup(t)
+	for _, id := range []raftcore.NodeID{2, 3} {
+		g.gone[id], g.isolated[id] = true, true
+		g.nodes[1].post(&Suspect{Node: id})
+	}
+	g.tick(6 * ElectionTicksDefault)
+	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
+		t.Errorf("%+v", st)
+	}
+}
+
+func TestQuiesceRecoversFromLostControl(t *testing.T) {
+	g := newGroupWithQuiescence(t, Keep{}, true)
+	g.dropControls[3] = true
+	g.propose("one")
+	term := g.nodes[1].status().Term
+	g.tickUntil("the others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	g.dropControls[3] = false
+	g.tickUntil("all are quiet", g.allQuiesced)
+	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
+		t.Errorf("it cost the leader its place: %+v", st)
+	}
+}
+
+func TestQuiescedLeaderWakesForRetention(t *testing.T) {
+	r := newQuiescedPartition(t)
+	r.tickViaClock(10 * testRetentionTicks)
+	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 || r.status().Quiet {
+		t.Errorf("%d truncations, %+v", n, r.status())
+	}
+}
+
+func TestQuiesceCyclesDoNotDelayRetention(t *testing.T) {
+	r := newQuiescedPartition(t)
+	for range 5 {
+		r.tickViaClock(2 * testRetentionTicks) // a fifth of the retention check interval
+		r.append(batchOf(1))
+	}
+	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
+		t.Errorf("%d truncations, %+v", n, r.status())
+	}
+}
+
+// newQuiescedPartition returns a quiesced partition with two records that have since expired.
+func newQuiescedPartition(t *testing.T) *fixture {
+	t.Helper()
+	r := newPartitionFixture(t, func(c *ReplicaConfig) {
+		c.Retention, c.RetentionTicks, c.GoesQuiet = partition.Retention{Millis: 1000}, 10*testRetentionTicks, true
+	})
+	r.elect()
+	r.append(batchOf(2))
+	for range 2 {
+		r.tickAndAckAll(1)
+	}
+	if !r.status().Quiet {
+		t.Fatalf("not quiet: %+v", r.status())
+	}
+	r.tickViaClock(10 * testRetentionTicks)
+	r.now = 5000
+	return r
+}
+
+// tickViaClock advances time as the clock actor does, notifying the replica only when TickCount
+// requires it.
+func (r *fixture) tickViaClock(ticks int) {
+	for range ticks {
+		if r.ticks.add() {
+			r.post(tick{})
+		}
+		r.ackUntilIdle(r.run())
+	}
+}
+
+func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
+	g := newQuiescedGroup(t)
+	asked := 0
+	count := func() { asked++ }
+	g.nodes[1].post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { count() }}})
+	g.run()
+	if asked != 1 || !g.allQuiesced() {
+		t.Errorf("answered %d times; quiet still: %v", asked, g.allQuiesced())
+	}
+	g.nodes[1].post(&Coordinate{Request: &coordinator.Describe{Reply: func(coordinator.Description, error) { count() }}})
+	g.run()
+	if asked != 2 || g.nodes[1].status().Quiet {
+		t.Errorf("a client was answered %d times; quiet still: %v", asked-1, g.nodes[1].status().Quiet)
+	}
+}

@@ -1,0 +1,132 @@
+package actors
+
+import (
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// readAttemptsMax limits the ReadIndex attempts per round. Each attempt uses a new context.
+const readAttemptsMax = 3
+
+// readIndexQueue serves linearizable reads. All reads of one loop iteration share one ReadIndex.
+type readIndexQueue struct {
+	*sharedState
+	pending []ReadEndReply // reads that arrived in this iteration
+	rounds  []readRound
+	lastCtx uint64
+}
+
+// readRound is one ReadIndex and the reads that share it.
+type readRound struct {
+	ctx       uint64
+	index     raftcore.Index // valid when confirmed
+	confirmed bool
+	ticks     int
+	attempts  int
+	replies   []ReadEndReply
+}
+
+// startRound starts one ReadIndex round for all pending reads.
+func (r *readIndexQueue) startRound() {
+	if len(r.pending) == 0 {
+		return
+	}
+	replies := slices.Clone(r.pending)
+	clear(r.pending)
+	r.pending = r.pending[:0]
+	if r.leaderTerm == 0 {
+		failReads(replies, r.notLeaderError())
+		return
+	}
+	last := len(r.rounds)
+	// Register the round first. requestIndex can panic on corrupt data, and shutdown must then find
+	// these replies.
+	r.rounds = append(r.rounds, readRound{replies: replies})
+	if err := r.requestIndex(&r.rounds[last]); err != nil {
+		failReads(replies, r.notLeaderError())
+		r.rounds = r.rounds[:last]
+	}
+}
+
+// requestIndex sends the round's ReadIndex with a new context. With a reused context, a late
+// response to an earlier attempt would serve a stale read.
+func (r *readIndexQueue) requestIndex(round *readRound) error {
+	r.lastCtx++
+	round.ctx, round.ticks = r.lastCtx, 0
+	round.attempts++
+	return r.core.ReadIndex(round.ctx)
+}
+
+func (r *readIndexQueue) confirm(states []raftcore.ReadState) {
+	for _, s := range states {
+		for i := range r.rounds {
+			if r.rounds[i].ctx == s.Context {
+				r.rounds[i].index, r.rounds[i].confirmed = s.Index, true
+			}
+		}
+	}
+	if len(states) > 0 {
+		r.respondApplied()
+	}
+}
+
+// respondApplied completes the confirmed rounds whose index has been applied.
+func (r *readIndexQueue) respondApplied() {
+	start, high := r.machine.Bounds()
+	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool {
+		if !round.confirmed || round.index > r.state.Applied {
+			return false
+		}
+		for _, reply := range round.replies {
+			reply.ReadEnd(start, high, r.leaderTerm, nil)
+		}
+		return true
+	})
+}
+
+// advance retries rounds that are unconfirmed after an election timeout, and fails them after
+// readAttemptsMax attempts.
+func (r *readIndexQueue) advance(ticks int) {
+	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool { return round.attempts == 0 })
+	for i := range r.rounds {
+		round := &r.rounds[i]
+		if round.confirmed {
+			continue
+		}
+		if round.ticks += ticks; round.ticks < r.cfg.ElectionTicks {
+			continue
+		}
+		if round.attempts == readAttemptsMax {
+			failReads(round.replies, ErrReadTimeout)
+			round.attempts = 0 // marks the round for removal by the next advance
+			round.replies = nil
+			continue
+		}
+		if err := r.requestIndex(round); err != nil {
+			failReads(round.replies, r.notLeaderError())
+			round.attempts, round.replies = 0, nil
+		}
+	}
+}
+
+func (r *readIndexQueue) busy() bool { return len(r.pending) > 0 || len(r.rounds) > 0 }
+
+func (r *readIndexQueue) shutdown() {
+	failReads(r.pending, ErrStopped)
+	r.pending = nil
+	r.failRounds(ErrStopped)
+}
+
+func (r *readIndexQueue) failRounds(err error) {
+	for _, round := range r.rounds {
+		failReads(round.replies, err)
+	}
+	r.rounds = nil
+}
+
+func failReads(replies []ReadEndReply, err error) {
+	for _, reply := range replies {
+		reply.ReadEnd(0, 0, 0, err)
+	}
+}

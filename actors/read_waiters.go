@@ -1,0 +1,50 @@
+package actors
+
+import (
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// readWaiters holds the long polls that wait for records which are not readable yet.
+type readWaiters struct {
+	readable raftcore.Offset // a View contains the records below this offset
+	waits    []WaitReadable
+}
+
+// wait registers w, or replies immediately if its offset is already readable.
+func (r *readWaiters) wait(w WaitReadable) {
+	if w.Offset < r.readable {
+		w.Reply <- nil
+		return
+	}
+	r.waits = append(r.waits, w)
+}
+
+func (r *readWaiters) cancel(id uint64) {
+	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool { return w.ID == id })
+}
+
+func (r *readWaiters) setReadable(o raftcore.Offset) {
+	r.readable = o
+	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool {
+		if w.Offset >= o {
+			return false
+		}
+		w.Reply <- nil
+		return true
+	})
+}
+
+// advance does nothing, because readers have their own deadlines and send CancelWait.
+func (r *readWaiters) advance(int) {}
+
+// busy returns false, because a group may quiesce while readers wait for its next record.
+func (r *readWaiters) busy() bool { return false }
+
+func (r *readWaiters) shutdown() {
+	for _, w := range r.waits {
+		w.Reply <- ErrStopped
+	}
+	r.waits = nil
+}

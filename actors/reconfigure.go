@@ -1,0 +1,101 @@
+package actors
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// reconfigurer moves the group toward the membership in the cluster metadata, one change at a time,
+// and tracks the members' replication progress.
+type reconfigurer struct {
+	*sharedState
+	leaderTransfer *leaderTransfer
+	traces         *traces
+
+	lastStep raftcore.Step // the latest result of Core.Steer
+	// A leadership transfer kept the last tick from checking the target.
+	stepSkipped bool
+	progress    []raftcore.Progress // shared with the published Status, so never modified in place
+	scratch     []raftcore.Progress
+}
+
+// advance takes one step toward the target in each iteration that has ticks, if this replica is
+// leader and no transfer is in progress. It leaves a joint configuration even without a target.
+func (s *reconfigurer) advance(ticks int) {
+	if ticks == 0 {
+		return
+	}
+	s.updateProgress()
+	s.stepSkipped = s.leaderTerm != 0 && s.leaderTransfer.busy()
+	if s.leaderTerm == 0 || s.stepSkipped {
+		s.lastStep = raftcore.Step{}
+		return
+	}
+	if len(s.target.Voters) == 0 && len(s.state.ConfState.GetVotersOutgoing()) == 0 {
+		s.lastStep = raftcore.Step{}
+		return
+	}
+	var err error
+	s.lastStep, err = s.core.Steer(s.target)
+	if s.traces.move != nil {
+		s.traces.endMoveIfReached()
+	}
+	switch {
+	// Retry on the next tick.
+	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped):
+	case err != nil:
+		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.target.ID, "err", err)
+	case s.lastStep.Change != nil:
+		s.cfg.Counters.Changes.Add(1)
+		s.traces.startConfChange(s.lastStep.Change)
+		s.cfg.Logger.Debug("membership change proposed", withTrace(s.traces.change, "group", s.cfg.Group, "target", s.target.ID, "change", s.lastStep.Change.String())...)
+	case s.lastStep.Handover != 0:
+		s.leaderTransfer.begin(&Transfer{Replica: s.lastStep.Handover})
+	}
+}
+
+func (s *reconfigurer) busy() bool { return s.stepSkipped || s.lastStep != raftcore.Step{} }
+
+func (s *reconfigurer) shutdown() {}
+
+// promotionPending reports whether a learner on a live node should become a voter. It may have
+// caught up since the last tick, in which case nothing else is busy but the next tick promotes it.
+func (s *reconfigurer) promotionPending() bool {
+	return slices.ContainsFunc(s.progress, func(p raftcore.Progress) bool {
+		_, wanted := s.target.Voters[p.Replica]
+		return wanted && !p.Voter && !s.isGone(&p)
+	})
+}
+
+// updateProgress refreshes the members' progress for the Status. It allocates only on a change.
+func (s *reconfigurer) updateProgress() {
+	if s.leaderTerm == 0 {
+		s.progress = nil
+		return
+	}
+	now := s.core.AppendProgress(s.scratch[:0])
+	s.scratch = now
+	if !slices.Equal(now, s.progress) {
+		s.progress = slices.Clone(now)
+	}
+}
+
+// replicatedIndex returns the index up to which cached entries are no longer needed. They are
+// applied locally and, on a leader, stored by every member on a live node.
+func (s *reconfigurer) replicatedIndex() raftcore.Index {
+	held := s.state.Applied
+	for i := range s.progress {
+		if p := &s.progress[i]; !s.isGone(p) {
+			held = min(held, p.Match)
+		}
+	}
+	return held
+}
+
+// isGone reports whether a member is inactive and its node is down, so the leader need not wait for
+// it.
+func (s *reconfigurer) isGone(p *raftcore.Progress) bool {
+	return !p.Active && s.cfg.Gone != nil && s.cfg.Gone(p.Node)
+}

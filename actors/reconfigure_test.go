@@ -1,0 +1,381 @@
+package actors
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// tickAndCollect runs one iteration per tick and returns the messages sent. Node 2 responds to
+// heartbeats and appends.
+func (r *fixture) tickAndCollect(ticks int) (all []sentMessage) {
+	r.t.Helper()
+	for range ticks {
+		r.ticks.add()
+		r.post(tick{})
+		out := r.run()
+		for len(out) > 0 {
+			all = append(all, out...)
+			var answers []any
+			for _, s := range out {
+				switch {
+				case s.to != 2:
+				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
+					answers = append(answers, inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
+				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND:
+					answers = append(answers, ack(s.env))
+				}
+			}
+			if len(answers) == 0 {
+				break
+			}
+			r.post(answers...)
+			out = r.run()
+		}
+	}
+	return all
+}
+
+// transferResult records the result of a Transfer. A second result fails the test.
+type transferResult struct {
+	t     testing.TB
+	ended bool
+	to    raftcore.NodeID
+	err   error
+}
+
+func (e *transferResult) Transferred(to raftcore.NodeID, err error) {
+	if e.ended {
+		e.t.Error("a transfer ended twice")
+	}
+	e.ended, e.to, e.err = true, to, err
+}
+
+func (r *fixture) transfer(m Transfer) *transferResult {
+	end := &transferResult{t: r.t}
+	m.Reply = end
+	r.post(&m)
+	return end
+}
+
+// takeOver makes replica 2 the leader of the next term, as if it had received TimeoutNow.
+func (r *fixture) takeOver() {
+	st := r.status()
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Context: []byte("CampaignTransfer")}))
+	r.run()
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Commit: uint64(st.Last),
+		Entries: []*raftv1.LogEntry{{Term: st.Term + 1, Index: uint64(st.Last) + 1}}}))
+	r.run()
+}
+
+func TestTransferWaitsForPendingAppends(t *testing.T) {
+	r := newFixture(t, nil)
+	r.elect()
+	ms, early := proposals(t, "a")
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	end := r.transfer(Transfer{To: 2})
+	ms, late := proposals(t, "b", "c")
+	r.post(ms...)
+	for _, s := range r.run() {
+		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW {
+			t.Fatal("leadership goes while an append has no end")
+		}
+	}
+	if r.status().Transfer != 2 {
+		t.Fatalf("the board shows %+v", r.status())
+	}
+	r.post(ack(app))
+	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+	if !early[0].ended || early[0].Err != nil {
+		t.Fatalf("the append before it: %+v", early[0])
+	}
+	if late[0].ended || end.ended {
+		t.Fatal("ended before anybody has taken over")
+	}
+	r.takeOver()
+	if !end.ended || end.err != nil || end.to != 2 || r.status().Transfer != 0 {
+		t.Fatalf("the transfer: %+v", end)
+	}
+	for _, res := range late {
+		var not *NotLeaderError
+		if !res.ended || !errors.As(res.Err, &not) || not.Leader != 2 {
+			t.Fatalf("an append that waited: %+v", res)
+		}
+	}
+}
+
+func TestTransferTimeoutKeepsLeader(t *testing.T) {
+	r := newFixture(t, nil)
+	r.elect()
+	end := r.transfer(Transfer{To: 2})
+	ms, held := proposals(t, "a")
+	r.post(ms...)
+	r.tickAndCollect(ElectionTicksDefault - 1)
+	if end.ended || held[0].ended {
+		t.Fatal("it ended early")
+	}
+	r.tickAndCollect(2)
+	if !end.ended || !errors.Is(end.err, ErrTransferTimeout) {
+		t.Fatalf("%+v", end)
+	}
+	if r.tickAndCollect(2); !held[0].ended || held[0].Err != nil {
+		t.Fatalf("the append that waited: %+v", held[0])
+	}
+}
+
+func TestTransferTimeoutResumesAllAppends(t *testing.T) {
+	const size = 128
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * iterationMessagesMax * size })
+	r.elect()
+	r.transfer(Transfer{To: 2})
+	ms, held := proposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*iterationMessagesMax)...)
+	r.post(ms...)
+	r.tickAndCollect(ElectionTicksDefault + 3)
+	for i, res := range held {
+		if !res.ended || res.Err != nil {
+			t.Fatalf("append %d: %+v", i, res)
+		}
+	}
+}
+
+func TestTransferRejectsInvalidRequests(t *testing.T) {
+	r := newFixture(t, nil)
+	r.disp.run()
+	early := r.transfer(Transfer{To: 2})
+	r.run()
+	var not *NotLeaderError
+	if !errors.As(early.err, &not) {
+		t.Fatalf("from a replica that does not lead: %v", early.err)
+	}
+	r = newFixture(t, nil)
+	r.elect()
+	term := r.status().Term
+	silent, unknown, old := r.transfer(Transfer{To: 3}), r.transfer(Transfer{To: 9}), r.transfer(Transfer{To: 2, Term: term - 1})
+	r.run()
+	if !errors.Is(silent.err, ErrNoSuccessor) || !errors.Is(unknown.err, ErrNoSuccessor) || !errors.As(old.err, &not) {
+		t.Fatalf("to a silent one: %v; to a stranger: %v; in an old term: %v", silent.err, unknown.err, old.err)
+	}
+	first, same, other, best := r.transfer(Transfer{To: 2}), r.transfer(Transfer{Replica: 2, Term: term}), r.transfer(Transfer{To: 3}), r.transfer(Transfer{})
+	r.run()
+	if !errors.Is(other.err, ErrTransferUnderWay) || first.ended || same.ended || best.ended {
+		t.Fatalf("while one is under way: %v, %+v, %+v", other.err, first, same)
+	}
+	r.system.Root.Stop(r.replica)
+	late := r.transfer(Transfer{To: 2})
+	r.run()
+	for _, end := range []*transferResult{first, same, best, late} {
+		if !errors.Is(end.err, ErrStopped) {
+			t.Fatalf("of a replica that stops: %v", end.err)
+		}
+	}
+}
+
+func TestTransferSkipsStoppingNodeUnlessNamed(t *testing.T) {
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 } })
+	r.elect() // node 3 never responds
+	best := r.transfer(Transfer{})
+	r.run()
+	if !errors.Is(best.err, ErrNoSuccessor) {
+		t.Fatalf("to the best: %+v", best)
+	}
+	r.transfer(Transfer{To: 2})
+	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+}
+
+func TestTransferRejectsUnresponsiveNode(t *testing.T) {
+	silent := false
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Silent = func(n raftcore.NodeID) bool { return silent && n == 2 } })
+	r.elect()
+	silent = true
+	ms, early := proposals(t, "a")
+	r.post(ms...)
+	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	named, best := r.transfer(Transfer{To: 2}), r.transfer(Transfer{})
+	ms, late := proposals(t, "b")
+	r.post(ms...)
+	// Appends are not held.
+	next := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	if !errors.Is(named.err, ErrNoSuccessor) || !errors.Is(best.err, ErrNoSuccessor) {
+		t.Fatalf("to the one that is named: %+v, to the best: %+v", named, best)
+	}
+	r.post(ack(app), ack(next))
+	if r.run(); !early[0].ended || !late[0].ended || late[0].Err != nil {
+		t.Fatalf("%+v, %+v", early[0], late[0])
+	}
+}
+
+func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
+	silent := false
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Silent = func(raftcore.NodeID) bool { return silent } })
+	r.elect()
+	end := r.transfer(Transfer{To: 2})
+	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+	silent = true
+	ms, held := proposals(t, "a")
+	r.post(ms...)
+	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	if r.run(); !errors.Is(end.err, ErrNoSuccessor) || !held[0].ended || held[0].Err != nil {
+		t.Fatalf("the transfer: %+v, an append that waited for it: %+v", end, held[0])
+	}
+}
+
+func TestTransferPicksReturnedNodeLast(t *testing.T) {
+	r := newFixture(t, nil)
+	r.elect()
+	st := r.status()
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.run()
+	for returned, want := range map[raftcore.NodeID]raftcore.ReplicaID{2: 3, 3: 2} {
+		r.actor.cfg.Returned = func(n raftcore.NodeID) bool { return n == returned }
+		if to := r.actor.leaderTransfer.successor(nil); to != want {
+			t.Errorf("node %d is just back: to replica %d, want %d", returned, to, want)
+		}
+	}
+	r.actor.cfg.Returned = func(raftcore.NodeID) bool { return true }
+	if to := r.actor.leaderTransfer.successor([]raftcore.NodeID{2}); to != 3 {
+		t.Errorf("nobody else is left: to replica %d, want 3", to)
+	}
+}
+
+func members(ids ...raftcore.ReplicaID) map[raftcore.ReplicaID]raftcore.NodeID {
+	all := map[raftcore.ReplicaID]raftcore.NodeID{}
+	for _, id := range ids {
+		all[id] = raftcore.NodeID(id)
+	}
+	return all
+}
+
+func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
+	r := newFixture(t, nil)
+	r.elect()
+	r.post(&SetTarget{raftcore.Target{ID: 1, Voters: members(1, 2, 4)}})
+	if out := r.run(); len(out) != 0 {
+		t.Fatalf("it acts without time having passed: %v", out)
+	}
+	r.tickAndCollect(3)
+	st := r.status()
+	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitLearner || st.WaitsFor != 4 {
+		t.Fatalf("the new one is no learner: %+v", st)
+	}
+	if r.tickAndCollect(20); r.counters.Changes.Load() != 1 {
+		t.Fatalf("%d changes while the learner is silent", r.counters.Changes.Load())
+	}
+	if i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 }); i < 0 || r.status().Progress[i].Node != 4 {
+		t.Fatalf("the board shows %+v", r.status().Progress)
+	}
+	r.post(inbound(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.tickAndCollect(1)
+	st = r.status()
+	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) || !slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
+		t.Fatalf("not joint: %+v", st)
+	}
+	if r.tickAndCollect(3); r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
+		t.Fatalf("%d changes: %+v", r.counters.Changes.Load(), r.status())
+	}
+	if r.tickAndCollect(20); r.counters.Changes.Load() != 3 {
+		t.Fatalf("%d changes: it goes on at its target", r.counters.Changes.Load())
+	}
+}
+
+// applyConfChange makes replica 2 the leader and has it commit a membership change.
+func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
+	r.t.Helper()
+	data, err := proto.Marshal(&raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.disp.run()
+	conf := raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 3,
+		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}}}))
+	r.run()
+	if st := r.status(); st.Applied != 3 || st.Joint {
+		r.t.Fatalf("not applied: %+v", st)
+	}
+}
+
+// wantNoCampaign fails the test if NodeGone, election timeouts or TimeoutNow make the replica
+// request votes.
+func (r *fixture) wantNoCampaign() {
+	r.t.Helper()
+	r.post(&NodeGone{Node: 2})
+	out := append(r.run(), r.tickAndCollect(100)...)
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 9, Commit: 3}))
+	out = append(out, r.run()...)
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 9}))
+	out = append(out, r.run()...)
+	out = append(out, r.tickAndCollect(100)...)
+	for _, s := range out {
+		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE || s.env.Type == raftv1.MessageType_MESSAGE_TYPE_VOTE {
+			r.t.Fatalf("it asks for votes: %v", s.env)
+		}
+	}
+	if st := r.status(); st.Role != raftcore.Follower || st.Term != 9 {
+		r.t.Fatalf("%+v", st)
+	}
+}
+
+func TestLearnerNeverCampaigns(t *testing.T) {
+	r := newFixture(t, nil)
+	r.applyConfChange(&raftpb.ConfChangeSingle{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(1))})
+	if st := r.status(); !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{1}) {
+		t.Fatalf("%+v", st)
+	}
+	r.wantNoCampaign()
+}
+
+func TestRemovedReplicaIdlesAndKeepsData(t *testing.T) {
+	r := newFixture(t, nil)
+	r.applyConfChange(&raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))})
+	if st := r.status(); slices.Contains(st.VoterIDs, 1) || st.membershipRole() != "no member" {
+		t.Fatalf("%+v", st)
+	}
+	r.wantNoCampaign()
+	if st := r.status(); st.Failure != "" || st.Applied != 3 {
+		t.Fatalf("it is not kept: %+v", st)
+	}
+}
+
+func TestResponseReachesNonMemberLeader(t *testing.T) {
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
+		c.Vouch = func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return id == 8 && n == 5 }
+	})
+	r.disp.run()
+	app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 1, Entries: []*raftv1.LogEntry{{Term: 9, Index: 2}}}
+	in := inbound(8, app)
+	in.From = 5
+	r.post(in)
+	if resp := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5); resp.ToReplica != 8 || resp.Reject {
+		t.Fatalf("%v", resp)
+	}
+	if st := r.status(); st.Leader != 5 {
+		t.Fatalf("%+v", st)
+	}
+}
+
+// Each CheckQuorum resets Raft's record of active followers. The status must not show them as
+// inactive.
+func TestUnderReplicatedStableAcrossCheckQuorum(t *testing.T) {
+	g := newGroup(t, Keep{})
+	g.propose("a")
+	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })
+	for tick := range 40 {
+		g.tick(1)
+		if st := g.nodes[1].status(); st.UnderReplicated() {
+			t.Fatalf("after %d ticks: %+v", tick+1, st.Progress)
+		}
+	}
+	g.isolated[3] = true
+	g.tick(2 * ElectionTicksDefault)
+	if !g.nodes[1].status().UnderReplicated() {
+		t.Error("a member that is cut off is not shown as silent")
+	}
+}

@@ -1,0 +1,106 @@
+package actors
+
+import (
+	"errors"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// sharedState is the state that all components of a replica share: its role in the group, its log
+// and its state machine.
+type sharedState struct {
+	cfg     ReplicaConfig
+	self    *actor.PID
+	root    *actor.RootContext
+	core    *raftcore.Core
+	log     *store.Log
+	machine Machine
+	state   store.State // applied state in memory; the stored copy follows through the LogWriter
+	origin  raftcore.Origin
+	// reloading is set while a snapshot has replaced the log, but state and machine still predate
+	// it.
+	reloading bool
+
+	// leaderTerm is the term in which this replica is leader, or 0 if it is not. Invariant: when it
+	// is 0, there are no waiters for appends or reads.
+	leaderTerm uint64
+	failure    error
+	corruption *store.DamageError // not repairable in place; see recordCorruption
+	repair     RepairStatus       // the Repairer's latest report on corrupt entries
+	// target is the membership that the cluster metadata wants for the group. It has no voters if
+	// no change is wanted.
+	target raftcore.Target
+
+	// membersChanged makes the next publish recompute the lists of voters and learners.
+	membersChanged bool
+	// nonMemberPeers maps replicas that are not in the local membership, but were admitted by
+	// ReplicaConfig.Vouch, to their nodes. It lets responses reach a leader that joined later. The
+	// map is small, and each membership change clears it.
+	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
+}
+
+// nodeOf returns the node that hosts a replica, from the membership or from nonMemberPeers, or 0 if
+// it is unknown.
+func (m *sharedState) nodeOf(id raftcore.ReplicaID) raftcore.NodeID {
+	if node, ok := m.state.Members[id]; ok {
+		return node
+	}
+	return m.nonMemberPeers[id]
+}
+
+// recordNonMemberPeer remembers the node of an admitted sender that is not a member.
+func (m *sharedState) recordNonMemberPeer(id raftcore.ReplicaID, node raftcore.NodeID) {
+	if _, member := m.state.Members[id]; member {
+		return
+	}
+	if m.nonMemberPeers == nil {
+		m.nonMemberPeers = map[raftcore.ReplicaID]raftcore.NodeID{}
+	}
+	m.nonMemberPeers[id] = node
+}
+
+func (m *sharedState) hasMember(n raftcore.NodeID) bool {
+	for _, node := range m.state.Members { // an existence check: the order does not matter
+		if node == n {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *sharedState) notLeaderError() error {
+	st := m.core.Status()
+	leader := m.nodeOf(st.Leader)
+	// Just elected and not serving yet, so there is no leader to hint at.
+	if st.Leader == m.log.Replica() {
+		leader = 0
+	}
+	return &NotLeaderError{Leader: leader, Term: st.Term}
+}
+
+// countRefusal counts a message that could not be converted to a Raft message.
+func (m *sharedState) countRefusal(err error) {
+	var refusal *raftcore.Refusal
+	if errors.As(err, &refusal) {
+		m.cfg.Core.Refuse(refusal.Reason)
+	}
+}
+
+// newWrite returns an empty Write whose completion is sent to this replica.
+func (m *sharedState) newWrite() *Write { return &Write{Batch: new(store.Batch), To: m.self} }
+
+// submitWrite sends a write to the LogWriter.
+func (m *sharedState) submitWrite(w *Write) { m.root.Send(m.cfg.Writer, w) }
+
+// scheduleIteration requests another loop iteration after the current one.
+func (m *sharedState) scheduleIteration() { m.root.Send(m.self, flush{}) }
+
+func (m *sharedState) groupAttrs(at raftcore.Position) []trace.Attr {
+	return []trace.Attr{
+		trace.Number(trace.AttrGroup, uint64(m.cfg.Group)), trace.Number(trace.AttrTerm, at.Term), trace.Number(trace.AttrIndex, uint64(at.Index)),
+	}
+}

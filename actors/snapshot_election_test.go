@@ -1,0 +1,39 @@
+package actors
+
+import (
+	"testing"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// snapshotRecorder is a SnapshotSender that only records the snapshots.
+type snapshotRecorder []*SnapshotSource
+
+func (a *snapshotRecorder) SendSnapshot(_ raftcore.NodeID, s *SnapshotSource) { *a = append(*a, s) }
+
+// A snapshot requested in the same Ready as the election must not be canceled (simulator seed
+// 8001558). A voter responds to a late message of the candidate's earlier term with an empty
+// acknowledgment in the new term, which etcd/raft takes for an empty log.
+func TestSnapshotAnnouncedAtElectionSurvives(t *testing.T) {
+	var sent snapshotRecorder
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Snapshots = &sent })
+	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
+	term := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
+	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
+		// Both responses arrive in one iteration.
+		inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
+	r.run()
+	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {
+		t.Fatalf("%d snapshots announced; %+v", len(sent), st)
+	}
+	if sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 1 {
+		t.Error("it was cancelled by the election that it came with")
+	}
+	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
+	r.run()
+	if !sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 0 {
+		t.Error("it goes on though its term is over")
+	}
+}

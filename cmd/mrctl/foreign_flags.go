@@ -1,0 +1,44 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// foreignFlags maps flags of the Kafka and Redpanda tools to a hint about the mrctl equivalent. If
+// flag is set, the hint applies only to commands that have that mrctl flag.
+var foreignFlags = map[string]struct{ flag, hint string }{
+	"bootstrap-server":   {"addr", "use --addr"},
+	"broker-list":        {"addr", "use --addr"},
+	"brokers":            {"addr", "use --addr"},
+	"topic":              {"", "pass the topic name as a positional argument"},
+	"replica-assignment": {"", "use mrctl partition move"},
+	"from-beginning":     {"from", "use --from earliest"},
+	"offset":             {"from", "use --from"},
+	"max-messages":       {"max", "use --max"},
+	"num":                {"max", "use --max"},
+	"config":             {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
+	"topic-config":       {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
+}
+
+// addForeignFlagHint adds a hint to an unknown-flag error if the flag is in foreignFlags.
+func addForeignFlagHint(cmd *cobra.Command, err error) error {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return err
+	}
+	equivalent, known := foreignFlags[unknown.GetSpecifiedName()]
+	if !known || equivalent.flag != "" && cmd.Flags().Lookup(equivalent.flag) == nil {
+		return err
+	}
+	return hintedError{fmt.Errorf("%w; %s", err, equivalent.hint)}
+}
+
+// hintedError is an error that already includes a hint. It has no Unwrap method, so that
+// cliutil.Flag does not add a second hint.
+type hintedError struct{ err error }
+
+func (t hintedError) Error() string { return t.err.Error() }

@@ -1,0 +1,301 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+const (
+	// stopTimeout is how long the temporary cluster may take to shut down before it is killed.
+	// Killing it is safe because its data is deleted anyway.
+	stopTimeout = 15 * time.Second
+	// stderrTailBytes is how much of the temporary cluster's stderr an error message includes.
+	stderrTailBytes = 4 << 10
+
+	// These constants define the values of --base-port that freeBasePort tries.
+	basePortFirst  = 17070
+	basePortStep   = 100
+	basePortsTried = 50
+)
+
+// portOffsets are the ports that "multiraftd dev --nodes 1" listens on, relative to --base-port.
+// The first is the client port.
+var portOffsets = []int{1, 11, 21}
+
+// rehearseOptions holds the flags of "mrctl backup rehearse", which restores a backup into a
+// temporary cluster and compares the result with the backup.
+type rehearseOptions struct {
+	*cli.Options
+	s3     *s3Flags
+	binary string
+	dir    string
+	until  string
+	topics []string
+}
+
+// rehearseResult is the output of "mrctl backup rehearse".
+type rehearseResult struct {
+	Dir            string                `json:"dir"`
+	Same           bool                  `json:"same"`
+	Topics         []rehearseTopicResult `json:"topics"`
+	ConsumerGroups int                   `json:"consumer_groups"`
+	RestoreSeconds float64               `json:"restore_seconds"`
+	CompareSeconds float64               `json:"compare_seconds"`
+}
+
+type rehearseTopicResult struct {
+	Name       string `json:"name"`
+	Partitions int    `json:"partitions"`
+	Records    int64  `json:"records"`
+	Bytes      int64  `json:"bytes"`
+}
+
+func newRehearseCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
+	r := &rehearseOptions{Options: o, s3: s3}
+	cmd := &cobra.Command{
+		Use:   "rehearse " + locationArg + " [--until TIME]",
+		Short: "Test a backup by restoring it into a temporary local cluster",
+		Long: `Test a backup by restoring it into a temporary one-node cluster on this machine. mrctl
+compares all restored records and committed offsets with the backup, reports how long
+the restore took, and then removes the temporary cluster. No other cluster is contacted.
+
+The multiraftd binary must be in the same directory as mrctl or on the PATH. The
+temporary cluster needs as much free disk space as the size of the backup. Its data goes
+to the system's temporary directory unless you set --work-dir.`,
+		Example: cli.Examples(
+			"mrctl backup rehearse /var/backups/multiraftd",
+			"mrctl backup rehearse s3://backups/prod --topic orders --work-dir /mnt/scratch",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&r.until, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
+	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&r.binary, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
+	f.StringVar(&r.dir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
+	return cmd
+}
+
+func (r *rehearseOptions) run(cmd *cobra.Command, location string) (err error) {
+	if err := r.Validate(); err != nil {
+		return err
+	}
+	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
+	if o.Until, err = parseUntil(cmd, r.until); err != nil {
+		return err
+	}
+	if o.Place, err = r.s3.open(location); err != nil {
+		return err
+	}
+	// Fail on an unreadable backup before starting a cluster.
+	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil {
+		return err
+	}
+	if r.binary == "" {
+		if r.binary, err = findMultiraftd(); err != nil {
+			return err
+		}
+	}
+	dir, err := os.MkdirTemp(r.dir, "mrctl-rehearsal-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	cluster, err := startTempCluster(cmd.Context(), r.binary, dir)
+	if err != nil {
+		return err
+	}
+	res, err := r.restore(cluster, cmd.ErrOrStderr(), o)
+	if err = errors.Join(err, cluster.stop()); err != nil {
+		return err
+	}
+	res.Dir = location
+	return r.report(cmd, res)
+}
+
+// findMultiraftd returns the path of the multiraftd binary. It prefers the binary next to mrctl,
+// which is from the same release, to one on the PATH.
+func findMultiraftd() (string, error) {
+	name := "multiraftd"
+	if runtime.GOOS == "windows" {
+		name += ".exe"
+	}
+	if self, err := os.Executable(); err == nil {
+		if beside := filepath.Join(filepath.Dir(self), name); exists(beside) {
+			return beside, nil
+		}
+	}
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", cli.UsageError(errors.New("cannot start a temporary cluster for the test restore: multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
+	}
+	return path, nil
+}
+
+// restore restores the backup twice. The second run does the comparison, because a restore checks
+// each record that already exists against the backup.
+func (r *rehearseOptions) restore(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*rehearseResult, error) {
+	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
+	if err != nil {
+		return nil, err
+	}
+	res := &rehearseResult{Topics: []rehearseTopicResult{}}
+	once := func() (restored []backup.Restored, took float64, err error) {
+		o.Progress = &backup.Progress{}
+		done := showProgress(stderr, o.Progress)
+		began := time.Now()
+		restored, err = backup.Restore(cluster.ctx, c, o)
+		done()
+		return restored, time.Since(began).Seconds(), err
+	}
+	restored, took, err := once()
+	if err == nil {
+		res.RestoreSeconds = took
+		// The first run printed the notes and created the users.
+		o.Note, o.Users = nil, backup.UsersLeft
+		restored, res.CompareSeconds, err = once()
+	}
+	if err == nil {
+		err = res.compare(restored)
+	}
+	return res, errors.Join(err, c.Close())
+}
+
+// compare checks that the second restore found every record already present and skipped no consumer
+// group, and fills in the result.
+func (r *rehearseResult) compare(restored []backup.Restored) error {
+	groups := map[string]bool{}
+	for _, t := range restored {
+		if t.Records > 0 || t.WereThere != t.Topic.Records() {
+			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
+		}
+		r.Topics = append(r.Topics, rehearseTopicResult{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
+		for _, g := range t.Groups {
+			if groups[g.Name] = true; g.Left != "" {
+				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", g.Name, g.Left)
+			}
+		}
+	}
+	r.Same, r.ConsumerGroups = true, len(groups)
+	return nil
+}
+
+func (r *rehearseOptions) report(cmd *cobra.Command, res *rehearseResult) error {
+	var records, size int64
+	for _, t := range res.Topics {
+		records, size = records+t.Records, size+t.Bytes
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. The restore took %.1f s and the comparison took %.1f s\n",
+		records, float64(size)/1e6, res.ConsumerGroups, res.RestoreSeconds, res.CompareSeconds)
+	return r.Print(cmd.OutOrStdout(), res, func(w io.Writer) {
+		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tSTATUS")
+		for _, t := range res.Topics {
+			fmt.Fprintf(w, "%s\t%d\t%d\t%d\tSAME\n", t.Name, t.Partitions, t.Records, t.Bytes)
+		}
+	})
+}
+
+// tempCluster is the one-node multiraftd process that a test restore uses.
+type tempCluster struct {
+	ctx       context.Context // canceled when the process exits
+	addr      string
+	terminate context.CancelFunc
+	exited    chan struct{}
+	err       error // the process's exit error; valid once exited is closed
+	stderr    bytes.Buffer
+}
+
+func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, error) {
+	base, err := freeBasePort()
+	if err != nil {
+		return nil, err
+	}
+	r := &tempCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+portOffsets[0]), exited: make(chan struct{})}
+	// The process must outlive a canceled ctx, so that stop can shut it down cleanly.
+	running, terminate := context.WithCancel(context.WithoutCancel(ctx))
+	r.terminate = terminate
+	ctx, cancel := context.WithCancelCause(ctx)
+	r.ctx = ctx
+	cmd := exec.CommandContext(running, binary, "dev", "--nodes", "1", "--base-port", fmt.Sprint(base), "--kafka-port", "0", "--data-dir", dir, "--log-level", "error")
+	cmd.Stderr = &r.stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = stopTimeout
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits
+		dieWithParent(cmd)
+		err := cmd.Start()
+		started <- err
+		if err == nil {
+			r.err = cmd.Wait()
+			cancel(errors.New("the multiraftd process started for the test restore has exited"))
+		}
+		close(r.exited)
+	}()
+	if err := <-started; err != nil {
+		terminate()
+		return nil, fmt.Errorf("%s: %w", binary, err)
+	}
+	return r, nil
+}
+
+// stop shuts the process down. It returns an error if the process had already exited.
+func (r *tempCluster) stop() error {
+	select {
+	case <-r.exited:
+		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.err, r.stderrTail())
+	default:
+	}
+	r.terminate()
+	<-r.exited
+	return nil
+}
+
+// stderrTail returns the end of the process's stderr, for use in an error message.
+func (r *tempCluster) stderrTail() string {
+	stderr := strings.TrimSpace(r.stderr.String())
+	if len(stderr) > stderrTailBytes {
+		stderr = stderr[len(stderr)-stderrTailBytes:]
+	}
+	return cmp.Or(stderr, "multiraftd wrote nothing to stderr")
+}
+
+// freeBasePort returns a base port for which all ports in portOffsets are free.
+func freeBasePort() (int, error) {
+	for i := range basePortsTried {
+		base := basePortFirst + i*basePortStep
+		if portsFree(base) {
+			return base, nil
+		}
+	}
+	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", basePortFirst, basePortFirst+basePortsTried*basePortStep)
+}
+
+func portsFree(base int) bool {
+	for _, offset := range portOffsets {
+		lis, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+offset))
+		if err != nil || lis.Close() != nil {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"errors"
+
+	"github.com/multiraftd/multiraftd/client"
+)
+
+// Exit codes of mrctl. Scripts depend on these values, which docs/mrctl.md documents.
+const (
+	ExitOK             = 0
+	ExitFailed         = 1
+	ExitUsage          = 2
+	ExitOutcomeUnknown = 3
+	ExitUnreachable    = 4
+	ExitNotAllowed     = 5
+	ExitCheckFailed    = 10
+)
+
+// ErrCheckFailed means that a check, such as "cluster health", ran and had a negative result. The
+// command has already printed that result, so the error only sets the exit code.
+var ErrCheckFailed = errors.New("no")
+
+// usageError wraps an error that an invalid command line caused.
+type usageError struct{ error }
+
+func (e usageError) Unwrap() error { return e.error }
+
+// UsageError marks err as a usage error, which exits with ExitUsage. It returns nil for nil.
+func UsageError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return usageError{err}
+}
+
+// ExitCode returns the exit code for a command's error.
+func ExitCode(err error) int {
+	var u usageError
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.As(err, &u):
+		return ExitUsage
+	case errors.Is(err, ErrCheckFailed):
+		return ExitCheckFailed
+	case errors.Is(err, client.OutcomeUnknown):
+		return ExitOutcomeUnknown
+	case errors.Is(err, client.LoginFailed), errors.Is(err, client.NotAllowed):
+		return ExitNotAllowed
+	case errors.Is(err, client.ErrUnreachable):
+		return ExitUnreachable
+	}
+	return ExitFailed
+}

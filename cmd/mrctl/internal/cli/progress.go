@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+)
+
+// ProgressInterval is how often a long-running command prints its progress.
+const ProgressInterval = time.Second
+
+// Repeat calls f once per interval on a new goroutine. The returned function stops the goroutine
+// and waits for it to exit.
+func Repeat(interval time.Duration, f func()) (stop func()) {
+	done, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				f()
+			case <-done:
+				return
+			}
+		}
+	}()
+	return func() { close(done); <-ended }
+}
+
+// pollInterval is how long WaitFor sleeps between two progress queries.
+const pollInterval = 250 * time.Millisecond
+
+// WaitFor calls poll until it reports that an operation is done. It prints each new state to
+// stderr, prefixed with label, and fails if the state does not change for --timeout.
+func (o *Options) WaitFor(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
+	c, err := o.Open(cmd.Context())
+	if err != nil {
+		return err
+	}
+	return errors.Join(o.pollProgress(cmd, c, label, poll), c.Close())
+}
+
+func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label string, poll func(context.Context, *client.Client) (string, bool, error)) error {
+	last, changed := "", time.Now()
+	for {
+		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
+		state, done, err := poll(ctx, c)
+		cancel()
+		if err != nil {
+			return err
+		}
+		if state != last {
+			last, changed = state, time.Now()
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
+		}
+		if done {
+			return nil
+		}
+		if time.Since(changed) > o.Timeout {
+			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster. Rerun the command to keep watching", label, o.Timeout, last)
+		}
+		select {
+		case <-cmd.Context().Done():
+			return cmd.Context().Err()
+		case <-time.After(pollInterval):
+		}
+	}
+}

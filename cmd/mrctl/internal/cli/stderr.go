@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+)
+
+// syncWriter serializes writes to stderr, which partition readers, progress reports and the
+// client's logger use concurrently.
+type syncWriter struct {
+	mu sync.Mutex
+	io.Writer
+}
+
+func (t *syncWriter) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.Writer.Write(p)
+}
+
+// plainLogHandler is a slog.Handler that formats the client's log records like mrctl's own
+// messages: "mrctl: no node is reachable; retrying: call append, for 3s". It omits the level, and
+// ignores WithAttrs and WithGroup, which the client does not use.
+type plainLogHandler struct{ io.Writer }
+
+func (plainLogHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (s plainLogHandler) WithAttrs([]slog.Attr) slog.Handler     { return s }
+func (s plainLogHandler) WithGroup(string) slog.Handler          { return s }
+
+func (s plainLogHandler) Handle(_ context.Context, r slog.Record) error {
+	var details []string
+	r.Attrs(func(a slog.Attr) bool {
+		details = append(details, a.Key+" "+a.Value.String())
+		return true
+	})
+	message := strings.TrimPrefix(r.Message, "multiraftd: ")
+	if len(details) > 0 {
+		message += ": " + strings.Join(details, ", ")
+	}
+	_, err := fmt.Fprintf(s, "mrctl: %s\n", message)
+	return err
+}

@@ -1,0 +1,358 @@
+package records
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+)
+
+const (
+	// ReadBufferBytes is the size of the buffer through which read writes stdout.
+	ReadBufferBytes = 256 << 10
+	// batchRecordsMax limits how many records of one partition are printed in a row when several
+	// partitions are followed.
+	batchRecordsMax = 1024
+	// contextCheckRecords is the number of records that printPartition prints between two checks
+	// for cancellation.
+	contextCheckRecords = 1024
+)
+
+type readOptions struct {
+	*cli.Options
+	topic     string
+	partition int64
+	from, to  string
+	max       int64
+	follow    bool
+	format    string
+	group     string
+
+	config client.ReadConfig
+	write  recordWriter
+}
+
+const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
+value of every record, one partition after another, and exits at the end of the topic.
+
+--from sets where to start reading in each partition:
+
+  start, earliest   Start at the oldest retained record.
+  end, latest       Start at the end of the partition, and print only new records.
+  OFFSET            Start at this offset, such as 1200.
+  @TIME             Start at this time, such as @2026-01-31T12:00:00Z.
+  DURATION          Start this long ago, such as 15m for 15 minutes ago.
+
+If a partition has not reached the --from offset yet, mrctl skips that partition. With
+--follow, mrctl waits for the partition to reach the offset.
+
+With --group, mrctl joins a consumer group, resumes from the committed offsets, and
+commits the offsets of the records that it prints. In a consumer group, --from applies
+only to partitions without a committed offset.`
+
+// NewReadCommand returns the "mrctl read" command.
+func NewReadCommand(o *cli.Options) *cobra.Command {
+	r := &readOptions{Options: o}
+	cmd := &cobra.Command{
+		Use:     "read TOPIC",
+		Aliases: []string{"consume"},
+		Short:   "Consume records from a topic and print them (alias: consume)",
+		Long:    readHelp,
+		Example: cli.Examples(
+			"mrctl read orders",
+			"mrctl consume orders --from latest --follow",
+			"mrctl read orders --partition 2 --from 1200 --max 10",
+			"mrctl read orders --group billing --print offset,key,value",
+		),
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.topic = args[0]
+			if err := r.validate(cmd); err != nil {
+				return err
+			}
+			return r.run(cmd)
+		},
+	}
+	f := cmd.Flags()
+	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
+	f.StringVar(&r.from, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
+	f.StringVar(&r.to, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
+	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
+	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
+	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
+	f.StringVar(&r.format, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
+	return cmd
+}
+
+func (r *readOptions) validate(cmd *cobra.Command) error {
+	if err := r.Options.Validate(); err != nil {
+		return err
+	}
+	f := cmd.Flags()
+	if f.Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
+		return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+	}
+	if r.follow && f.Changed("to") {
+		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
+	}
+	if r.max < 0 {
+		return cli.UsageError(errors.New("--max must not be negative"))
+	}
+	r.from, r.to = flagvalue.CanonicalPosition(r.from), flagvalue.CanonicalPosition(r.to)
+	from, err := flagvalue.ParsePosition("--from", r.from)
+	if err != nil {
+		return cli.UsageError(err)
+	}
+	to, err := flagvalue.ParseTo(r.to)
+	if err != nil {
+		return cli.UsageError(err)
+	}
+	if r.Output == "json" && !f.Changed("print") {
+		r.format = "json"
+	}
+	r.config = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout}
+	if r.write, err = parseFormat(r.format); err != nil {
+		return cli.UsageError(err)
+	}
+	return r.validateGroup(cmd)
+}
+
+func (r *readOptions) run(cmd *cobra.Command) error {
+	c, err := r.Open(cmd.Context())
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	defer r.Stdout.NotifyClosed(cancel)()
+	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
+	if r.group != "" {
+		err = r.readGroup(ctx, c, out)
+	} else {
+		err = r.read(ctx, c, out)
+	}
+	if errors.Is(err, context.Canceled) && (r.follow || cmd.Context().Err() == nil) {
+		err = nil // an interrupt is the normal end of --follow, and a closed stdout is not an error
+	}
+	return errors.Join(err, out.Flush(), c.Close())
+}
+
+func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Writer) error {
+	readers, err := r.openReaders(ctx, c)
+	defer closeAll(readers)
+	if err != nil {
+		return err
+	}
+	left := r.max
+	if left == 0 {
+		left = -1
+	}
+	if r.follow && len(readers) > 1 {
+		return r.merge(ctx, readers, out, left)
+	}
+	for _, pr := range readers {
+		if left, err = r.printPartition(ctx, pr, out, left); err != nil || left == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+func closeAll(readers []partitionReader) {
+	for _, pr := range readers {
+		_ = pr.Close() // Close only ends a stream and cannot fail
+	}
+}
+
+type partitionReader struct {
+	*client.Reader
+	partition uint32
+	from      int64 // Next skips records below this offset
+}
+
+func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
+	for {
+		rec, err := pr.Reader.Next(ctx)
+		if err != nil || rec.Offset >= pr.from {
+			return rec, err
+		}
+	}
+}
+
+// openReaders opens one reader per partition. It fetches the end offsets of all partitions in one
+// call, so that they all date from the start of the command.
+func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
+	opening, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	configs, err := r.readConfigs(opening, c)
+	if err != nil {
+		return nil, err
+	}
+	from := r.fromOffset()
+	var readers []partitionReader
+	for _, cfg := range configs {
+		reader, err := c.NewReader(opening, r.topic, cfg)
+		if err != nil {
+			return readers, err
+		}
+		r.skipTruncated(reader, cfg)
+		readers = append(readers, partitionReader{reader, cfg.Partition, from})
+	}
+	return readers, nil
+}
+
+// fromOffset returns the offset given in --from, or 0 if --from is not an offset.
+func (r *readOptions) fromOffset() int64 {
+	from, _ := strconv.ParseInt(r.from, 10, 64)
+	return from
+}
+
+func (r *readOptions) readConfigs(ctx context.Context, c *client.Client) ([]client.ReadConfig, error) {
+	cfg, from := r.config, r.fromOffset()
+	var partitions []uint32 // empty means all partitions
+	if r.partition >= 0 {
+		cfg.Partition = uint32(r.partition)
+		if !r.follow || from == 0 {
+			return []client.ReadConfig{cfg}, nil
+		}
+		partitions = append(partitions, cfg.Partition)
+	}
+	toEnd := !r.follow && r.to == "end"
+	desc, err := c.Describe(ctx, r.topic, toEnd || from > 0, partitions...)
+	if err != nil {
+		return nil, err
+	}
+	var configs, shorter, later []client.ReadConfig
+	for _, p := range desc.GetPartitions() {
+		cfg.Partition = p.GetPartition()
+		end := p.GetHighWatermark() // -1 if unknown
+		if toEnd && end >= 0 && r.from != "end" {
+			cfg.To = client.Offset(end)
+		}
+		if end < 0 || end >= from {
+			configs = append(configs, cfg)
+			continue
+		}
+		shorter = append(shorter, cfg)
+		if r.follow { // the partition may reach the offset later
+			cfg.From = client.Offset(end)
+			later = append(later, cfg)
+			cfg.From = r.config.From
+		}
+	}
+	// No partition has reached the offset. Read them anyway, so that the first reader reports the
+	// out-of-range error.
+	if len(configs) == 0 && !r.follow {
+		return shorter, nil
+	}
+	return append(configs, later...), nil
+}
+
+// skipTruncated makes reader print a warning and continue when retention deletes records before
+// they are read. A reader that starts exactly at the offset given in --from fails instead.
+func (r *readOptions) skipTruncated(reader *client.Reader, cfg client.ReadConfig) {
+	from := r.fromOffset()
+	if cfg.From == client.Offset(from) {
+		return
+	}
+	reader.SkipTruncated(func(first, next int64) {
+		if first = max(first, from); first < next {
+			fmt.Fprintf(r.Stderr, "%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n", r.topic, cfg.Partition, first, next-1, next)
+		}
+	})
+}
+
+// printPartition prints at most left records of one partition, and returns how many may still be
+// printed. A negative left means no limit.
+func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, out *bufio.Writer, left int64) (int64, error) {
+	for n := 0; left != 0; n++ {
+		if n%contextCheckRecords == 0 && ctx.Err() != nil {
+			return left, ctx.Err()
+		}
+		if r.follow && pr.Buffered() == 0 {
+			if err := out.Flush(); err != nil {
+				return left, err
+			}
+		}
+		rec, err := pr.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return left, nil
+		}
+		if err != nil {
+			return left, err
+		}
+		if err := r.write(out, pr.partition, &rec); err != nil {
+			return left, err
+		}
+		left--
+	}
+	return left, nil
+}
+
+// merge follows several partitions. One goroutine per partition reads batches of records, and the
+// calling goroutine prints them.
+func (r *readOptions) merge(ctx context.Context, readers []partitionReader, out *bufio.Writer, left int64) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	batches := make(chan partitionBatch)
+	var wg sync.WaitGroup
+	defer wg.Wait() // the goroutines must exit before the caller closes the readers
+	defer cancel(nil)
+	for _, pr := range readers {
+		wg.Go(func() { followPartition(ctx, cancel, pr, batches) })
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case next := <-batches:
+			for i := range next.records {
+				if left == 0 {
+					return nil
+				}
+				if err := r.write(out, next.partition, &next.records[i]); err != nil {
+					return err
+				}
+				left--
+			}
+		}
+		if err := out.Flush(); err != nil || left == 0 {
+			return err
+		}
+	}
+}
+
+// partitionBatch holds consecutive records of one partition that were available without waiting.
+type partitionBatch struct {
+	partition uint32
+	records   []client.Record
+}
+
+// followPartition sends the records of one partition to batches until ctx ends. On an error it
+// calls fail, which stops all partitions.
+func followPartition(ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, batches chan<- partitionBatch) {
+	for {
+		next := partitionBatch{partition: pr.partition}
+		for len(next.records) == 0 || pr.Buffered() > 0 && len(next.records) < batchRecordsMax {
+			rec, err := pr.Next(ctx)
+			if err != nil {
+				fail(err)
+				return
+			}
+			next.records = append(next.records, rec)
+		}
+		select {
+		case batches <- next:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package records
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+// validateGroup rejects the flags that conflict with --group. The consumer group determines which
+// partitions a member reads, and from which offsets.
+func (r *readOptions) validateGroup(cmd *cobra.Command) error {
+	f := cmd.Flags()
+	switch {
+	case !f.Changed("group"):
+		return nil
+	case r.group == "":
+		return cli.UsageError(errors.New("--group needs a consumer group name"))
+	case f.Changed("partition"):
+		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
+	case f.Changed("to"):
+		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
+	case r.config.From == client.Offset(r.fromOffset()):
+		return cli.UsageError(errors.New("with --group, --from cannot be an offset: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
+	}
+	return nil
+}
+
+// readGroup consumes as a member of a consumer group. A record counts as processed, and can be
+// committed, once it has been written to stdout and, if stdout is a pipe, read from the pipe.
+func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
+	joining, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	k, err := c.NewConsumer(joining, r.group, []string{r.topic}, client.ConsumerConfig{From: r.config.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, k.Close()) }()
+	r.Stdout.TrackReads(ctx)
+	for n := int64(0); r.max == 0 || n < r.max; n++ {
+		rec, err := k.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(r.write(out, rec.Partition, &rec.Record), out.Flush()); err != nil {
+			return err
+		}
+		if !r.Stdout.WaitConsumed(ctx) {
+			return ctx.Err()
+		}
+	}
+	committing, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.Timeout)
+	defer cancel()
+	return k.Commit(committing)
+}

@@ -1,0 +1,310 @@
+package security
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const aclSyntaxHelp = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
+
+OPERATION is read, write, create, delete, alter, describe, describe-configs,
+alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
+read, write, alter or delete also allows describe.
+
+RESOURCE is topic:NAME, group:NAME (a consumer group) or cluster. A trailing * matches
+every name with that prefix, as in 'topic:orders.*'.`
+
+// NewACLCommand returns the "mrctl acl" command.
+func NewACLCommand(o *cli.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "acl",
+		Short: "Manage access control lists (ACLs)",
+		Long: `Manage access control lists (ACLs). An ACL allows or denies one operation on a resource
+for a principal (a user).
+
+` + aclSyntaxHelp,
+		Example: cli.Examples(
+			"mrctl acl allow User:billing read 'topic:orders.*'",
+			"mrctl acl list",
+			"mrctl acl explain User:billing read topic:orders.eu",
+		),
+		Args: cobra.NoArgs,
+		RunE: cli.RequireSubcommand,
+	}
+	cmd.AddCommand(newACLListCommand(o), newACLAddCommand(o, "allow", "Add an ACL that allows an operation", client.Allow),
+		newACLAddCommand(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow", client.Deny), newACLRemoveCommand(o), newACLExplainCommand(o))
+	return cmd
+}
+
+// operations lists the ACL operations for shell completion. The cluster, not mrctl, checks which
+// operations are valid for a resource.
+var operations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all"}
+
+// completeACL provides shell completion for the arguments PRINCIPAL OPERATION RESOURCE.
+func completeACL(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	switch len(args) {
+	case 0:
+		return []string{"User:"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+	case 1:
+		return operations, cobra.ShellCompDirectiveNoFileComp
+	case 2:
+		return []string{"topic:", "group:", "cluster"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+	}
+	return nil, cobra.ShellCompDirectiveNoFileComp
+}
+
+// parseACL parses the arguments PRINCIPAL OPERATION RESOURCE. newACL is client.Allow or
+// client.Deny, and from is the client IP address, or empty for any address.
+func parseACL(args []string, from string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
+	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
+		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
+	}
+	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
+	r.Host = from
+	return r, nil
+}
+
+// shellSafeWord matches a word that needs no quoting in any shell.
+var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_.:/@%+=-]+$`)
+
+func shellQuote(word string) string {
+	if shellSafeWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// formatACL formats an ACL as the arguments of the "mrctl acl" command that would create it.
+func formatACL(r *multiraftv1.AccessRule) string { return strings.Join(aclArgs(r), " ") }
+
+func aclArgs(r *multiraftv1.AccessRule) []string {
+	words := []string{"allow", shellQuote(r.GetPrincipal()), r.GetOperation(), shellQuote(formatResource(r))}
+	if r.GetDeny() {
+		words[0] = "deny"
+	}
+	if r.GetHost() != "" {
+		words = append(words, "--from", shellQuote(r.GetHost()))
+	}
+	return words
+}
+
+func formatResource(r *multiraftv1.AccessRule) string {
+	switch {
+	case r.GetKind() == "cluster":
+		return r.GetKind()
+	case r.GetPrefixed():
+		return r.GetKind() + ":" + r.GetName() + "*"
+	}
+	return r.GetKind() + ":" + r.GetName()
+}
+
+// aclView is the JSON form of an ACL.
+type aclView struct {
+	Principal string `json:"principal"`
+	Operation string `json:"operation"`
+	Resource  string `json:"resource"`
+	Deny      bool   `json:"deny"`
+	From      string `json:"from,omitempty"`
+}
+
+func newACLView(r *multiraftv1.AccessRule) *aclView {
+	if r == nil {
+		return nil
+	}
+	return &aclView{r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost()}
+}
+
+func newACLListCommand(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list [PRINCIPAL]",
+		Short: "List ACLs, printed as mrctl commands that would recreate them",
+		Example: cli.Examples(
+			"mrctl acl list",
+			"mrctl acl list User:billing",
+		),
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			principal := ""
+			if len(args) > 0 {
+				principal = "User:" + strings.TrimPrefix(args[0], "User:")
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				rules, err := c.ListRules(ctx, principal)
+				if err != nil {
+					return err
+				}
+				lines := make([]*aclView, 0, len(rules))
+				for _, r := range rules {
+					lines = append(lines, newACLView(r))
+				}
+				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
+					for _, r := range rules {
+						fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(aclArgs(r), "\t"))
+					}
+				})
+			})
+		},
+	}
+}
+
+func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) *cobra.Command {
+	var from string
+	cmd := &cobra.Command{
+		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
+		Example: cli.Examples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
+		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeACL,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			rule, err := parseACL(args, from, newACL)
+			if err != nil {
+				return err
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.ChangeRules(ctx, []*multiraftv1.AccessRule{rule}, nil)
+				if err != nil {
+					return err
+				}
+				status := "added"
+				if resp.GetAdded() == 0 {
+					status = "there already"
+				}
+				return printACLChange(o, cmd, formatACL(rule), resp.GetAdded(), status)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address (default: any address)")
+	return cmd
+}
+
+func printACLChange(o *cli.Options, cmd *cobra.Command, rule string, changed uint32, status string) error {
+	v := struct {
+		Changed uint32 `json:"changed"` // number of ACLs added or removed
+	}{changed}
+	return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "RULE\tSTATUS\n%s\t%s\n", rule, status) })
+}
+
+func newACLRemoveCommand(o *cli.Options) *cobra.Command {
+	var from string
+	cmd := &cobra.Command{
+		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Short: "Remove an ACL",
+		Long: `Remove the ACLs that match the arguments, whether they allow or deny the operation. To
+remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny ...".
+
+` + aclSyntaxHelp,
+		Example: cli.Examples(
+			"mrctl acl remove User:billing read 'topic:orders.*'",
+			"mrctl acl remove deny User:billing read topic:orders.secret",
+		),
+		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, withoutVerb(args)) },
+		ValidArgsFunction: completeACL,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var rules []*multiraftv1.AccessRule
+			// The iteration order does not matter, because both ACLs go into one request.
+			for verb, newACL := range map[string]func(user, operation, resource string) *multiraftv1.AccessRule{"allow": client.Allow, "deny": client.Deny} {
+				if len(args) == 4 && args[0] != verb {
+					continue
+				}
+				rule, err := parseACL(withoutVerb(args), from, newACL)
+				if err != nil {
+					return err
+				}
+				rules = append(rules, rule)
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.ChangeRules(ctx, nil, rules)
+				if err == nil && resp.GetRemoved() == 0 {
+					err = errors.New("no matching ACL to remove; to see the existing ACLs, run mrctl acl list")
+				}
+				if err != nil {
+					return err
+				}
+				return printACLChange(o, cmd, strings.Join(args, " "), resp.GetRemoved(), "removed")
+			})
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", "", "remove the ACL that applies only to clients at this `IP` address")
+	return cmd
+}
+
+func withoutVerb(args []string) []string {
+	if len(args) > 0 && (args[0] == "allow" || args[0] == "deny") {
+		return args[1:]
+	}
+	return args
+}
+
+// Explanation is the JSON output of "mrctl acl explain".
+type Explanation struct {
+	Allowed       bool     `json:"allowed"`
+	Rule          *aclView `json:"rule"` // the deciding ACL; null if none matches
+	Admin         bool     `json:"admin"`
+	Authorization bool     `json:"authorization"`
+}
+
+func newACLExplainCommand(o *cli.Options) *cobra.Command {
+	var from string
+	cmd := &cobra.Command{
+		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Short: "Show which ACL allows or denies an operation; exit with code 10 if denied",
+		Long: `Check whether a principal may perform an operation, and show the ACL that allows or
+denies it. The command exits with code 10 if the operation is denied. The check
+evaluates the ACLs even when authorization is disabled.
+
+` + aclSyntaxHelp,
+		Example:           cli.Examples("mrctl acl explain User:billing read topic:orders.eu"),
+		Args:              cobra.ExactArgs(3),
+		ValidArgsFunction: completeACL,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			asked, err := parseACL(args, from, client.Allow)
+			if err != nil {
+				return err
+			}
+			// A trailing * is literal here, not a prefix match.
+			_, name, _ := strings.Cut(args[2], ":")
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				resp, err := c.ExplainAccess(ctx, &multiraftv1.ExplainAccessRequest{Principal: asked.GetPrincipal(), Operation: asked.GetOperation(), Kind: asked.GetKind(), Name: name, Host: from})
+				if err != nil {
+					return err
+				}
+				v := Explanation{resp.GetAllowed(), newACLView(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
+				if err := o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, formatDecision(asked, resp)) }); err != nil {
+					return err
+				}
+				if !resp.GetAuthorization() {
+					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
+				}
+				if !resp.GetAllowed() {
+					return cli.ErrCheckFailed
+				}
+				return nil
+			})
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
+	return cmd
+}
+
+func formatDecision(asked *multiraftv1.AccessRule, resp *multiraftv1.ExplainAccessResponse) string {
+	may, decided := "may", "allowed"
+	if !resp.GetAllowed() {
+		may, decided = "may not", "denied"
+	}
+	prefix := fmt.Sprintf("%s %s %s %s: ", asked.GetPrincipal(), may, asked.GetOperation(), formatResource(asked))
+	switch {
+	case resp.GetAdmin():
+		return prefix + "the user is a super user (--admins) and needs no ACL"
+	case resp.GetRule() != nil:
+		return prefix + decided + " by the ACL [" + formatACL(resp.GetRule()) + "]"
+	}
+	return prefix + "no ACL allows the operation. To allow it, run: mrctl acl " + formatACL(asked)
+}

@@ -1,0 +1,184 @@
+package security
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// useDefault is the flag value that makes a user inherit the default quota.
+const useDefault = "default"
+
+// rateLimit is the produce or consume limit of a quota.
+type rateLimit struct {
+	Bytes uint64 `json:"bytes"` // per second; 0 means unlimited
+	Own   bool   `json:"own"`   // false if inherited from the default quota
+}
+
+func (p rateLimit) String() string {
+	if p.Own || p.Bytes == 0 {
+		return formatRate(p.Bytes)
+	}
+	return formatRate(p.Bytes) + " (" + useDefault + ")"
+}
+
+// quota limits the combined throughput of a user's clients on each node.
+type quota struct {
+	Appends rateLimit `json:"appends"`
+	Reads   rateLimit `json:"reads"`
+}
+
+// effectiveQuota returns the quota that applies to a user, given the user's own quota and the
+// default quota.
+func effectiveQuota(own, defaults *multiraftv1.UserQuota) quota {
+	q := quota{rateLimit{own.GetAppendBytes(), true}, rateLimit{own.GetReadBytes(), true}}
+	if own == nil || own.GetAppendsAsAll() {
+		q.Appends = rateLimit{Bytes: defaults.GetAppendBytes()}
+	}
+	if own == nil || own.GetReadsAsAll() {
+		q.Reads = rateLimit{Bytes: defaults.GetReadBytes()}
+	}
+	return q
+}
+
+// rateUnits are decimal units, as is usual for network throughput.
+var rateUnits = []struct {
+	suffix string
+	factor uint64
+}{{"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}}
+
+// parseRate parses a rate such as "10MB/s" into bytes per second.
+func parseRate(s string) (uint64, error) {
+	n, err := flagvalue.ParseSize(strings.TrimSuffix(s, "/s"))
+	return uint64(n), err
+}
+
+// formatRate formats bytes per second so that parseRate accepts the result.
+func formatRate(bytes uint64) string {
+	for _, u := range rateUnits {
+		if bytes > 0 && bytes%u.factor == 0 {
+			return fmt.Sprintf("%d%s/s", bytes/u.factor, u.suffix)
+		}
+	}
+	if bytes == 0 {
+		return flagvalue.Unlimited
+	}
+	return flagvalue.FormatSize(int64(bytes)) + "/s"
+}
+
+// quotaFlags holds the values of --append and --read. An empty value leaves that limit unchanged.
+type quotaFlags struct{ appends, reads string }
+
+// applyTo parses the flags and updates q with their values.
+func (t quotaFlags) applyTo(q *multiraftv1.UserQuota) error {
+	return cli.UsageError(errors.Join(parseRateFlag("--append", t.appends, &q.AppendBytes, &q.AppendsAsAll), parseRateFlag("--read", t.reads, &q.ReadBytes, &q.ReadsAsAll)))
+}
+
+func parseRateFlag(flag, value string, bytes *uint64, inherit *bool) (err error) {
+	if value == "" {
+		return nil
+	}
+	if *inherit = value == useDefault; *inherit {
+		*bytes = 0
+		return nil
+	}
+	if *bytes, err = parseRate(value); err != nil {
+		return fmt.Errorf("invalid %s %q: %w", flag, value, err)
+	}
+	return nil
+}
+
+func newUserQuotaCommand(o *cli.Options) *cobra.Command {
+	var flags quotaFlags
+	var isDefault bool
+	cmd := &cobra.Command{
+		Use:   "quota NAME|--all [--append 10MB/s] [--read 10MB/s]",
+		Short: "Show or change a user's produce and consume quotas",
+		Long: `Show or change a user's produce and consume quotas, in bytes per second.
+
+Each node enforces a quota separately, on the combined traffic of all the user's
+clients. Clients that exceed the quota are throttled. If you omit --append or --read,
+that quota is unchanged.
+
+Use --all to show or change the default quota, which applies to each user that has no
+individual quota. All unauthenticated clients share one default quota, as if they were
+one user.`,
+		Example: cli.Examples(
+			"mrctl user quota billing",
+			"mrctl user quota billing --append 10MB/s --read unlimited",
+			"mrctl user quota --all --append 1MB/s",
+		),
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case isDefault == (len(args) == 1):
+				return cli.UsageError(errors.New("user quota needs either a user name or --all"))
+			case isDefault && (flags.appends == useDefault || flags.reads == useDefault):
+				return cli.UsageError(errors.New("\"" + useDefault + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
+			}
+			if err := flags.applyTo(new(multiraftv1.UserQuota)); err != nil {
+				return err
+			}
+			return applyQuota(o, cmd, strings.Join(args, ""), flags)
+		},
+	}
+	cmd.Flags().StringVar(&flags.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
+	cmd.Flags().BoolVar(&isDefault, "all", false, "show or change the default quota instead of one user's quota")
+	return cmd
+}
+
+// applyQuota applies any change in flags to a user's quota and prints the result. An empty name
+// selects the default quota.
+func applyQuota(o *cli.Options, cmd *cobra.Command, name string, flags quotaFlags) error {
+	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+		users, err := c.ListUsers(ctx)
+		if err != nil {
+			return err
+		}
+		defaults := users.GetQuota()
+		own, err := ownQuota(users, name)
+		if err != nil {
+			return err
+		}
+		if flags != (quotaFlags{}) {
+			if err := flags.applyTo(own); err != nil {
+				return err
+			}
+			if err := c.SetQuota(ctx, name, own); err != nil {
+				return err
+			}
+		}
+		q := effectiveQuota(own, defaults)
+		return o.Print(cmd.OutOrStdout(), q, func(w io.Writer) { fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.Appends, q.Reads) })
+	})
+}
+
+// ownQuota returns the quota stored for a user, which may inherit limits from the default quota. An
+// empty name selects the default quota.
+func ownQuota(users *multiraftv1.ListUsersResponse, name string) (*multiraftv1.UserQuota, error) {
+	own := users.GetQuota()
+	if name != "" {
+		i := slices.IndexFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name })
+		if i < 0 {
+			return nil, fmt.Errorf("no user named %q", name)
+		}
+		if own = users.GetUsers()[i].GetQuota(); own == nil {
+			return &multiraftv1.UserQuota{AppendsAsAll: true, ReadsAsAll: true}, nil
+		}
+	}
+	if own == nil {
+		own = new(multiraftv1.UserQuota)
+	}
+	return own, nil
+}

@@ -1,0 +1,182 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+const (
+	barColumnsMin = 20
+	barColumnsMax = 80
+	depthMax      = 32 // deeper spans are not indented any further
+)
+
+// barColumns returns the width of the timeline bars: a third of $COLUMNS, or of 120 if that is
+// unset.
+func barColumns() int {
+	width, err := strconv.Atoi(os.Getenv("COLUMNS"))
+	if err != nil {
+		width = 120
+	}
+	return min(max(width/3, barColumnsMin), barColumnsMax)
+}
+
+func (t *Tree) sort() {
+	slices.SortStableFunc(t.Spans, func(a, b traceSpan) int {
+		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Duration, a.Duration), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// timeline lays out a trace as one row per span. The spans are untrusted input: a parent may be
+// missing, and parent links may form a cycle.
+type timeline struct {
+	tree       *Tree
+	columns    int
+	begin, end int64
+	children   map[string][]int
+	drawn      []bool
+	rows       [][4]string // columns: indented span name, process, duration, notes
+	bars       []string
+}
+
+func newTimeline(t *Tree, columns int) *timeline {
+	d := &timeline{tree: t, columns: columns, children: map[string][]int{}, drawn: make([]bool, len(t.Spans))}
+	known := map[string]bool{}
+	for _, s := range t.Spans {
+		known[s.ID] = true
+	}
+	for i, s := range t.Spans {
+		if i == 0 || s.Start < d.begin {
+			d.begin = s.Start
+		}
+		d.end = max(d.end, s.Start+s.Duration)
+		if known[s.Parent] {
+			d.children[s.Parent] = append(d.children[s.Parent], i)
+		}
+	}
+	for i, s := range t.Spans {
+		if !known[s.Parent] {
+			d.addSpan(i, "", "", 0)
+		}
+	}
+	for i := range t.Spans { // add the spans in cycles, which no root reaches
+		d.addSpan(i, "", "", 0)
+	}
+	return d
+}
+
+// addSpan adds the rows for span i and its descendants. prefix indents the span's own row, and
+// childPrefix the rows below it.
+func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
+	if d.drawn[i] {
+		return
+	}
+	d.drawn[i] = true
+	s := &d.tree.Spans[i]
+	d.rows = append(d.rows, [4]string{prefix + s.Name, s.Process, formatDuration(s.Duration), d.notes(s)})
+	d.bars = append(d.bars, d.bar(s))
+	for n, c := range d.children[s.ID] {
+		branch, indent := "├ ", "│ "
+		if n == len(d.children[s.ID])-1 {
+			branch, indent = "└ ", "  "
+		}
+		if depth >= depthMax {
+			branch, indent = "", ""
+		}
+		d.addSpan(c, childPrefix+branch, childPrefix+indent, depth+1)
+	}
+}
+
+// bar draws the time range of a span relative to the whole trace. A span shorter than one column
+// gets a thin stroke.
+func (d *timeline) bar(s *traceSpan) string {
+	whole := max(d.end-d.begin, 1)
+	from := int((s.Start - d.begin) * int64(d.columns) / whole)
+	to := int((s.Start + max(s.Duration, 0) - d.begin) * int64(d.columns) / whole)
+	from = min(from, d.columns-1)
+	stroke := "▏"
+	if to > from {
+		stroke = strings.Repeat("█", to-from)
+	}
+	return strings.Repeat(" ", from) + stroke + strings.Repeat(" ", d.columns-from-max(to-from, 1))
+}
+
+// shownAttributes lists the span attributes that the timeline prints, with a short label for each.
+var shownAttributes = []struct{ key, label string }{
+	{trace.AttrMerged, "merged"}, {trace.AttrTo, "to node"}, {trace.AttrQuorum, "quorum"}, {trace.AttrOffset, "offset"}, {trace.AttrFsynced, "fsynced"},
+	{trace.AttrSharedWrites, "writes"}, {trace.AttrSharedAppends, "appends"}, {trace.AttrChange, "change"}, {trace.AttrResult, "result"}, {trace.AttrTarget, "target"},
+	{trace.AttrClient, "client"}, {trace.AttrMember, "member"}, {trace.AttrConsumerGroup, "group"},
+}
+
+func (d *timeline) notes(s *traceSpan) string {
+	var notes []string
+	for _, a := range shownAttributes {
+		if v, ok := s.Attributes[a.key]; ok {
+			notes = append(notes, fmt.Sprintf("%s=%v", a.label, v))
+		}
+	}
+	others := map[string]bool{}
+	for _, l := range s.Links {
+		if l.Trace != d.tree.ID {
+			others[l.Trace] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(others)) {
+		notes = append(notes, "see trace "+id)
+	}
+	if s.Failure != "" {
+		notes = append(notes, "FAILED: "+s.Failure)
+	}
+	return strings.Join(notes, " ")
+}
+
+func (d *timeline) lines() []string {
+	var widths [3]int
+	processes := map[string]bool{}
+	for _, r := range d.rows {
+		processes[r[1]] = true
+		for i := range widths {
+			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
+		}
+	}
+	lines := []string{
+		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.end-d.begin), len(d.rows), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
+		fmt.Sprintf("began %s", time.Unix(0, d.begin).UTC().Format(time.RFC3339Nano)),
+	}
+	for i, r := range d.rows {
+		line := pad(r[0], widths[0]) + "  " + pad(r[1], widths[1]) + "  " + strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.bars[i] + "|"
+		if r[3] != "" {
+			line += " " + r[3]
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func pad(s string, width int) string {
+	return s + strings.Repeat(" ", width-utf8.RuneCountInString(s))
+}
+
+// formatDuration rounds a duration to about three significant digits and formats it.
+func formatDuration(nanos int64) string {
+	d := time.Duration(nanos)
+	switch {
+	case d < time.Microsecond:
+		return d.String()
+	case d < time.Millisecond:
+		return d.Round(100 * time.Nanosecond).String()
+	case d < time.Second:
+		return d.Round(10 * time.Microsecond).String()
+	default:
+		return d.Round(time.Millisecond).String()
+	}
+}

@@ -1,0 +1,38 @@
+package main
+
+// commandSynonyms lists the names that Kafka, rpk, NATS, etcd and shells use for each command. If a
+// user types one of them, mrctl suggests its own command.
+var commandSynonyms = map[string][]string{
+	"mrctl append":                    {"publish", "pub", "put", "send", "write"},
+	"mrctl read":                      {"subscribe", "sub", "get", "tail", "cat", "fetch"},
+	"mrctl topic":                     {"stream", "streams"},
+	"mrctl topic create":              {"add", "new"},
+	"mrctl topic list":                {"ls"},
+	"mrctl topic describe":            {"info", "show", "get"},
+	"mrctl topic alter":               {"alter-config", "edit", "set", "update", "config"},
+	"mrctl topic delete":              {"rm", "remove", "del"},
+	"mrctl consumer":                  {"consumers", "consumer-group", "consumer-groups", "lag"},
+	"mrctl consumer list":             {"ls"},
+	"mrctl consumer describe":         {"info", "show", "get", "lag"},
+	"mrctl consumer reset":            {"seek", "reset-offsets", "set", "commit"},
+	"mrctl consumer delete":           {"rm", "remove", "del"},
+	"mrctl cluster":                   {"endpoint"},
+	"mrctl cluster status":            {"info"},
+	"mrctl node":                      {"broker", "brokers", "member", "members", "server"},
+	"mrctl node list":                 {"ls"},
+	"mrctl node drain":                {"decommission"},
+	"mrctl node remove":               {"rm", "delete"},
+	"mrctl partition move":            {"reassign"},
+	"mrctl partition transfer-leader": {"transfer", "transfer-leadership", "move-leader"},
+	"mrctl user":                      {"users", "account", "accounts", "role"},
+	"mrctl user create":               {"add", "new"},
+	"mrctl user list":                 {"ls"},
+	"mrctl user delete":               {"rm", "remove", "del"},
+	"mrctl user password":             {"passwd", "update", "alter"},
+	"mrctl acl":                       {"acls", "rule", "rules", "permission", "permissions"},
+	"mrctl acl list":                  {"ls"},
+	"mrctl acl allow":                 {"create", "add", "grant"},
+	"mrctl acl remove":                {"rm", "delete", "del", "revoke"},
+	"mrctl acl explain":               {"check", "test", "why", "can"},
+	"mrctl backup":                    {"snapshot", "dump"},
+}

@@ -1,0 +1,473 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+func TestControllerActsOnlyAsWarmedUpLeader(t *testing.T) {
+	r := newTestCluster(t, 50, "", "", "", "")
+	r.leads = false
+	r.createTopic("t", 1, 3)
+	r.drain(1)
+	r.tick(100)
+	if len(r.log) != 0 {
+		t.Fatalf("a follower's controller acts: %v", r.log)
+	}
+	r.leads = true
+	r.tick(warmupTimeouts*testElectionTicks - 1)
+	if len(r.log) != 0 {
+		t.Fatalf("it acts before it has looked around: %v", r.log)
+	}
+	r.tick(20)
+	if r.countLogged("target 1 [1 2 3]") != 1 {
+		t.Fatalf("the voters of the metadata group are not recorded: %v", r.log)
+	}
+	r.tick(200)
+	r.wantOn(2, 2, 3, 4)
+	r.leads, r.term = false, 6
+	r.tick(1)
+	r.log = nil
+	r.drain(2)
+	r.tick(200)
+	if len(r.log) != 0 {
+		t.Fatalf("it goes on after it has lost the lead: %v", r.log)
+	}
+}
+
+func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	groups := r.createTopic("t", 20, 3)
+	r.tick(40)
+	r.drain(1)
+	r.tick(400)
+	for _, g := range groups {
+		if on, atRest := r.nodesOf(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
+			t.Errorf("group %d is on %v, at rest: %v, led by %d", g, on, atRest, r.groups[g].leader)
+		}
+	}
+	if !slices.Equal(r.voters, []raftcore.NodeID{2, 3, 4}) {
+		t.Errorf("voters %v", r.voters)
+	}
+	first := func(what string) int {
+		return slices.IndexFunc(r.log, func(l string) bool { return strings.HasPrefix(l, what) })
+	}
+	for _, g := range groups {
+		if asked, moved := first(fmt.Sprintf("transfer %d from 1", g)), first(fmt.Sprintf("target %d ", g)); asked >= 0 && moved >= 0 && asked > moved {
+			t.Errorf("group %d: its replica moved before its leader: %v", g, r.log)
+		}
+	}
+	if f := r.board.Load(); len(f) != 0 {
+		t.Errorf("findings %v", f)
+	}
+}
+
+func TestPlanLimitsOpenTargets(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 30, 3)
+	r.tick(40)
+	r.frozen = true
+	r.drain(1)
+	r.tick(400)
+	open := 0
+	r.machine.State().Groups(func(g metadata.Group) bool {
+		if g.Moving {
+			open++
+		}
+		return true
+	})
+	if open != targetsOpenMax {
+		t.Fatalf("%d targets are open, want %d", open, targetsOpenMax)
+	}
+}
+
+func TestDrainWithoutSpareNodeReportsFinding(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 2, 3)
+	r.tick(40)
+	r.drain(3)
+	r.tick(100)
+	f := r.board.Load()
+	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") || !strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
+		t.Fatalf("%+v", f)
+	}
+	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 3}) {
+		t.Fatalf("voters %v: it costs a vote all the same", r.voters)
+	}
+	r.drain(2)
+	r.tick(100)
+	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 3}) {
+		t.Fatalf("voters %v after another one", r.voters)
+	}
+}
+
+func TestDrainProceedsIfTransferIsIgnored(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.ignoreTransfers = true
+	r.tick(40)
+	r.drain(1)
+	r.tick(200)
+	r.wantOn(2, 2, 3, 4)
+	if r.countLogged("transfer 2 from 1") < 2 {
+		t.Fatalf("%v", r.log)
+	}
+}
+
+func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "")
+	r.createTopic("t", 2, 3)
+	r.tick(40)
+	r.silence[2] = 1
+	for _, g := range r.groups {
+		if g.leader == 2 {
+			g.leader, g.term = g.members[1].Node, g.term+1
+		}
+	}
+	r.tick(75)
+	r.wantOn(2, 1, 2, 3)
+	r.tick(100)
+	for g := range r.groups {
+		if on, atRest := r.nodesOf(g); slices.Contains(on, 2) || !atRest {
+			t.Errorf("group %d is on %v", g, on)
+		}
+	}
+	if slices.Contains(r.voters, 2) || len(r.voters) != 3 {
+		t.Errorf("voters %v", r.voters)
+	}
+	// The dead node is ordered to delete its replicas, in case it returns.
+	if got := len(r.machine.State().Removals(2)); got != 2 {
+		t.Errorf("%d removals", got)
+	}
+}
+
+func TestReplaceDisabledByZeroTimeout(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.silence[2] = 1
+	r.tick(5000)
+	r.wantOn(2, 1, 2, 3)
+}
+
+func TestTargetSupersededWhenNodeDies(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.tick(40)
+	r.frozen = true
+	r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}}})
+	r.tick(40)
+	r.silence[4] = 1
+	r.tick(120)
+	r.frozen = false
+	r.tick(40)
+	r.wantOn(2, 1, 2, 3) // node 1 has the lowest load and still has its replica
+}
+
+func TestReplaceRemovedNodeImmediately(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.tick(40)
+	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}}})
+	r.tick(40)
+	r.wantOn(2, 1, 2, 4)
+	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 4}) {
+		t.Fatalf("voters %v", r.voters)
+	}
+}
+
+func TestReplaceFailedReplicaAfterTimeout(t *testing.T) {
+	r := newTestCluster(t, 80, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.editReport[3] = func(rep *raftv1.NodeReport) {
+		rep.Failed = append(rep.Failed, &raftv1.FailedReplica{GroupId: 2, ReplicaId: 3, Reason: "planted"})
+	}
+	r.tick(70)
+	r.wantOn(2, 1, 2, 3)
+	r.tick(60)
+	r.wantOn(2, 1, 2, 4)
+}
+
+func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
+	r := newTestCluster(t, 0, "a", "b", "c", "a", "c", "c")
+	r.createTopic("t", 1, 3)
+	r.editReport[5] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
+	r.tick(40)
+	r.wantOn(2, 1, 2, 3)
+	r.drain(3)
+	r.tick(100)
+	r.wantOn(2, 1, 2, 6) // node 4 is in rack a, and node 5's disk is full
+}
+
+func TestTargetSettlesOnlyOnExactMembership(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.frozen = true
+	r.tick(40)
+	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	target := out.Value.(*metadata.Target)
+	g := r.groups[2]
+	wantOpen := func(why string) {
+		t.Helper()
+		r.tick(40)
+		if r.countLogged("settled") != 0 {
+			t.Fatalf("settled %s", why)
+		}
+	}
+	wantOpen("where it was")
+	g.members = target.Voters
+	wantOpen("by a leader that was not told")
+	g.target = target.ID
+	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
+	wantOpen("in a joint configuration")
+	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
+	wantOpen("with a learner too many")
+	delete(r.editReport, g.leader)
+	r.tick(10)
+	r.wantOn(2, 1, 2, 4)
+}
+
+func TestTargetIgnoresStaleLeaderReport(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	r.createTopic("t", 1, 3)
+	r.frozen = true
+	r.tick(40)
+	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	target := out.Value.(*metadata.Target)
+	r.groups[2].leader, r.groups[2].term = 2, 9
+	r.editReport[3] = func(rep *raftv1.NodeReport) { // a deposed leader that still claims the group
+		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: 2, Term: 2, TargetId: target.ID, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}}})
+	}
+	r.tick(60)
+	if r.countLogged("settled") != 0 {
+		t.Fatal("settled by a deposed leader")
+	}
+}
+
+func TestBalanceEvensLeadersWithCooldown(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	groups := r.createTopic("t", 12, 3)
+	for _, g := range groups {
+		r.groups[g].leader = 3
+	}
+	r.tick(95)
+	if r.countLogged("transfer") != 0 {
+		t.Fatalf("it moves leaders before it has listened for a minute: %v", r.log)
+	}
+	r.tick(60)
+	count := map[raftcore.NodeID]int{}
+	for _, g := range groups {
+		count[r.groups[g].leader]++
+	}
+	if count[1] != 4 || count[2] != 4 || count[3] != 4 {
+		t.Fatalf("leaders: %v after %v", count, r.log)
+	}
+	moves := len(r.log)
+	r.tick(300)
+	if len(r.log) != moves {
+		t.Fatalf("it goes on when all is even: %v", r.log[moves:])
+	}
+	// Node 2 gives up its leaderships and is about to stop, so none may move back.
+	r.leaving = []raftcore.NodeID{2}
+	for _, g := range groups {
+		if r.groups[g].leader == 2 {
+			r.groups[g].leader, r.groups[g].term = 1+2*(raftcore.NodeID(g)%2), r.groups[g].term+1
+		}
+	}
+	r.tick(150)
+	if len(r.log) != moves {
+		t.Fatalf("leadership is given back to a node that is about to stop: %v", r.log[moves:])
+	}
+	r.leaving, r.absent = nil, []raftcore.NodeID{2}
+	r.tick(150)
+	if len(r.log) != moves {
+		t.Fatalf("leadership is given to a node that may be down, or is just back: %v", r.log[moves:])
+	}
+	r.absent = nil
+	r.editReport[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
+	r.tick(150)
+	if len(r.log) != moves {
+		t.Fatalf("leadership is given back to a node whose disk is full: %v", r.log[moves:])
+	}
+	delete(r.editReport, 2)
+	// Move all leaders back to node 3. A group that has just moved must stay for a minute.
+	for _, g := range groups {
+		r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
+	}
+	r.log = nil
+	r.tick(60)
+	for _, g := range groups {
+		if r.countLogged(fmt.Sprintf("transfer %d ", g)) > 0 && slices.Contains(groups[:8], g) {
+			continue
+		}
+		if n := r.countLogged(fmt.Sprintf("transfer %d ", g)); n > 1 {
+			t.Fatalf("group %d moved %d times", g, n)
+		}
+	}
+}
+
+func TestBalanceCountsPendingTransfers(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	for _, g := range r.createTopic("t", 24, 3) {
+		r.groups[g].leader = 1
+	}
+	r.delayTransfers = true
+	for range 100 {
+		before := r.delayedTransfers
+		r.delayedTransfers = nil
+		r.tick(testElectionTicks / plansPerElectionTimeout)
+		for _, m := range before {
+			r.applyTransfer(m)
+		}
+	}
+	count := map[raftcore.NodeID]int{}
+	for _, g := range r.groups {
+		count[g.leader]++
+	}
+	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.countLogged("transfer") != 16 {
+		t.Errorf("leaders: %v after %d moves, and 16 make them even", count, r.countLogged("transfer"))
+	}
+}
+
+func TestFindingReportsPersistentLag(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
+	r.groups[2].lagging = []uint64{2}
+	r.tick(30)
+	if f := r.board.Load(); len(f) != 0 {
+		t.Fatalf("too early: %v", f)
+	}
+	r.tick(55)
+	r.groups[2].lagging = []uint64{2, 3} // replica 3 lags only briefly
+	r.tick(5)
+	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
+		t.Fatalf("%v", f)
+	}
+	// The lag of a failed replica is not reported, because its failure is reported separately.
+	r.editReport[2] = func(rep *raftv1.NodeReport) {
+		rep.Failed = []*raftv1.FailedReplica{{GroupId: 2, ReplicaId: 2, Reason: "planted"}}
+	}
+	r.tick(10)
+	if f := r.board.Load(); len(f) != 0 {
+		t.Fatalf("%v", f)
+	}
+	delete(r.editReport, 2)
+	r.silence[2] = 20 // the lag of a dead node is not reported
+	r.tick(10)
+	if f := r.board.Load(); len(f) != 0 {
+		t.Fatalf("%v", f)
+	}
+}
+
+func TestFindingOmitsLagOfRemovedNode(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.createTopic("t", 1, 3)
+	r.tick(40)
+	r.groups[2].lagging = []uint64{2}
+	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
+	r.tick(100)
+	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
+		t.Fatalf("%v", f)
+	}
+}
+
+func TestVotersWaitForRestartingSpare(t *testing.T) {
+	for name, c := range map[string]struct {
+		comes bool
+		want  []raftcore.NodeID
+	}{"it comes back": {true, []raftcore.NodeID{1, 3, 4}}, "it is dead": {false, []raftcore.NodeID{1, 3}}} {
+		t.Run(name, func(t *testing.T) {
+			r := newTestCluster(t, 0, make([]string, 4)...)
+			r.drain(2)
+			r.silence[4] = 1
+			r.tick(50)
+			if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 3}) {
+				t.Fatalf("%v while node 4 may come back; %v", r.voters, r.log)
+			}
+			if c.comes {
+				delete(r.silence, 4)
+			}
+			r.tick(100)
+			if got := slices.Sorted(slices.Values(r.voters)); !slices.Equal(got, c.want) {
+				t.Errorf("%v, want %v; %v", got, c.want, r.log)
+			}
+		})
+	}
+}
+
+func TestVotersOfMetadataGroup(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		nodes          int
+		now            []raftcore.NodeID
+		draining, dead []raftcore.NodeID
+		want           []raftcore.NodeID
+	}{
+		{"three of four", 4, []raftcore.NodeID{1, 2, 3}, nil, nil, []raftcore.NodeID{1, 2, 3}},
+		{"five of five", 5, []raftcore.NodeID{1, 2, 3}, nil, nil, []raftcore.NodeID{1, 2, 3, 4, 5}},
+		{"five of seven", 7, []raftcore.NodeID{1, 2, 3}, nil, nil, []raftcore.NodeID{1, 2, 3, 4, 5}},
+		{"four are one too many", 4, []raftcore.NodeID{1, 2, 3, 4}, nil, nil, []raftcore.NodeID{1, 2, 3}},
+		{"one and a second node", 2, []raftcore.NodeID{1}, nil, nil, []raftcore.NodeID{1}},
+		{"one and two more", 3, []raftcore.NodeID{1}, nil, nil, []raftcore.NodeID{1, 2, 3}},
+		{"a drain with a spare", 4, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{1}, nil, []raftcore.NodeID{2, 3, 4}},
+		{"a drain without", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{2}, nil, []raftcore.NodeID{1, 3}},
+		{"a drain of one of five", 5, []raftcore.NodeID{1, 2, 3, 4, 5}, []raftcore.NodeID{2}, nil, []raftcore.NodeID{1, 3, 4}},
+		{"a dead one with a spare", 4, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{3}, []raftcore.NodeID{1, 2, 4}},
+		{"a dead one without", 3, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{3}, []raftcore.NodeID{1, 2, 3}},
+		{"a dead one of five", 5, []raftcore.NodeID{1, 2, 3, 4, 5}, nil, []raftcore.NodeID{5}, []raftcore.NodeID{1, 2, 3, 4, 5}},
+		{"a dead one of four", 4, []raftcore.NodeID{1, 2, 3, 4}, nil, []raftcore.NodeID{2}, []raftcore.NodeID{1, 3, 4}},
+		{"a drain while another one is dead", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{2}, []raftcore.NodeID{3}, []raftcore.NodeID{1, 3}},
+		{"all draining", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{1, 2, 3}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newTestCluster(t, 80, make([]string, c.nodes)...)
+			r.voters = c.now
+			r.leads = false
+			r.tick(1)
+			r.frozen = true
+			for _, n := range c.dead {
+				r.silence[n] = 100
+			}
+			for _, n := range c.draining {
+				r.drain(uint64(n))
+			}
+			r.leads = true
+			r.frozen = false
+			r.tick(100)
+			if got := slices.Sorted(slices.Values(r.voters)); !slices.Equal(got, c.want) {
+				t.Fatalf("%v, want %v; %v", got, c.want, r.log)
+			}
+		})
+	}
+}
+
+func TestBalancePrefersKafkaNodes(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	groups := r.createTopic("t", 12, 3)
+	for _, id := range []uint64{1, 2} {
+		r.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+			NodeId: id, StoreId: fmt.Sprint("s", id-1), StartNumber: 2, ClientAddr: fmt.Sprintf("node%d:1", id), KafkaAddrs: []string{fmt.Sprintf("node%d:9092", id)}}}}})
+	}
+	for i, g := range groups {
+		r.groups[g].leader = raftcore.NodeID(i%3 + 1)
+	}
+	r.tick(300)
+	count := map[raftcore.NodeID]int{}
+	for _, g := range groups {
+		count[r.groups[g].leader]++
+	}
+	if count[1] != 6 || count[2] != 6 {
+		t.Fatalf("leaders: %v after %v", count, r.log)
+	}
+	moves := len(r.log)
+	r.tick(300)
+	if len(r.log) != moves {
+		t.Errorf("it goes on when nothing is left to move: %v", r.log[moves:])
+	}
+}

@@ -1,0 +1,314 @@
+package controller
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// testCluster runs a Controller on node 1 against a fake cluster. It uses the real metadata state
+// machine, commits commands immediately, and moves groups straight to their targets. Actors run
+// only during tick.
+type testCluster struct {
+	t          *testing.T
+	disp       *queueDispatcher
+	system     *actor.ActorSystem
+	controller *actor.PID
+	meta       *actor.PID
+	parent     *actor.PID
+	machine    *metadata.Machine
+	board      actors.FindingBoard
+	leads      bool
+	term       uint64
+	voters     []raftcore.NodeID // voters of the metadata group
+	silence    map[raftcore.NodeID]int
+	leaving    []raftcore.NodeID
+	absent     []raftcore.NodeID
+	groups     map[raftcore.GroupID]*testGroup
+	// Modifies a node's report before it is sent.
+	editReport map[raftcore.NodeID]func(*raftv1.NodeReport)
+	// Groups do not move to their targets.
+	frozen bool
+	// Leaders ignore transfer requests.
+	ignoreTransfers bool
+	// Queue transfer requests for the test to apply.
+	delayTransfers   bool
+	delayedTransfers []*AskTransfer
+	// History of commands and transfers.
+	log []string
+	// Cluster version of applied commands.
+	entryVersion raftcore.Version
+	// The time according to a majority of nodes.
+	time actors.Time
+}
+
+type testGroup struct {
+	leader  raftcore.NodeID
+	term    uint64
+	members []metadata.Member
+	target  uint64
+	lagging []uint64
+}
+
+const testElectionTicks = 10
+
+// newTestCluster registers one node per element of racks, numbered from 1. The first three are the
+// metadata voters.
+func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluster {
+	t.Helper()
+	r := &testCluster{t: t, disp: &queueDispatcher{}, leads: true, term: 5, voters: []raftcore.NodeID{1, 2, 3},
+		silence: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*testGroup{}, editReport: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
+	v, err := store.NewMem().View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.machine, err = metadata.Open(v, store.MachinePrefix(raftcore.MetadataGroup, 1)); err != nil {
+		t.Fatal(err)
+	}
+	for i, rack := range racks {
+		r.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+			NodeId: uint64(i + 1), StoreId: fmt.Sprint("s", i), StartNumber: 1, Rack: rack, ClientAddr: fmt.Sprintf("node%d:1", i+1)}}}})
+	}
+	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
+	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
+	opts := []actor.PropsOption{actor.WithDispatcher(r.disp)}
+	r.meta = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		if m, ok := ctx.Message().(*actors.Propose); ok {
+			r.propose(m)
+		}
+	}, opts...))
+	r.parent = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+		switch m := ctx.Message().(type) {
+		case *actor.Started:
+			r.controller = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
+				ElectionTicks: testElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
+		case *AskTransfer:
+			r.transfer(m)
+		}
+	}, opts...))
+	r.disp.run()
+	t.Cleanup(func() {
+		f := r.system.Root.StopFuture(r.parent)
+		r.disp.run()
+		if err := f.Wait(); err != nil {
+			t.Error(err)
+		}
+	})
+	return r
+}
+
+func (r *testCluster) apply(c *metav1.Command) raftcore.Outcome {
+	r.t.Helper()
+	payload, err := proto.Marshal(c)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return r.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: r.entryVersion, Payloads: [][]byte{payload}}, new(store.Batch))[0]
+}
+
+func (r *testCluster) propose(m *actors.Propose) {
+	var c metav1.Command
+	if err := proto.Unmarshal(m.Payload, &c); err != nil {
+		r.t.Fatal(err)
+	}
+	out := r.apply(&c)
+	switch c := c.GetCommand().(type) {
+	case *metav1.Command_SetTarget:
+		r.log = append(r.log, fmt.Sprintf("target %d %v %v", c.SetTarget.GetGroupId(), c.SetTarget.GetVoters(), out.Verdict))
+	case *metav1.Command_GroupSettled:
+		r.log = append(r.log, fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
+	}
+	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
+}
+
+func (r *testCluster) transfer(m *AskTransfer) {
+	r.log = append(r.log, fmt.Sprintf("transfer %d from %d", m.Group, m.Node))
+	if r.delayTransfers {
+		r.delayedTransfers = append(r.delayedTransfers, m)
+		return
+	}
+	r.applyTransfer(m)
+}
+
+func (r *testCluster) applyTransfer(m *AskTransfer) {
+	g := r.groups[m.Group]
+	if r.ignoreTransfers || g.leader != m.Node || g.term != m.Term {
+		return
+	}
+	for _, member := range g.members {
+		if member.Node != g.leader && r.silence[member.Node] < 15 && (m.To == 0 || m.To == member.ID) {
+			g.leader = member.Node
+			g.term++
+			return
+		}
+	}
+}
+
+// createTopic creates a topic and returns its groups. Each is led by its first replica.
+func (r *testCluster) createTopic(name string, partitions, replicas uint32) []raftcore.GroupID {
+	r.t.Helper()
+	out := r.apply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+		Name: name, Partitions: partitions, Replicas: replicas, RequestId: fmt.Appendf(nil, "%016s", name)}}})
+	topic, ok := out.Value.(*metav1.Topic)
+	if !ok {
+		r.t.Fatal(out.Value)
+	}
+	var ids []raftcore.GroupID
+	for _, p := range topic.GetPartitions() {
+		g := metadata.GroupOf(p)
+		r.groups[g.ID] = &testGroup{leader: g.Current[0].Node, term: 2, members: g.Current}
+		ids = append(ids, g.ID)
+	}
+	return ids
+}
+
+// tick runs n ticks. In each, groups move to their targets, and the Controller receives a Watch and
+// the node reports.
+func (r *testCluster) tick(n int) {
+	r.t.Helper()
+	for range n {
+		for node := range r.silence {
+			r.silence[node]++
+		}
+		r.followTargets()
+		st := &actors.Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.term, Voters: r.voters}
+		if r.leads {
+			st.Role = raftcore.Leader
+		}
+		r.system.Root.Send(r.controller, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.meta, Silence: r.silence, SilenceMax: 15, Leaving: r.leaving, Absent: r.absent, Time: r.time})
+		for _, node := range r.machine.State().Nodes() {
+			if id := raftcore.NodeID(node.GetNodeId()); r.silence[id] == 0 {
+				r.system.Root.Send(r.controller, &Reported{From: id, Report: r.report(id)})
+			}
+		}
+		r.disp.run()
+	}
+}
+
+func (r *testCluster) followTargets() {
+	if r.frozen {
+		return
+	}
+	if t, ok := r.machine.State().Target(raftcore.MetadataGroup); ok {
+		r.voters = t.Nodes()
+	}
+	for id, g := range r.groups {
+		if t, ok := r.machine.State().Target(id); ok {
+			g.members, g.target = t.Voters, t.ID
+			if !slices.ContainsFunc(g.members, func(m metadata.Member) bool { return m.Node == g.leader }) {
+				g.leader = g.members[0].Node
+				g.term++
+			}
+		}
+	}
+}
+
+func (r *testCluster) report(n raftcore.NodeID) *raftv1.NodeReport {
+	rep := &raftv1.NodeReport{}
+	for id, g := range r.groups {
+		if g.leader != n {
+			continue
+		}
+		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.target, ConfState: &raftv1.ConfState{}, Lagging: g.lagging}
+		for _, m := range g.members {
+			led.ConfState.Voters = append(led.ConfState.Voters, uint64(m.ID))
+			if m.Node == n {
+				led.LeaderId = uint64(m.ID)
+			}
+		}
+		rep.Led = append(rep.Led, led)
+	}
+	rep.LedCount = uint32(len(rep.GetLed()))
+	if change := r.editReport[n]; change != nil {
+		change(rep)
+	}
+	return rep
+}
+
+func (r *testCluster) drain(n uint64) {
+	r.t.Helper()
+	r.apply(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING}}})
+}
+
+func (r *testCluster) resize(topic uint64, replicas uint32) {
+	r.t.Helper()
+	r.entryVersion = raftcore.Version3
+	if out := r.apply(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
+		r.t.Fatal(out)
+	}
+}
+
+func (r *testCluster) move(g raftcore.GroupID, nodes ...uint64) {
+	r.t.Helper()
+	if out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
+		r.t.Fatal(out)
+	}
+}
+
+// confirmRemovals confirms all pending replica removals on all nodes.
+func (r *testCluster) confirmRemovals() {
+	r.t.Helper()
+	for _, n := range r.machine.State().Nodes() {
+		for _, old := range r.machine.State().Removals(raftcore.NodeID(n.GetNodeId())) {
+			r.apply(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+				NodeId: n.GetNodeId(), GroupId: uint64(old.Group), ReplicaId: uint64(old.Replica)}}})
+		}
+	}
+}
+
+// nodesOf returns a group's nodes in ascending order, and whether it has no open target.
+func (r *testCluster) nodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, atRest bool) {
+	group, ok := r.machine.State().Group(g)
+	if !ok {
+		r.t.Fatalf("group %d is gone", g)
+	}
+	for _, m := range group.Current {
+		nodes = append(nodes, m.Node)
+	}
+	slices.Sort(nodes)
+	return nodes, !group.Moving
+}
+
+func (r *testCluster) wantOn(g raftcore.GroupID, want ...raftcore.NodeID) {
+	r.t.Helper()
+	if got, atRest := r.nodesOf(g); !slices.Equal(got, want) || !atRest {
+		r.t.Fatalf("group %d is on %v, at rest: %v, want %v; %s", g, got, atRest, want, strings.Join(r.log, "; "))
+	}
+}
+
+func (r *testCluster) countLogged(what string) (n int) {
+	for _, l := range r.log {
+		if strings.Contains(l, what) {
+			n++
+		}
+	}
+	return n
+}
+
+// queueDispatcher runs mailboxes on the test's goroutine, in the order in which they were
+// scheduled.
+type queueDispatcher struct{ queue []func() }
+
+func (d *queueDispatcher) Schedule(f func()) { d.queue = append(d.queue, f) }
+func (d *queueDispatcher) Throughput() int   { return 1 << 30 }
+
+func (d *queueDispatcher) run() {
+	for len(d.queue) > 0 {
+		f := d.queue[0]
+		d.queue = d.queue[1:]
+		f()
+	}
+}

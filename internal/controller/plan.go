@@ -1,0 +1,280 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// plan holds the actions that the Controller takes at one moment, computed from the metadata and
+// the node reports.
+type plan struct {
+	planState
+	voterPlanner
+	replicaCountPlanner
+	healPlanner
+	leaderPlanner
+	purgePlanner
+
+	finalizeVersion raftcore.Version // version to raise this node's store to, or 0
+}
+
+// planState holds the inputs and outputs that all planners share.
+type planState struct {
+	c    *controller
+	meta *metadata.State
+	load map[raftcore.NodeID]int // replicas per node, once open targets are reached
+	// Moves in progress; leaderless groups transfer no data and do not count.
+	openTargets int
+	stuck       map[raftcore.NodeID]*stuckNode
+	commands    []*metav1.Command
+	transfers   []AskTransfer
+}
+
+// wire gives each planner the shared planState.
+func (p *plan) wire() {
+	b := &p.planState
+	p.voterPlanner.planState = b
+	p.replicaCountPlanner.planState = b
+	p.healPlanner.planState = b
+	p.leaderPlanner.planState = b
+	p.purgePlanner.planState = b
+}
+
+// stuckNode counts the replicas that must leave a node but have nowhere to go.
+type stuckNode struct {
+	reason, example string
+	replicas        int
+}
+
+func newPlan(c *controller) *plan {
+	p := new(plan)
+	p.wire()
+	p.c, p.meta, p.load, p.stuck = c, c.view.Meta, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*stuckNode{}
+	p.meta.Groups(func(g metadata.Group) bool {
+		voters := g.Current
+		if g.Moving {
+			if c.leaderReport(g.ID) != nil {
+				p.openTargets++
+			}
+			voters = g.Open.Voters
+		}
+		for _, m := range voters {
+			p.load[m.Node]++
+		}
+		return true
+	})
+	return p
+}
+
+func (p *plan) build() {
+	p.c.pruneDeleted()
+	p.planUpgrade()
+	p.planMetadataVoters()
+	p.planCoordinators()
+	p.meta.Groups(func(g metadata.Group) bool {
+		if g.Moving {
+			p.planMovingGroup(g)
+		} else {
+			p.planStableGroup(g)
+		}
+		return len(p.commands) < p.c.cfg.Plan.Commands
+	})
+	p.balance()
+	p.reportFindings()
+	p.planPurges()
+	p.confirmDeleted()
+}
+
+// confirmDeleted clears the removal orders that nodes report as done. It runs last and has its own
+// limit, so that deleting many large topics cannot block replica moves.
+func (p *plan) confirmDeleted() {
+	most := len(p.commands) + p.c.cfg.Plan.Confirmations
+	for _, n := range p.meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		for _, d := range p.c.freshReport(id).GetDeleted() {
+			order := metadata.Removal{Group: raftcore.GroupID(d.GetGroupId()), Replica: raftcore.ReplicaID(d.GetReplicaId())}
+			if len(p.commands) < most && p.meta.Removes(id, order) {
+				p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+					NodeId: n.GetNodeId(), GroupId: d.GetGroupId(), ReplicaId: d.GetReplicaId()}}})
+			}
+		}
+	}
+}
+
+func (s *planState) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
+	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
+	for _, n := range nodes {
+		t.Voters = append(t.Voters, uint64(n))
+	}
+	s.commands = append(s.commands, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+}
+
+// planMovingGroup handles a group with an open target. It settles the target once it is reached, or
+// supersedes it if one of its replicas must be replaced.
+func (p *plan) planMovingGroup(g metadata.Group) {
+	if report := p.c.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && targetReached(report, g.Open) {
+		p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_GroupSettled{
+			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
+		return
+	}
+	if p.heal(g, g.Open.Voters) {
+		return
+	}
+	if next, changed := p.replaceEvicted(g, g.Open.Voters); changed {
+		p.setTarget(g.ID, next, true)
+	}
+}
+
+// targetReached reports whether the group's reported membership matches the target exactly.
+func targetReached(report *groupReport, t metadata.Target) bool {
+	cs := report.GetConfState()
+	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) || len(cs.GetVoters()) != len(t.Voters) {
+		return false
+	}
+	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
+}
+
+// planStableGroup handles a group without an open target. It moves leadership and then replicas off
+// nodes that they must leave, and applies the topic's replication factor. A group without a leader
+// cannot move.
+func (p *plan) planStableGroup(g metadata.Group) {
+	if p.openTargets >= p.c.cfg.Plan.TargetsOpen {
+		return
+	}
+	if p.heal(g, g.Current) {
+		p.openTargets++
+		return
+	}
+	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.c.evictionReason(g.ID, m) != "" })
+	if !unwanted && g.Copies() == len(g.Current) {
+		return
+	}
+	next, changed := p.replaceEvicted(g, g.Current)
+	next, resized := p.resize(g, next)
+	if p.drainLeaderFirst(g) || !changed && !resized || p.c.leaderReport(g.ID) == nil {
+		return
+	}
+	p.openTargets++
+	p.setTarget(g.ID, next, false)
+}
+
+// drainLeaderFirst asks a leader on a draining node to transfer leadership, and reports whether the
+// replica move should wait for that.
+func (p *plan) drainLeaderFirst(g metadata.Group) bool {
+	c, report := p.c, p.c.leaderReport(g.ID)
+	if report == nil || !p.draining(report.node) {
+		delete(c.drainAskedAt, g.ID)
+		return false
+	}
+	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.node && c.alive(m.Node) }) {
+		return false
+	}
+	first, ok := c.drainAskedAt[g.ID]
+	if !ok {
+		first = c.now
+		c.drainAskedAt[g.ID] = first
+	}
+	if c.now-first >= drainTransferTimeouts*c.cfg.ElectionTicks {
+		return false
+	}
+	if last, ok := c.lastTransfer[g.ID]; !ok || c.now-last >= c.cfg.ElectionTicks || first == c.now {
+		p.requestTransfer(report, 0)
+	}
+	return true
+}
+
+func (s *planState) draining(n raftcore.NodeID) bool {
+	node, ok := s.meta.Node(n)
+	return ok && node.GetState() == metav1.NodeState_NODE_STATE_DRAINING
+}
+
+func (s *planState) requestTransfer(report *groupReport, to raftcore.ReplicaID) {
+	if len(s.transfers) < s.c.cfg.Plan.Transfers {
+		s.transfers = append(s.transfers, AskTransfer{Node: report.node, Group: raftcore.GroupID(report.GetGroupId()), Term: report.GetTerm(), To: to})
+	}
+}
+
+// replaceEvicted returns the nodes of members, with a new node for each replica that must move. If
+// no node is eligible, the old one stays and is recorded as stuck. A node that was removed from the
+// cluster cannot stay in a target, so changed is false in that case.
+func (p *plan) replaceEvicted(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
+	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
+	for _, m := range members {
+		taken[m.Node] = true
+		if p.c.evictionReason(g.ID, m) == "" {
+			racks[p.rack(m.Node)]++
+		}
+	}
+	impossible := false
+	for _, m := range members {
+		reason := p.c.evictionReason(g.ID, m)
+		if reason == "" {
+			next = append(next, m.Node)
+			continue
+		}
+		n := p.bestNode(g, taken, racks)
+		if n == 0 {
+			_, member := p.meta.Node(m.Node)
+			impossible = impossible || !member
+			if len(members) <= g.Copies() { // a surplus replica needs no replacement
+				p.recordStuck(g, m.Node, reason)
+			}
+			next = append(next, m.Node)
+			continue
+		}
+		taken[n], changed = true, true
+		racks[p.rack(n)]++
+		p.load[n]++
+		p.load[m.Node]--
+		next = append(next, n)
+	}
+	return next, changed && !impossible
+}
+
+func (s *planState) rack(n raftcore.NodeID) string {
+	node, _ := s.meta.Node(n)
+	return node.GetRack()
+}
+
+// bestNode returns the node for a new replica of g, or 0 if none is eligible. It prefers the rack
+// with the fewest of g's replicas, then the lowest load, then the lowest ID.
+func (s *planState) bestNode(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
+	var best raftcore.NodeID
+	for _, n := range s.meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		if taken[id] || !s.acceptsReplicas(n) || s.hasPendingRemoval(id, g.ID) {
+			continue
+		}
+		if best == 0 || cmp.Or(cmp.Compare(racks[n.GetRack()], racks[s.rack(best)]), cmp.Compare(s.load[id], s.load[best])) < 0 {
+			best = id
+		}
+	}
+	return best
+}
+
+// acceptsReplicas reports whether a node is alive, has a recent report, is not draining, and has a
+// disk that is neither stalled nor full.
+func (s *planState) acceptsReplicas(n *metav1.Node) bool {
+	id := raftcore.NodeID(n.GetNodeId())
+	rep := s.c.freshReport(id)
+	return rep != nil && s.c.alive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
+}
+
+// hasPendingRemoval reports whether a node still has to delete an older replica of the group.
+func (s *planState) hasPendingRemoval(n raftcore.NodeID, g raftcore.GroupID) bool {
+	return slices.ContainsFunc(s.meta.Removals(n), func(r metadata.Removal) bool { return r.Group == g })
+}
+
+func (p *plan) recordStuck(g metadata.Group, n raftcore.NodeID, reason string) {
+	s := p.stuck[n]
+	if s == nil {
+		s = &stuckNode{reason: reason, example: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
+		p.stuck[n] = s
+	}
+	s.replicas++
+}

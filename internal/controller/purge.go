@@ -1,0 +1,84 @@
+package controller
+
+import (
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+const (
+	purgesPerPlanMax = 8
+	// spacePurgeBytes is how much data one plan purges when a disk is nearly full. Another purge
+	// follows only after half a minute, because deleted data takes time to leave the disk.
+	spacePurgeBytes = 1 << 30
+)
+
+// purgePlanner permanently deletes soft-deleted topics. A topic can be undeleted until its undelete
+// period expires, by the clocks of a majority of nodes, or until a disk that holds it is nearly
+// full. Nothing expires while the clocks disagree.
+type purgePlanner struct{ *planState }
+
+func (p *purgePlanner) planPurges() {
+	oldest := slices.SortedFunc(slices.Values(p.meta.Deleted()), metadata.EarlierDeleted)
+	p.purgeExpired(oldest)
+	if p.c.now-p.c.lastSpacePurge >= p.c.cfg.MinuteTicks/2 || p.c.lastSpacePurge == 0 {
+		p.purgeForSpace(oldest)
+	}
+}
+
+// purgeExpired purges the topics whose undelete period has expired. For a topic that was deleted
+// while the clocks disagreed, it starts the period now.
+func (p *purgePlanner) purgeExpired(oldest []*metav1.DeletedTopic) {
+	now := p.c.view.Time
+	if !now.Agreed {
+		return
+	}
+	most := len(p.commands) + purgesPerPlanMax
+	for _, d := range oldest {
+		id := d.GetTopic().GetTopicId()
+		switch {
+		case len(p.commands) == most:
+			return
+		case d.GetTimeMs() == 0:
+			p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: now.Millis}}})
+		case now.Millis-d.GetTimeMs() >= p.meta.KeepDeletedMillis():
+			p.purge(d)
+			p.c.cfg.Logger.Info("undelete period expired; deleting topic permanently", "topic", d.GetTopic().GetName(), "id", id, "deleted", formatDeletionTime(d))
+		}
+	}
+}
+
+func (p *purgePlanner) purge(d *metav1.DeletedTopic) {
+	p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_DropDeleted{
+		DropDeleted: &metav1.DropDeleted{TopicId: d.GetTopic().GetTopicId(), TimeMs: new(d.GetTimeMs())}}})
+}
+
+// purgeForSpace purges the oldest deleted topics that have a replica on a nearly full disk.
+func (p *purgePlanner) purgeForSpace(oldest []*metav1.DeletedTopic) {
+	full := func(r *metav1.Replica) bool { return p.c.freshReport(raftcore.NodeID(r.GetNodeId())).GetDiskFull() }
+	var bytes uint64
+	for _, d := range oldest {
+		if bytes >= spacePurgeBytes {
+			return
+		}
+		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.Placed(g), full) })
+		if !there {
+			continue
+		}
+		p.purge(d)
+		bytes += d.GetRecordBytes()
+		p.c.lastSpacePurge = p.c.now
+		p.c.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
+			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d), "bytes", d.GetRecordBytes())
+	}
+}
+
+func formatDeletionTime(d *metav1.DeletedTopic) string {
+	if d.GetTimeMs() == 0 {
+		return "unknown"
+	}
+	return time.UnixMilli(d.GetTimeMs()).UTC().Format(time.RFC3339)
+}

@@ -1,0 +1,149 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// voterPlanner keeps the voters of the metadata group on live nodes.
+type voterPlanner struct {
+	*planState
+}
+
+// planMetadataVoters records the initial voters of the metadata group, and later sets a new target
+// when they should change.
+func (v *voterPlanner) planMetadataVoters() {
+	st := v.c.view.Metadata
+	t, ok := v.meta.Target(raftcore.MetadataGroup)
+	if !ok {
+		if !st.Joint {
+			v.setTarget(raftcore.MetadataGroup, st.Voters, false)
+		}
+		return
+	}
+	current := t.Nodes()
+	next := v.desiredVoters(current)
+	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.spareMayReturn(current) {
+		return
+	}
+	// Make one change at a time, unless the open target includes a node that should no longer vote.
+	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldLoseVote) {
+		v.setTarget(raftcore.MetadataGroup, next, false)
+	}
+}
+
+// desiredVoters returns the nodes that should vote, given the current voters:
+//
+//   - A draining voter leaves, and a spare node replaces it if there is one. If there is none and
+//     fewer than three would remain, it stays until its replicas have moved, so that a stuck drain
+//     costs no votes.
+//   - A voter that has been dead for too long leaves only if a spare node can replace it.
+//   - The number of voters grows with the cluster, to an odd number of at most five.
+//
+// A voter that is only briefly unreachable stays, because it has the data. Two voters are kept
+// rather than one, which would hold the only copy.
+func (v *voterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
+	keep := slices.DeleteFunc(slices.Clone(current), v.shouldLoseVote)
+	spare := v.spareVoters(current)
+	all := len(keep) + len(spare)
+	want := largestOddUpTo(all, metadata.MetadataVotersMax)
+	if all < 3 {
+		want = min(all, len(current))
+	}
+	for len(keep) < want && len(spare) > 0 {
+		keep, spare = append(keep, spare[0]), spare[1:]
+	}
+	least := len(current)
+	if slices.ContainsFunc(current, v.draining) {
+		least = min(least, 2)
+	}
+	for _, n := range current { // keep dead voters that cannot be replaced
+		if len(keep) < least && !slices.Contains(keep, n) && !v.draining(n) {
+			keep = append(keep, n)
+		}
+	}
+	for _, n := range current { // keep voters that still host replicas which are not moving away
+		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.load[n] > 0 {
+			keep = append(keep, n)
+		}
+	}
+	if len(keep) > 3 {
+		keep = v.trim(keep, largestOddUpTo(len(keep), metadata.MetadataVotersMax))
+	}
+	if len(keep) == 0 {
+		return current
+	}
+	return keep
+}
+
+// shouldLoseVote reports whether a voter is draining or has been dead for too long.
+func (v *voterPlanner) shouldLoseVote(n raftcore.NodeID) bool {
+	after := v.c.cfg.ReplaceAfterTicks
+	return v.draining(n) || after > 0 && n != v.c.cfg.Node && v.c.view.Silence[n] >= after
+}
+
+// spareVoterWaitTimeouts is how many election timeouts a drained voter waits for an unreachable
+// node that could replace it.
+const spareVoterWaitTimeouts = 10
+
+// spareMayReturn reports whether a non-voter was reachable recently and may only be restarting.
+// Waiting for it avoids shrinking to two voters, a group that cannot recover if either is lost.
+func (v *voterPlanner) spareMayReturn(current []raftcore.NodeID) bool {
+	return slices.ContainsFunc(v.meta.Nodes(), func(n *metav1.Node) bool {
+		id := raftcore.NodeID(n.GetNodeId())
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.view.Silence[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
+	})
+}
+
+// spareVoters returns the eligible non-voters, starting with those in the racks with the fewest
+// voters.
+func (v *voterPlanner) spareVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
+	racks := map[string]int{}
+	for _, n := range current {
+		if !v.shouldLoseVote(n) {
+			racks[v.rack(n)]++
+		}
+	}
+	for _, n := range v.meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		if !slices.Contains(current, id) && v.c.alive(id) && v.c.freshReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+			spare = append(spare, id)
+		}
+	}
+	slices.SortStableFunc(spare, func(a, b raftcore.NodeID) int {
+		return cmp.Or(cmp.Compare(racks[v.rack(a)], racks[v.rack(b)]), cmp.Compare(a, b))
+	})
+	return spare
+}
+
+// trim reduces voters to want nodes. It removes unreachable nodes first, then those with the
+// highest IDs, and this node last.
+func (v *voterPlanner) trim(voters []raftcore.NodeID, want int) []raftcore.NodeID {
+	rank := func(n raftcore.NodeID) int {
+		switch {
+		case n == v.c.cfg.Node:
+			return 0
+		case v.c.alive(n):
+			return 1
+		}
+		return 2
+	}
+	slices.SortFunc(voters, func(a, b raftcore.NodeID) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
+	voters = voters[:want]
+	slices.Sort(voters)
+	return voters
+}
+
+// largestOddUpTo returns the largest odd number that exceeds neither n nor most, but at least 1.
+func largestOddUpTo(n, most int) int {
+	n = max(1, min(n, most))
+	return n - 1 + n%2
+}
+
+func sameSet(a, b []raftcore.NodeID) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// A node refuses to run if data that all its Raft groups share is corrupt, or if its replica of the
+// metadata group is. That replica cannot be replaced, because its ID is the node ID. Corruption in
+// any other group stops only that replica, which the router replaces automatically.
+
+// withRecoveryHint adds the commands for replacing the node to a corruption error. Other errors are
+// returned unchanged.
+func withRecoveryHint(err error, id raftcore.NodeID) error {
+	if !errors.Is(err, store.ErrDamaged) {
+		return err
+	}
+	name, hint := fmt.Sprint(id), ""
+	if id == 0 { // the node ID was stored in the corrupt data
+		name, hint = "ID", " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
+	}
+	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
+}
+
+// checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.
+func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
+	v, err := kv.View()
+	if err != nil {
+		return err
+	}
+	marks, err := store.Marks(v)
+	if err := errors.Join(err, v.Close()); err != nil {
+		return &StorageError{withRecoveryHint(err, id)}
+	}
+	i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == raftcore.MetadataGroup })
+	if i < 0 {
+		return nil
+	}
+	damage := &store.DamageError{Group: raftcore.MetadataGroup, File: marks[i].File, Err: errors.New(cmp.Or(marks[i].Reason, "unknown"))}
+	return &StorageError{withRecoveryHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage), id)}
+}

@@ -1,0 +1,286 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/rot"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// corruptionCluster is a three-node cluster whose stores a test can corrupt, with an optional
+// background producer.
+type corruptionCluster struct {
+	*proxiedCluster
+	mu    sync.Mutex
+	disks map[raftcore.NodeID]*rot.KV
+
+	stop     chan struct{}
+	appender sync.WaitGroup
+	appended int
+}
+
+func newCorruptionCluster(t *testing.T) *corruptionCluster {
+	r := &corruptionCluster{disks: map[raftcore.NodeID]*rot.KV{}, stop: make(chan struct{})}
+	r.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
+		a.configure = func(cfg *Config) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			// A repair takes several election timeouts; the producer retries through leader
+			// changes.
+			cfg.ElectionTimeout = 250 * time.Millisecond
+			r.disks[cfg.ID] = rot.Wrap(cfg.KV)
+			cfg.KV = r.disks[cfg.ID]
+		}
+	})
+	return r
+}
+
+// appendInBackground appends numbered records to a topic until r.stop is closed.
+func (r *corruptionCluster) appendInBackground(topic string) {
+	r.appender.Go(func() {
+		p, err := r.client.NewProducer(r.ctx, topic, client.ProducerConfig{})
+		if err != nil {
+			r.t.Error(err)
+			return
+		}
+		for {
+			select {
+			case <-r.stop:
+				if err := p.Close(r.ctx); err != nil {
+					r.t.Error(err)
+				}
+				return
+			default:
+			}
+			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.appended, 100)})
+			if err == nil {
+				_, err = ticket.Wait(r.ctx)
+			}
+			if err != nil {
+				r.t.Errorf("record %d: %v", r.appended, err)
+				return
+			}
+			r.appended++
+		}
+	})
+}
+
+// wantAllRecords stops the producer and checks that every record is stored intact, exactly once.
+func (r *corruptionCluster) wantAllRecords(topic string) {
+	r.t.Helper()
+	close(r.stop)
+	r.appender.Wait()
+	reader, err := r.client.NewReader(r.ctx, topic, client.ReadConfig{})
+	must(r.t, err)
+	defer func() { must(r.t, reader.Close()) }()
+	for i := range r.appended {
+		rec, err := reader.Next(r.ctx)
+		must(r.t, err)
+		if rec.Offset != int64(i) || !slices.Equal(rec.Value, recordValue(i, 100)) {
+			r.t.Fatalf("record %d is another one, at offset %d", i, rec.Offset)
+		}
+	}
+	if _, high := reader.Bounds(); high != int64(r.appended) {
+		r.t.Errorf("%d records where %d were appended", high, r.appended)
+	}
+}
+
+// corruptAndAwaitReplacement corrupts all of a group's entries on one node, and calls detect to
+// trigger detection. It then waits until a new replica on that node is a voter.
+func (r *corruptionCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g raftcore.GroupID, detect func()) {
+	r.t.Helper()
+	high := r.status(id, g).HighWatermark
+	testkit.Eventually(r.t, "appends go on", func() bool { return r.status(id, g).HighWatermark >= high+50 })
+	old := r.status(id, g).Replica
+	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
+		r.t.Fatalf("%d entries are lost: %v", n, err)
+	}
+	detect()
+	testkit.Eventually(r.t, fmt.Sprintf("node %d has another replica than %d of group %d", id, old, g), func() bool {
+		now := r.status(id, g)
+		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) && len(now.VoterIDs) == 3 && !now.Joint
+	})
+	for id, n := range r.Nodes { // nodes are independent: the order does not matter
+		if n.Err() != nil {
+			r.t.Fatalf("node %d has failed: %v", id, n.Err())
+		}
+	}
+}
+
+// readAt reads a topic from one node, without retrying on other nodes.
+func (r *corruptionCluster) readAt(id raftcore.NodeID, topic string) {
+	r.t.Helper()
+	conn, err := grpc.NewClient(r.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(r.t, err)
+	defer func() { must(r.t, conn.Close()) }()
+	desc, err := r.client.Describe(r.ctx, topic, false)
+	must(r.t, err)
+	stream, err := multiraftv1.NewLogServiceClient(conn).Read(r.ctx, &multiraftv1.ReadRequest{TopicId: desc.GetTopicId(), From: &multiraftv1.ReadRequest_Offset{}})
+	must(r.t, err)
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	// The read succeeds if the replica detected the corruption first, because another node then
+	// serves it.
+	// REPLICA_FAILED, which clients retry on another node.
+	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
+		r.t.Errorf("a read of damaged records ended with %v", err)
+	}
+}
+
+// metric returns the value of a metric's first series.
+func (r *corruptionCluster) metric(id raftcore.NodeID, name string) float64 {
+	for _, m := range r.Nodes[id].metrics() {
+		if m.name == name && len(m.points) > 0 {
+			return m.points[0].value
+		}
+	}
+	r.t.Fatalf("there is no metric %s", name)
+	return 0
+}
+
+func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
+	t.Parallel()
+	r := newCorruptionCluster(t)
+	for _, disk := range r.disks { // disks are independent: the order does not matter
+		disk.RejectRepairs()
+	}
+	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+	must(t, err)
+	g := r.group("t")
+	r.appendInBackground("t")
+	for range 2 {
+		testkit.Eventually(r.t, "there is a leader", func() bool { return r.status(1, g).Leader != 0 })
+		leader := r.status(1, g).Leader
+		r.corruptAndAwaitReplacement(leader, g, func() { r.disks[leader].Scrub() })
+		follower := leader%3 + 1
+		r.corruptAndAwaitReplacement(follower, g, func() { r.readAt(follower, "t") })
+	}
+	r.wantAllRecords("t")
+	counted := 0.0
+	for id := range r.Nodes { // the order does not matter for a sum
+		counted += r.metric(id, "router_replicas_damaged_total")
+	}
+	if counted != 4 {
+		t.Errorf("%v damaged replicas were counted, want 4", counted)
+	}
+	t.Logf("%d records were appended meanwhile", r.appended)
+}
+
+// Two replicas each have a different corrupt entry, and the third lags. Every entry has an intact
+// copy, so both are repaired in place and no replica is replaced.
+func TestRepairTwoCorruptReplicas(t *testing.T) {
+	t.Parallel()
+	r := newCorruptionCluster(t)
+	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+	must(t, err)
+	g := r.group("t")
+	r.stop3AndAppend(g)
+	last := r.status(1, g).Applied
+	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
+		if n, err := r.disks[id].Rot(g, rot.EntryAt(index)); n != 1 || err != nil {
+			t.Fatalf("%d entries are lost: %v", n, err)
+		}
+	}
+	r.start(3)
+	testkit.Eventually(t, "both entries are repaired", func() bool { return r.disks[1].Scrub()+r.disks[2].Scrub() == 0 })
+	testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
+		return r.status(3, g).Applied >= last && r.status(1, g).Damage+r.status(2, g).Damage == ""
+	})
+	r.wantAllRecords("t")
+	for id := raftcore.NodeID(1); id <= 2; id++ {
+		if repaired, replaced := r.metric(id, "replica_entries_repaired_total"), r.metric(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
+			t.Errorf("node %d repaired %v entries and replaced %v replicas", id, repaired, replaced)
+		}
+	}
+}
+
+// stop3AndAppend appends five entries that only nodes 1 and 2 have.
+func (r *corruptionCluster) stop3AndAppend(g raftcore.GroupID) {
+	r.proxiedCluster.stop(3)
+	for ; r.appended < 5; r.appended++ {
+		r.append("t", r.appended, r.appended+1, 100)
+	}
+	testkit.Eventually(r.t, "nodes 1 and 2 have applied the records", func() bool {
+		return r.status(1, g).HighWatermark == 5 && r.status(2, g).HighWatermark == 5
+	})
+}
+
+func TestRepairMetadataEntries(t *testing.T) {
+	t.Parallel()
+	r := newCorruptionCluster(t)
+	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.EntryAt(2)); n == 0 || err != nil {
+		t.Fatalf("%d entries are lost: %v", n, err)
+	}
+	testkit.Eventually(t, "the entry is repaired", func() bool { return r.disks[2].Scrub() == 0 })
+	must(t, r.Nodes[2].Err())
+}
+
+// A node that cannot load its metadata stops, refuses to restart, and explains how to replace it.
+func TestCorruptMetadataStopsNode(t *testing.T) {
+	t.Parallel()
+	r := newCorruptionCluster(t)
+	r.Stop(2)
+	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.State); n == 0 || err != nil {
+		t.Fatalf("%d values are lost: %v", n, err)
+	}
+	r.Launch(2)
+	select {
+	case <-r.Nodes[2].Done():
+	case <-r.ctx.Done():
+		t.Fatal("it goes on")
+	}
+	wantOut := func(err error) {
+		t.Helper()
+		var storage *StorageError
+		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.File) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
+			t.Errorf("it says %v", err)
+		}
+	}
+	wantOut(r.Nodes[2].Err())
+	must(t, r.Nodes[2].Close())
+	_, err := Start(r.ctx, Config{KV: r.disks[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr})
+	wantOut(err)
+	_, _, err = r.client.CreateTopic(r.ctx, "t", 1, 2)
+	must(t, err) // the other nodes keep working
+}
+
+func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
+	t.Parallel()
+	r := newCorruptionCluster(t)
+	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
+	must(t, err)
+	r.append("t", 0, 10, 10)
+	g := r.group("t")
+	id := raftcore.NodeID(1)
+	for r.status(id, g).Leader != id {
+		id++
+	}
+	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
+		t.Fatalf("%d entries are lost: %v", n, err)
+	}
+	r.disks[id].Scrub()
+	testkit.Eventually(r.t, "the metric has it", func() bool { return r.metric(id, "replicas_damaged") == 1 })
+	r.append("t", 10, 20, 10)
+	health, err := r.client.ClusterHealth(r.ctx)
+	must(t, err)
+	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.File)
+	if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
+		t.Errorf("health says %v, not %q", health.GetReasons(), want)
+	}
+}

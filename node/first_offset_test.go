@@ -1,0 +1,61 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// The first offset applies to the initial replica and to replicas created from a snapshot. It
+// survives restarts, with or without records.
+func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
+	t.Parallel()
+	const first = 1 << 40
+	a := newProxiedCluster(t, nil)
+	_, ready, err := a.client.CreateTopicOf(a.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 1, FirstOffsets: []int64{first}})
+	if err != nil || !ready {
+		t.Fatalf("ready %v, %v", ready, err)
+	}
+	g := a.group("t")
+	all := func(high raftcore.Offset) func() bool {
+		return func() bool {
+			for id := range a.Configs {
+				if s := a.status(id, g); s.LogStart != first || s.HighWatermark != high {
+					return false
+				}
+			}
+			return true
+		}
+	}
+	restart := func() {
+		t.Helper()
+		for id := range a.Configs {
+			a.stop(id)
+		}
+		a.start(1, 2, 3)
+	}
+	_, err = a.client.AlterReplicas(a.ctx, "t", 3)
+	must(t, err)
+	testkit.Eventually(a.t, "all three nodes have an empty replica that begins there", all(first))
+	installed := uint64(0)
+	for _, n := range a.Nodes {
+		installed += n.counters.actors.SnapshotsInstalled.Load()
+	}
+	if installed != 2 {
+		t.Errorf("%d replicas were filled by a snapshot", installed)
+	}
+	restart()
+	testkit.Eventually(a.t, "they do so after a restart", all(first))
+	r, err := a.client.AppendOnce(a.ctx, "t", 0, client.Record{Value: []byte("x")})
+	if err != nil || r.Offset != first {
+		t.Fatalf("the first record got %+v, %v", r, err)
+	}
+	testkit.Eventually(a.t, "all have the first record", all(first+1))
+	restart()
+	testkit.Eventually(a.t, "they have it after a restart", all(first+1))
+	if start, high := a.readStore(3, g); start != first || high != first+1 {
+		t.Errorf("node 3 reads [%d, %d)", start, high)
+	}
+}

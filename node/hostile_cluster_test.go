@@ -1,0 +1,266 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/client"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+)
+
+const (
+	hostileTimeout     = 10 * time.Minute // ends a test that hangs; it does not measure speed
+	hostileConnections = 600              // connection limit of each client address
+)
+
+// liveCluster is an in-process cluster of three nodes on real connections. It has a topic "t" with
+// one partition, and a well-behaved client.
+type liveCluster struct {
+	*cluster
+	t        *testing.T // the current subtest
+	rootT    *testing.T
+	ctx      context.Context
+	client   *client.Client
+	topic    uint64
+	bigTopic uint64 // ID of the topic that fillBigTopic creates
+
+	floodHost string // source address of the current flood
+	stored    int    // number of records that the client has appended
+}
+
+const hostileGroup raftcore.GroupID = 2 // the Raft group of the topic's only partition
+
+func startLiveCluster(t *testing.T, options ...func(*Config)) *liveCluster {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), hostileTimeout)
+	t.Cleanup(cancel)
+	limit := func(cfg *Config) { cfg.ClientConnectionsMax = hostileConnections }
+	l := &liveCluster{cluster: startCluster(t, 3, append(options, limit)...), t: t, rootT: t, ctx: ctx}
+	l.client = openClient(t, client.Config{Addrs: clientAddrs(l.cluster)})
+	var err error
+	var ready bool
+	l.topic, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
+	if l.must(err); !ready {
+		t.Fatal("the topic is not ready")
+	}
+	l.append()
+	testkit.Eventually(l.t, "the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
+		told := false
+		for _, n := range l.Nodes {
+			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
+			if !ok || h.Board.Load() == nil || h.Board.Load().FollowedTarget == 0 || n.core.Table().Meta.Coordinators() == nil {
+				return false
+			}
+			told = told || h.Board.Load().Told
+		}
+		return told
+	})
+	return l
+}
+
+func (l *liveCluster) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// append appends one record with the well-behaved client.
+func (l *liveCluster) append() {
+	l.t.Helper()
+	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.stored)})
+	if l.must(err); receipt.Offset != int64(l.stored) {
+		l.t.Fatalf("record %d is at offset %d", l.stored, receipt.Offset)
+	}
+	l.stored++
+}
+
+// wantAllRecords checks that the partition holds exactly the records that append has stored.
+func (l *liveCluster) wantAllRecords() {
+	l.t.Helper()
+	r, err := l.client.NewReader(l.ctx, "t", client.ReadConfig{})
+	l.must(err)
+	defer r.Close()
+	for i := 0; ; i++ {
+		rec, err := r.Next(l.ctx)
+		if errors.Is(err, io.EOF) {
+			if i != l.stored {
+				l.t.Fatalf("%d records, want %d", i, l.stored)
+			}
+			return
+		}
+		if l.must(err); string(rec.Value) != fmt.Sprintf("record %d", i) {
+			l.t.Fatalf("offset %d holds %q", i, rec.Value)
+		}
+	}
+}
+
+// replicaStatus returns the published status of group g's replica on a node.
+func (l *liveCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
+	l.t.Helper()
+	h, ok := l.Nodes[id].core.Table().Hosted(g)
+	if !ok {
+		l.t.Fatalf("node %d has no replica of group %d", id, g)
+	}
+	s := h.Board.Load()
+	if s == nil {
+		return actors.Status{}
+	}
+	if s.Failure != "" {
+		l.t.Fatalf("node %d's replica of group %d has failed: %s", id, g, s.Failure)
+	}
+	return *s
+}
+
+// groupStatuses holds each group's status, including its hash chain, at an applied index that all
+// replicas have reached.
+type groupStatuses map[raftcore.GroupID]actors.Status
+
+// awaitSettled waits until the replicas of each group agree and have applied their whole logs.
+func (l *liveCluster) awaitSettled() groupStatuses {
+	l.t.Helper()
+	s := groupStatuses{}
+	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, hostileGroup} {
+		testkit.Eventually(l.t, "the replicas agree", func() bool {
+			var all []actors.Status
+			for _, id := range slices.Sorted(maps.Keys(l.Nodes)) {
+				all = append(all, l.replicaStatus(id, g))
+			}
+			s[g] = all[0]
+			return !slices.ContainsFunc(all, func(r actors.Status) bool {
+				return r.Leader == 0 || r.Last != r.Applied || r.Applied != all[0].Applied || r.Term != all[0].Term
+			})
+		})
+		for id := range l.Nodes {
+			if r := l.replicaStatus(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
+				l.t.Fatalf("group %d at %d: node %d has another hash", g, r.Applied, id)
+			}
+		}
+	}
+	return s
+}
+
+// wantUnchanged checks that no group has applied anything between before and after, except for the
+// empty entries of newly elected leaders.
+func (l *liveCluster) wantUnchanged(before, after groupStatuses) {
+	l.t.Helper()
+	for g, b := range before {
+		hash := b.Hash
+		for i := b.Applied + 1; i <= after[g].Applied; i++ {
+			hash = raftcore.Chain(hash, l.entryPosition(g, i), 0, nil)
+		}
+		if after[g].Applied < b.Applied || hash != after[g].Hash {
+			l.t.Fatalf("group %d has changed: from %+v to %+v", g, b, after[g])
+		}
+	}
+}
+
+// entryPosition returns the index and term of a log entry, read from any node.
+func (l *liveCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position) {
+	l.t.Helper()
+	for _, n := range l.Nodes {
+		v, err := n.kv.View()
+		l.must(err)
+		generation, err := store.CurrentGeneration(v, g)
+		if err == nil {
+			at, _, err = store.EntryData(v, g, generation, i)
+		}
+		l.must(errors.Join(err, v.Close()))
+		break
+	}
+	return at
+}
+
+// leaderAndFollower returns the partition's leader and one running follower.
+func (l *liveCluster) leaderAndFollower() (leader, follower raftcore.NodeID) {
+	l.t.Helper()
+	leader = l.awaitSettled()[hostileGroup].Leader
+	for id := raftcore.NodeID(1); id <= 3; id++ {
+		if id != leader && l.Nodes[id] != nil {
+			return leader, id
+		}
+	}
+	l.t.Fatal("nobody follows")
+	return 0, 0
+}
+
+func (l *liveCluster) peerAddr(id raftcore.NodeID) string   { return l.Configs[id].PeerAddr }
+func (l *liveCluster) clientAddr(id raftcore.NodeID) string { return l.Configs[id].ClientAddr }
+
+// dial opens a gRPC connection with message size limits far above those of a real client.
+func (l *liveCluster) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
+	l.t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(128<<20), grpc.MaxCallRecvMsgSize(128<<20)))...)
+	l.must(err)
+	l.rootT.Cleanup(func() {
+		if err := conn.Close(); err != nil {
+			l.t.Error(err)
+		}
+	})
+	return conn
+}
+
+// hostileHost is the source address of hostile connections, so that the nodes count them separately
+// from the well-behaved client.
+const hostileHost = "127.0.0.2"
+
+// dialRaw opens a raw HTTP/2 connection from hostileHost, which can violate the protocol.
+func (l *liveCluster) dialRaw(addr string, settings ...http2.Setting) *guardtest.Client {
+	l.t.Helper()
+	c, err := guardtest.Dial(l.ctx, hostileHost, addr, settings...)
+	l.must(err)
+	l.rootT.Cleanup(func() { _ = c.Close() }) // the node may have closed it
+	return c
+}
+
+// header returns the identity of a node's current start. It is not secret, because nodes send it in
+// handshakes.
+func (l *liveCluster) header(id raftcore.NodeID) *raftv1.Header {
+	n := l.Nodes[id]
+	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}
+}
+
+// counter reads one of a node's counters; label may be empty.
+func (l *liveCluster) counter(id raftcore.NodeID, name, label string) (v uint64) {
+	l.t.Helper()
+	known := false
+	for _, s := range l.Nodes[id].counterSources() {
+		s.Each(func(n, _, value, _ string, count uint64) {
+			if n == name && value == label {
+				v, known = count, true
+			}
+		})
+	}
+	if !known {
+		l.t.Fatalf("no counter %s %s", name, label)
+	}
+	return v
+}
+
+// liveHeapBytes runs the garbage collector and returns the size of the live heap and goroutine
+// stacks.
+func liveHeapBytes() int64 {
+	runtime.GC()
+	runtime.GC() // a sync.Pool is emptied only by the second collection
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64() + sample[1].Value.Uint64())
+}

@@ -1,0 +1,484 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+)
+
+const (
+	appendPath     = "/multiraft.v1.LogService/Append"
+	appendOncePath = "/multiraft.v1.LogService/AppendOnce"
+	readPath       = "/multiraft.v1.LogService/Read"
+)
+
+// rawExchange is an Exchange stream that sends pre-encoded bytes, so that a flood is cheaper to
+// produce than to receive.
+type rawExchange struct {
+	grpc.ClientStream
+	header []byte // encoded frame header
+}
+
+// unknownPeerExchange opens an Exchange stream to node 1 as a node that is not in the metadata.
+func (l *liveCluster) unknownPeerExchange(ctx context.Context, id uint64) *rawExchange {
+	l.t.Helper()
+	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
+	l.must(err)
+	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
+	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.VersionKnown)}))
+	l.must(err)
+	l.must(stream.SendMsg(b))
+	l.must(stream.RecvMsg(new([]byte)))
+	x := &rawExchange{ClientStream: stream}
+	x.header, err = proto.Marshal(&raftv1.Frame{Header: h})
+	l.must(err)
+	return x
+}
+
+// frame encodes an ExchangeRequest with one heartbeat for each of n groups.
+func (x *rawExchange) frame(n int, group func(i int) uint64) []byte {
+	f := bytes.Clone(x.header)
+	var h []byte
+	for i := range n {
+		h = h[:0]
+		for field, v := range []uint64{group(i), 2, 1, 5} { // group, from, to, term
+			h = protowire.AppendVarint(protowire.AppendTag(h, protowire.Number(field+1), protowire.VarintType), v)
+		}
+		f = protowire.AppendBytes(protowire.AppendTag(f, 2, protowire.BytesType), h)
+	}
+	return protowire.AppendBytes(protowire.AppendTag(nil, 2, protowire.BytesType), f)
+}
+
+// floodSilentConnections opens connections to both addresses, and Exchange streams, that never
+// complete their handshake.
+func floodSilentConnections(l *liveCluster, hold func()) {
+	var conns []net.Conn
+	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
+		for i := range 100 {
+			c, err := guardtest.DialTCP(l.ctx, l.floodHost, addr)
+			l.must(err)
+			_, err = c.Write([]byte(http2.ClientPreface)[:i%len(http2.ClientPreface)])
+			l.must(err)
+			conns = append(conns, c)
+		}
+	}
+	late := l.counter(1, "transport_refused_total", "handshake_timeout")
+	ended := make(chan error, 10)
+	peer := raftv1.NewRaftServiceClient(l.dial(l.peerAddr(1)))
+	for range cap(ended) {
+		stream, err := peer.Exchange(l.ctx)
+		l.must(err)
+		go func() { _, err := stream.Recv(); ended <- err }()
+	}
+	hold()
+	for _, c := range conns {
+		for err := error(nil); err == nil; { // read until the node closes the connection
+			_, err = c.Read(make([]byte, 100))
+		}
+		l.must(c.Close())
+	}
+	for range cap(ended) {
+		if err := <-ended; status.Code(err) != codes.DeadlineExceeded {
+			l.t.Errorf("an Exchange without handshake ended with %v", err)
+		}
+	}
+	if n := l.counter(1, "transport_refused_total", "handshake_timeout") - late; n != uint64(cap(ended)) {
+		l.t.Errorf("%d of %d counted", n, cap(ended))
+	}
+}
+
+func floodUnknownGroups(l *liveCluster, hold func()) {
+	const groups, perFrame = 1_000_000, 4000
+	ctx, cancel := context.WithCancel(l.ctx)
+	defer cancel()
+	x := l.unknownPeerExchange(ctx, 90)
+	table := len(l.Nodes[1].core.Table().Groups())
+	counted, dropped := l.counter(1, "router_messages_unknown_group_total", ""), l.counter(1, "transport_controls_dropped_total", "queue_full")
+	stored, err := storedGroups(l.Nodes[1])
+	l.must(err)
+	for n := 0; n < groups; n += perFrame {
+		l.must(x.SendMsg(x.frame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
+	}
+	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counter(1, "router_messages_unknown_group_total", "") == counted+groups })
+	// The peer never reads the node's control messages, so the queue fills and the rest are
+	// dropped.
+	if d := l.counter(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
+		l.t.Errorf("%d controls were dropped", d)
+	}
+	more := x.frame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
+	end := repeatInBackground(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
+	defer end()
+	hold()
+	end()
+	after, err := storedGroups(l.Nodes[1])
+	l.must(err)
+	if now := len(l.Nodes[1].core.Table().Groups()); now != table || after != stored {
+		l.t.Errorf("%d groups here were %d, %d stored were %d", now, table, after, stored)
+	}
+}
+
+// floodRefusedFrames sends the messages that cost most to reject: those for a group that the node
+// hosts.
+func floodRefusedFrames(l *liveCluster, hold func()) {
+	const connections, perFrame = 4, 4000
+	frames := fullOr(500, 25)
+	ctx, cancel := context.WithCancel(l.ctx)
+	defer cancel()
+	refused := func() uint64 {
+		return l.counter(1, "raft_messages_refused_total", "node") + l.counter(1, "raft_messages_refused_total", "to")
+	}
+	before := refused()
+	var sent sync.WaitGroup
+	for i := range uint64(connections) {
+		x := l.unknownPeerExchange(ctx, 91+i)
+		f := x.frame(perFrame, func(int) uint64 { return uint64(hostileGroup) })
+		sent.Go(func() {
+			for range frames {
+				l.must(x.SendMsg(f))
+			}
+		})
+	}
+	hold()
+	sent.Wait()
+	testkit.Eventually(l.t, "all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
+}
+
+func floodOneConnection(l *liveCluster, hold func()) {
+	cs, end := l.dialRawMany(1, l.clientAddr(1))
+	defer end()
+	for range 10_000 {
+		_, err := cs[0].Open(appendPath)
+		l.must(err)
+	}
+	refused := 0
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { refused = len(seen.Ends); return refused >= 9000 || seen.Closed }))
+	hold()
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
+		for id, how := range seen.Ends {
+			if how != "RST REFUSED_STREAM" {
+				l.t.Errorf("stream %d ended with %q", id, how)
+			}
+		}
+		return len(seen.Ends) == 9000 && !seen.Closed
+	}))
+}
+
+func floodManyConnections(l *liveCluster, hold func()) {
+	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
+	defer end()
+	shed := l.counter(1, "router_shed_total", "call")
+	forEachConn(cs, func(c *guardtest.Client) {
+		for range 900 {
+			if _, err := c.Open(appendPath); err != nil {
+				l.t.Error(err)
+				return
+			}
+		}
+	})
+	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "call") >= shed+want })
+	hold()
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
+		for id, how := range seen.Ends {
+			if !strings.HasPrefix(how, "8 too many calls") {
+				l.t.Errorf("stream %d ended with %q", id, how)
+			}
+		}
+		return true
+	}))
+}
+
+// floodConnections opens as many connections as one host may have, on both addresses. On the client
+// address that is three quarters of the limit, minus the connections of other hosts. Admin calls
+// from that host must still succeed.
+func floodConnections(l *liveCluster, hold func()) {
+	const clientsMin = hostileConnections * 3 / 5
+	shed := func() (clients, peers uint64) {
+		return l.counter(1, "router_shed_total", "connection"), l.counter(1, "transport_shed_total", "connection")
+	}
+	clientsBefore, peersBefore := shed()
+	clients, end := l.dialRawMany(hostileConnections, l.clientAddr(1))
+	defer end()
+	peers, endPeers := l.dialRawMany(200, l.peerAddr(1))
+	defer endPeers()
+	for _, all := range [][]*guardtest.Client{clients, peers} {
+		for _, c := range all {
+			_ = c.Ping() // fails on connections that the node has closed
+		}
+	}
+	testkit.Eventually(l.t, "those too many are refused", func() bool {
+		clients, peers := shed()
+		return clients >= clientsBefore+hostileConnections/4 && peers == peersBefore+200-128
+	})
+	hold()
+	for what, all := range map[string][]*guardtest.Client{"client": clients[:clientsMin], "peer": peers[:128]} {
+		for i, c := range all {
+			l.must(c.Await(l.ctx, func(seen *guardtest.Seen) bool {
+				if seen.Closed {
+					l.t.Errorf("%s connection %d was closed", what, i)
+				}
+				return seen.Closed || seen.Acks == 1
+			}))
+		}
+	}
+	operator := l.dial(l.clientAddr(1), grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) { return guardtest.DialTCP(ctx, l.floodHost, to) }))
+	_, err := multiraftv1.NewAdminServiceClient(operator).ClusterStatus(l.ctx, &multiraftv1.ClusterStatusRequest{}, grpc.WaitForReady(true))
+	l.must(err)
+	_, err = multiraftv1.NewLogServiceClient(operator).Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "--client-connections-max") {
+		l.t.Errorf("a client's call above the limit was answered %v", err)
+	}
+}
+
+// floodResets resets streams right after opening them. The node closes the connection after a few
+// thousand resets, and later connections get only the rest of the allowance.
+func floodResets(l *liveCluster, hold func()) {
+	shed := l.counter(1, "router_shed_total", "resets")
+	flood := func(context.Context) {
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
+		defer end()
+		for done := false; !done; {
+			for range 100 {
+				id, err := cs[0].Open(appendPath)
+				if err != nil || cs[0].Reset(id) != nil {
+					return
+				}
+			}
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { done = seen.Closed; return true }))
+		}
+	}
+	flood(l.ctx)
+	testkit.Eventually(l.t, "it is counted", func() bool { return l.counter(1, "router_shed_total", "resets") > shed })
+	stop := repeatInBackground(l.ctx, flood)
+	defer stop()
+	hold()
+	stop()
+}
+
+// floodUnfinished sends 15 MiB requests without their last byte, to both addresses.
+func floodUnfinished(l *liveCluster, hold func()) {
+	for _, at := range []struct{ addr, path, shed string }{
+		{l.clientAddr(1), appendOncePath, "router_shed_total"}, {l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
+	} {
+		before := l.counter(1, at.shed, "upload")
+		cs, end := l.dialRawMany(fullOr(40, 3), at.addr)
+		defer end()
+		forEachConn(cs, func(c *guardtest.Client) { l.leaveUnfinished(c, at.path) })
+		testkit.Eventually(l.t, "some are closed", func() bool { return l.counter(1, at.shed, "upload") > before })
+	}
+	hold()
+}
+
+func (l *liveCluster) leaveUnfinished(c *guardtest.Client, path string) {
+	const calls, size = 4, 15 << 20
+	content := make([]byte, size-1)
+	for range calls {
+		id, err := c.Open(path)
+		if err == nil {
+			err = c.Send(id, guardtest.Prefix(false, size), false)
+		}
+		if err == nil { // gRPC enlarges the flow control window once it knows the message size
+			err = c.Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Closed || seen.Window[id] >= size-8<<20 })
+		}
+		if err != nil || c.Send(id, content, false) != nil {
+			return // the node closed the connection to free memory
+		}
+	}
+}
+
+func floodEmptyItems(l *liveCluster, hold func()) {
+	empty := make([]byte, fullOr(14<<20, 2<<20))
+	for i := range empty {
+		empty[i] = []byte{0x0a, 0}[i%2] // encodes empty items
+	}
+	conn := l.dial(l.clientAddr(1))
+	send := func(ctx context.Context) {
+		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath, grpc.ForceCodecV2(rawCodec{}))
+		if err == nil {
+			err = stream.SendMsg(empty)
+		}
+		if err == nil || errors.Is(err, io.EOF) {
+			err = stream.RecvMsg(new([]byte))
+		}
+		// Concurrent requests of this size may exceed the limit on partly received bytes.
+		if code := status.Code(err); code != codes.Internal && code != codes.Unavailable && ctx.Err() == nil {
+			l.t.Errorf("a request of empty elements was answered %v", err)
+		}
+	}
+	var ends []func()
+	for range fullOr(16, 1) {
+		end := repeatInBackground(l.ctx, send)
+		defer end()
+		ends = append(ends, end)
+	}
+	hold()
+	for _, end := range ends {
+		end()
+	}
+}
+
+// floodCompressionBombs starts endless reads whose 15 KiB requests decompress to a 15 MiB unknown
+// field.
+func floodCompressionBombs(l *liveCluster, hold func()) {
+	req, err := proto.Marshal(&multiraftv1.ReadRequest{TopicId: l.topic, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, Follow: true})
+	l.must(err)
+	req = protowire.AppendBytes(protowire.AppendTag(req, 99, protowire.BytesType), make([]byte, 15<<20))
+	small := gzipBytes(req)
+	refused := l.counter(1, "router_shed_total", "inflated")
+	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
+	defer end()
+	forEachConn(cs, func(c *guardtest.Client) {
+		for range 10 {
+			id, err := c.Open(readPath, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
+			l.must(err)
+			l.must(c.Send(id, append(guardtest.Prefix(true, len(small)), small...), true))
+		}
+	})
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
+	hold()
+}
+
+func floodSlowReaders(l *liveCluster, hold func()) {
+	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	l.must(err)
+	connect := func() (cs []*guardtest.Client, end func()) {
+		cs, end = l.dialRawMany(fullOr(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+		forEachConn(cs, func(c *guardtest.Client) {
+			for range 100 {
+				id, err := c.Open(readPath)
+				if err != nil || c.Send(id, req, true) != nil {
+					return // the node may close any connection, including this one, to free memory
+				}
+			}
+		})
+		return cs, end
+	}
+	severed := l.counter(1, "router_shed_total", "stalled_reader")
+	_, end := connect()
+	defer end()
+	testkit.Eventually(l.t, "those who took nothing made room", func() bool { return l.counter(1, "router_shed_total", "stalled_reader") > severed })
+	_, endMore := connect()
+	defer endMore()
+	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
+	hold()
+	// The same node still serves a client that reads its responses.
+	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}})
+	l.must(err)
+	for next := int64(0); ; {
+		resp, err := rpc.Recv()
+		if errors.Is(err, io.EOF) {
+			if next != 20 {
+				l.t.Errorf("read %d records of 20", next)
+			}
+			return
+		}
+		l.must(err)
+		next = resp.GetNextOffset()
+	}
+}
+
+func floodUnreadAppendResults(l *liveCluster, hold func()) {
+	req := &multiraftv1.AppendRequest{}
+	for i := range uint64(1000) { // each item fails immediately, because the topic is unknown
+		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 99})
+	}
+	b, err := guardtest.Message(req)
+	l.must(err)
+	cs, end := l.dialRawMany(fullOr(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+	defer end()
+	forEachConn(cs, func(c *guardtest.Client) {
+		for range 40 {
+			id, err := c.Open(appendPath)
+			l.must(err)
+			for range 8 { // fills the flow control window
+				l.must(c.Send(id, b, false))
+			}
+		}
+	})
+	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
+	hold()
+}
+
+func floodHeaders(l *liveCluster, hold func()) {
+	headers := func(n int) (all []hpack.HeaderField) {
+		for range n {
+			// Sensitive prevents HPACK indexing.
+			all = append(all, hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true})
+		}
+		return all
+	}
+	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
+		cs, end := l.dialRawMany(1, addr)
+		defer end()
+		for range 10 { // each stream has more than 8 KiB of headers
+			id, err := cs[0].Open(appendPath, headers(100)...)
+			l.must(err)
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Ends[id] == "RST FRAME_SIZE_ERROR" }))
+		}
+		_, err := cs[0].Open(appendPath, hpack.HeaderField{Name: "x-long", Value: strings.Repeat("x", 9000)})
+		l.must(err)
+		l.must(cs[0].Await(l.ctx, connClosed))
+	}
+	long := headers(10_000) // 1 MiB, in about 60 CONTINUATION frames
+	stop := repeatInBackground(l.ctx, func(context.Context) {
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
+		defer end()
+		_, _ = cs[0].Open(appendPath, long...) // fails once the node closes the connection
+		l.must(cs[0].Await(l.ctx, connClosed))
+	})
+	defer stop()
+	hold()
+	stop()
+}
+
+func connClosed(seen *guardtest.Seen) bool { return seen.Closed }
+
+func floodPings(l *liveCluster, hold func()) {
+	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
+		cs, end := l.dialRawMany(1, addr)
+		defer end()
+		stop := repeatInBackground(l.ctx, func(context.Context) { _ = cs[0].Ping() })
+		l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
+			return seen.Closed && seen.GoAway == "ENHANCE_YOUR_CALM too_many_pings"
+		}))
+		stop()
+	}
+	stop := repeatInBackground(l.ctx, func(context.Context) {
+		cs, end := l.dialRawMany(1, l.clientAddr(1))
+		for range 100 {
+			_ = cs[0].Ping() // fails once the node closes the connection
+		}
+		end()
+	})
+	defer stop()
+	hold()
+	stop()
+}
+
+func storedGroups(n *Node) (count int, err error) {
+	v, err := n.kv.View()
+	if err != nil {
+		return 0, err
+	}
+	groups, err := store.Groups(v)
+	return len(groups), errors.Join(err, v.Close())
+}

@@ -1,0 +1,89 @@
+package workers
+
+import (
+	"runtime"
+	"sync"
+)
+
+// Cache is a dispatcher that reuses idle goroutines, with no limit on concurrency. It runs all
+// actors except partition replicas.
+//
+// protoactor's default dispatcher starts a new goroutine whenever an actor has work. Growing that
+// goroutine's small stack costs a third of the time that a replica needs for one record.
+type Cache struct {
+	mu     sync.Mutex
+	idle   []chan func() // one channel of capacity 1 per idle goroutine
+	closed bool
+}
+
+const (
+	idleGoroutinesMax = 64 // further goroutines exit when they become idle
+	// Throughput is the number of messages after which an actor yields, as in protoactor's default
+	// dispatcher.
+	Throughput = 300
+)
+
+// Schedule implements actor.Dispatcher.
+func (h *Cache) Schedule(f func()) {
+	h.mu.Lock()
+	n := len(h.idle)
+	if n == 0 {
+		h.mu.Unlock()
+		go h.work(f)
+		return
+	}
+	next := h.idle[n-1] // the most recently used stack is likely still in the CPU cache
+	h.idle = h.idle[:n-1]
+	h.mu.Unlock()
+	next <- f
+}
+
+// Throughput implements actor.Dispatcher.
+func (h *Cache) Throughput() int { return Throughput }
+
+func (h *Cache) work(f func()) {
+	next := make(chan func(), 1)
+	for f != nil {
+		f()
+		if !h.markIdle(next) {
+			return
+		}
+		f = <-next
+	}
+}
+
+// markIdle adds a goroutine to the idle list. It returns false if the goroutine should exit
+// instead.
+func (h *Cache) markIdle(next chan func()) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed || len(h.idle) >= idleGoroutinesMax {
+		return false
+	}
+	h.idle = append(h.idle, next)
+	return true
+}
+
+// Close ends the idle goroutines. Busy goroutines exit when their function returns.
+func (h *Cache) Close() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.closed = true
+	for _, next := range h.idle {
+		close(next)
+	}
+	h.idle = nil
+}
+
+// Yielding is the LogWriter's dispatcher. It yields first, so that the goroutines that send to
+// peers run before the fsync starts. Go takes a while to reclaim a CPU from a blocking fsync, and
+// the path to a follower's disk is longer than the path to the local one.
+type Yielding struct{ *Cache }
+
+// Schedule implements actor.Dispatcher.
+func (a Yielding) Schedule(f func()) {
+	a.Cache.Schedule(func() {
+		runtime.Gosched()
+		f()
+	})
+}

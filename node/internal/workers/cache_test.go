@@ -1,0 +1,58 @@
+package workers
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+)
+
+func newTestCache(t *testing.T) *Cache {
+	h := new(Cache)
+	t.Cleanup(h.Close)
+	return h
+}
+
+func TestCacheReusesGoroutines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCache(t)
+		for range 3 {
+			var met sync.WaitGroup
+			met.Add(idleGoroutinesMax)
+			for range idleGoroutinesMax {
+				h.Schedule(func() {
+					met.Done()
+					met.Wait() // returns only if all functions run concurrently
+				})
+			}
+			synctest.Wait()
+			if len(h.idle) != idleGoroutinesMax {
+				t.Fatalf("%d wait for more to do, want %d", len(h.idle), idleGoroutinesMax)
+			}
+		}
+		waiting := h.idle[0]
+		h.Schedule(func() { h.Schedule(func() {}) }) // uses the last two idle goroutines
+		synctest.Wait()
+		if len(h.idle) != idleGoroutinesMax || h.idle[0] != waiting {
+			t.Errorf("%d wait for more to do, the first of them another one: %v", len(h.idle), h.idle[0] != waiting)
+		}
+	})
+}
+
+func TestCacheCloseEndsGoroutines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // synctest fails if a goroutine is leaked
+		h, go1, ran := new(Cache), make(chan struct{}), 0
+		h.Schedule(func() {})
+		synctest.Wait()
+		h.Schedule(func() { <-go1; ran++ })
+		h.Schedule(func() {})
+		synctest.Wait()
+		h.Close()
+		close(go1)
+		synctest.Wait()
+		h.Schedule(func() { ran++ }) // work that is scheduled after Close still runs
+		synctest.Wait()
+		if ran != 2 || len(h.idle) != 0 {
+			t.Errorf("%d ran, want 2; %d wait", ran, len(h.idle))
+		}
+	})
+}

@@ -1,0 +1,74 @@
+package workers
+
+import (
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestPoolLimitsConcurrency(t *testing.T) {
+	c := NewPool(newTestCache(t))
+	c.stallTimeout = time.Hour
+	var done sync.WaitGroup
+	var running, most, ran atomic.Int32
+	const jobs = 10_000
+	done.Add(jobs)
+	for range jobs {
+		c.Schedule(func() {
+			defer done.Done()
+			now := running.Add(1)
+			for was := most.Load(); now > was && !most.CompareAndSwap(was, now); was = most.Load() {
+			}
+			runtime.Gosched()
+			running.Add(-1)
+			ran.Add(1)
+		})
+	}
+	done.Wait()
+	if n := int(most.Load()); n > c.limit || n < 2 {
+		t.Errorf("%d ran at a time, of a crew of %d", n, c.limit)
+	}
+	if ran.Load() != jobs {
+		t.Errorf("%d of %d ran", ran.Load(), jobs)
+	}
+}
+
+func TestPoolRunsQueueInOrder(t *testing.T) {
+	c := &Pool{cache: newTestCache(t), limit: 1, stallTimeout: time.Hour}
+	for round := range 100 { // the previous round's worker may or may not have exited yet
+		var order []int
+		ended := make(chan struct{})
+		c.Schedule(func() {
+			for i := range 5 {
+				c.Schedule(func() {
+					order = append(order, i)
+					if i == 2 {
+						c.Schedule(func() { order = append(order, 5); close(ended) })
+					}
+				})
+			}
+		})
+		<-ended
+		if !slices.Equal(order, []int{0, 1, 2, 3, 4, 5}) {
+			t.Fatalf("round %d: %v", round, order)
+		}
+	}
+}
+
+func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
+	t.Parallel()
+	c := NewPool(newTestCache(t))
+	disk, ran := make(chan struct{}), make(chan struct{})
+	var back sync.WaitGroup
+	back.Add(2 * c.limit)
+	for range 2 * c.limit {
+		c.Schedule(func() { <-disk; back.Done() })
+	}
+	c.Schedule(func() { close(ran) })
+	<-ran // although all workers are blocked and nothing else is scheduled
+	close(disk)
+	back.Wait()
+}

@@ -1,0 +1,193 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"path/filepath"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// maxSizeFixture appends records and batches of the maximum size, and tracks the expected contents.
+type maxSizeFixture struct {
+	*proxiedCluster
+	producer    *client.Producer
+	recordBytes int                 // maximum record size
+	stored      [][sha256.Size]byte // hashes of the record values, by offset
+}
+
+func (l *maxSizeFixture) newProducer() *client.Producer {
+	l.t.Helper()
+	p, err := l.client.NewProducer(l.ctx, "t", client.ProducerConfig{BufferBytes: 4 * appendBytesMax})
+	must(l.t, err)
+	return p
+}
+
+// batchOf returns a batch that is extra bytes larger than the maximum. Each record takes less than
+// half of it.
+func (l *maxSizeFixture) batchOf(extra int) (batch []byte, values [][]byte) {
+	l.t.Helper()
+	rest := appendBytesMax + extra
+	for i := 0; rest > 0; i++ {
+		bytes := min(3<<20, rest)
+		rest -= bytes
+		values = append(values, recordValue(len(l.stored)+i, bytes))
+	}
+	encode := func() []byte {
+		var records []client.Record
+		for _, v := range values {
+			records = append(records, client.Record{Value: v, TimestampMillis: 1})
+		}
+		b, err := recordbatch.Encode(nil, recordbatch.None, records)
+		must(l.t, err)
+		return b
+	}
+	values[0] = values[0][len(encode())-appendBytesMax-extra:] // trim the encoding overhead
+	if batch = encode(); len(batch) != appendBytesMax+extra {
+		l.t.Fatalf("a batch of %d bytes, not %d", len(batch), appendBytesMax+extra)
+	}
+	return batch, values
+}
+
+// recordOf returns a value that is extra bytes larger than the maximum record size.
+func (l *maxSizeFixture) recordOf(extra int) []byte {
+	return recordValue(len(l.stored), l.recordBytes)[:l.recordBytes+extra]
+}
+
+// append appends one batch and one record of the maximum size.
+func (l *maxSizeFixture) append() {
+	l.t.Helper()
+	batch, values := l.batchOf(0)
+	ticket, err := l.producer.AppendBatch(l.ctx, 0, batch)
+	must(l.t, err)
+	l.wantStored(ticket, values...)
+	v := l.recordOf(0)
+	ticket, err = l.producer.Append(l.ctx, 0, client.Record{Value: v})
+	must(l.t, err)
+	l.wantStored(ticket, v)
+}
+
+func (l *maxSizeFixture) wantStored(ticket client.Ticket, values ...[]byte) {
+	l.t.Helper()
+	at, err := ticket.Wait(l.ctx)
+	if err != nil || at != int64(len(l.stored)) {
+		l.t.Fatalf("stored at offset %d, want %d: %v", at, len(l.stored), err)
+	}
+	for _, v := range values {
+		l.stored = append(l.stored, sha256.Sum256(v))
+	}
+}
+
+func (l *maxSizeFixture) wantRefused() {
+	l.t.Helper()
+	p := l.newProducer()
+	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.recordOf(1)}); !errors.Is(err, client.RecordTooLarge) {
+		l.t.Errorf("a record that is one byte too large: %v", err)
+	}
+	batch, _ := l.batchOf(1)
+	_, err := p.AppendBatch(l.ctx, 0, batch)
+	must(l.t, err)
+	if err := p.Close(l.ctx); !errors.Is(err, client.BatchTooLarge) {
+		l.t.Errorf("a batch that is one byte too large: %v", err)
+	}
+}
+
+// wantRead checks a topic's records, whose offsets are lower than the original ones by shift. It
+// returns the log start offset.
+func (l *maxSizeFixture) wantRead(topic string, shift int64) int64 {
+	l.t.Helper()
+	r, err := l.client.NewReader(l.ctx, topic, client.ReadConfig{})
+	must(l.t, err)
+	next := int64(-1)
+	for {
+		rec, err := r.Next(l.ctx)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		must(l.t, err)
+		if next < 0 {
+			next = rec.Offset
+		}
+		if at := rec.Offset + shift; rec.Offset != next || sha256.Sum256(rec.Value) != l.stored[at] {
+			l.t.Fatalf("%s: offset %d, which follows %d, is not what was appended at %d", topic, rec.Offset, next-1, at)
+		}
+		next++
+	}
+	if next+shift != int64(len(l.stored)) {
+		l.t.Fatalf("%s ends at offset %d, want %d", topic, next+shift, len(l.stored))
+	}
+	start, _ := r.Bounds()
+	must(l.t, r.Close())
+	return start
+}
+
+// forceSnapshotCatchUp stops node 3, appends until the others have truncated the entries that it
+// needs, and restarts it.
+func (l *maxSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
+	l.t.Helper()
+	last := l.status(3, g).Last
+	l.stop(3)
+	for range 3 {
+		l.append()
+	}
+	testkit.Eventually(l.t, "both others have discarded what node 3 needs", func() bool {
+		return l.status(1, g).FirstIndex > last+1 && l.status(2, g).FirstIndex > last+1
+	})
+	l.restartAndCatchUp(g)
+	if l.Nodes[3].counters.actors.SnapshotsInstalled.Load() == 0 {
+		l.t.Fatal("node 3 is back without a snapshot")
+	}
+}
+
+// The size limits must be consistent. An entry that passes one limit but not a later one would
+// block its partition permanently.
+func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
+	testkit.Long(t, "replicates hundreds of MiB")
+	for name, most := range map[string]int{"by default": 0, "as large as can be configured": recordBytesMaxLimit} {
+		t.Run(name, func(t *testing.T) {
+			l := &maxSizeFixture{recordBytes: cmp.Or(most, recordBytesMaxDefault)}
+			l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configure = func(c *Config) { c.RecordBytesMax = most } })
+			_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
+			if err != nil || !ready {
+				t.Fatalf("ready %v, %v", ready, err)
+			}
+			g := l.group("t")
+			l.producer = l.newProducer()
+			l.append()
+			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.caughtUp(g) })
+			l.wantRefused()
+			l.forceSnapshotCatchUp(g)
+			must(t, l.producer.Close(l.ctx))
+			for id := range l.Configs {
+				l.stop(id)
+				l.start(id)
+				must(t, l.Nodes[id].Ready(l.ctx))
+			}
+			l.wantRead("t", 0)
+			l.wantRead("again", l.backupAndRestore(l.ctx, "t", "again"))
+		})
+	}
+}
+
+// backupAndRestore backs up a topic and restores it under another name. It returns by how much the
+// restored offsets are lower.
+func (l *maxSizeFixture) backupAndRestore(ctx context.Context, topic, as string) int64 {
+	l.t.Helper()
+	dir := filepath.Join(l.t.TempDir(), "backup")
+	_, err := backup.Backup(ctx, l.client, backup.Options{Dir: dir, Topics: []string{topic}})
+	must(l.t, err)
+	topics, err := backup.Restore(ctx, l.client, backup.RestoreOptions{Dir: dir, As: as, Renumber: true})
+	must(l.t, err)
+	if len(topics) != 1 || len(topics[0].Renumbered) != 1 {
+		l.t.Fatalf("restored %+v", topics)
+	}
+	return topics[0].Renumbered[0].By
+}

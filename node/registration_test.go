@@ -1,0 +1,135 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/node/internal/workers"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// freezableDispatcher runs no actor while it is locked.
+type freezableDispatcher struct{ sync.RWMutex }
+
+func (f *freezableDispatcher) Schedule(run func()) {
+	go func() {
+		f.RLock()
+		defer f.RUnlock()
+		run()
+	}()
+}
+
+func (*freezableDispatcher) Throughput() int { return workers.Throughput }
+
+// A learner never campaigns, so Raft keeps naming the last leader. The node must still report that
+// it is not ready when that leader hangs with its connections open.
+//
+// The test freezes the leader's actors. Stopping only its clock is not a hang: it would keep
+// responding to the coordinator replicas that the controller places on the second node.
+func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
+	t.Parallel()
+	var leader freezableDispatcher
+	c := startCluster(t, 1, func(cfg *Config) { cfg.Dispatcher = &leader })
+	joiner := testConfig(t)
+	joiner.Join = []string{c.Configs[1].PeerAddr}
+	c.Configs[2] = joiner
+	c.Start(2)
+	n := c.Nodes[2]
+	testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
+		s := n.newScrapeState()
+		return len(s.groups) > 1 && s.leaderless == 0
+	})
+	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
+	if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
+		t.Fatal("node 2 is a voter of the metadata group")
+	}
+	leader.Lock()
+	defer leader.Unlock()
+	testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
+		if err := n.notReadyReason(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
+			return fmt.Errorf("its readiness error is %v", err)
+		}
+		if s := n.newScrapeState(); s.leaderless != len(s.groups)-s.leading {
+			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderless, len(s.groups), s.leading)
+		}
+		return nil
+	})
+}
+
+// A node that has not caught up denies requests as soon as the first user exists, even with
+// authorization off. Ready must not return during that time.
+func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
+	t.Parallel()
+	// The node catches up on a tick, so a long tick makes the window long enough to observe.
+	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
+	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
+	must(t, err)
+	if n.gate.On() {
+		t.Error("a ready node enforces ACLs although authorization is off")
+	}
+}
+
+func TestRegisterErrorSuggestsReplacement(t *testing.T) {
+	n := newNode()
+	for code, replace := range map[codes.Code]bool{codes.FailedPrecondition: true, codes.NotFound: true, codes.InvalidArgument: false, codes.Internal: false} {
+		err := n.fatalRegisterError(status.Error(code, "why"))
+		if got := strings.Contains(err.Error(), "mrctl node remove"); got != replace || !strings.Contains(err.Error(), "why") {
+			t.Errorf("%v: %v", code, err)
+		}
+		if data := new(DataError); errors.As(err, &data) != replace {
+			t.Errorf("%v: %T", code, err)
+		}
+	}
+}
+
+func TestRegisterSkipsOtherCluster(t *testing.T) {
+	t.Parallel()
+	ctx, other := testkit.Context(t), startNode(t)
+	n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })
+	err := n.registerAt(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
+		NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "belongs to another cluster") {
+		t.Fatalf("want a reason to try elsewhere, got %v", err)
+	}
+}
+
+func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
+	t.Parallel()
+	// A node looks for its peers after ten election timeouts without a leader.
+	c := startCluster(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 300 * time.Millisecond })
+	c.Stop(c.IDs()...)
+	join := []string{testkit.Addr(t), testkit.Addr(t), testkit.Addr(t)}
+	for id, cfg := range c.Configs {
+		cfg.Bootstrap, cfg.Join, cfg.PeerAddr, cfg.ClientAddr = nil, join, join[id-1], testkit.Addr(t)
+		c.Configs[id] = cfg
+	}
+	c.Start(c.IDs()...) // fails unless all three elect a leader and register their new addresses
+}
+
+// Registration can reach a recovered node before the transport does. It must treat the data
+// directory as excluded too, or the node would stop without marking it.
+func TestRegisterDetectsRecovery(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	recovered, old := c.Nodes[1], c.Nodes[2]
+	recovered.idMu.Lock()
+	recovered.id.Recovery++ // changes only the identity in Probe responses
+	recovered.idMu.Unlock()
+	if err := old.registerAt(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
+		t.Error("the node has registered")
+	}
+	if err := old.Err(); err == nil || !strings.Contains(err.Error(), "recovered without this data directory") {
+		t.Errorf("the node's error is %v", err)
+	}
+}

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// The test blocks Start in its first free space check, just before the store opens.
+func TestProbesRespondWhileStoreOpens(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var first sync.Once
+	opening, open := make(chan struct{}), make(chan struct{})
+	peer := testkit.Addr(t)
+	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: testkit.Addr(t), PeerAddr: peer, HTTPAddr: testkit.Addr(t),
+		Bootstrap: map[raftcore.NodeID]string{1: peer},
+		FreeSpace: func(string) (free, total uint64, err error) {
+			first.Do(func() {
+				close(opening)
+				<-open
+			})
+			return 64 << 20, 64 << 20, nil
+		}}
+	started := make(chan *Node, 1)
+	go func() {
+		n, err := Start(ctx, cfg)
+		if err != nil {
+			t.Error(err)
+		}
+		started <- n
+	}()
+	<-opening
+	for path, want := range map[string]struct {
+		status int
+		text   string
+	}{
+		"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "is still opening its store"},
+		"/metrics": {http.StatusServiceUnavailable, "is still opening its store"}, "/debug/groups": {http.StatusServiceUnavailable, "cannot show Raft groups: the node is still starting"},
+	} {
+		resp, err := http.Get("http://" + cfg.HTTPAddr + path)
+		must(t, err)
+		text, err := io.ReadAll(resp.Body)
+		must(t, err)
+		must(t, resp.Body.Close())
+		if resp.StatusCode != want.status || !strings.Contains(string(text), want.text) {
+			t.Errorf("%s: %d %s", path, resp.StatusCode, text)
+		}
+	}
+	close(open)
+	n := <-started
+	if n == nil {
+		return
+	}
+	must(t, n.Ready(ctx))
+	must(t, n.Close())
+}
