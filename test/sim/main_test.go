@@ -143,6 +143,7 @@ var past = map[uint64]string{
 	468238226002: "mrsim: one small append at a time was to carry hundreds of entries while all was well",
 
 	4026123404: "store: a log whose first entry was corrupt did not open on a view that reads values while scanning",
+	7026129524: "mrsim: a read was expected to succeed on a replica that had just been replaced with an empty one",
 }
 
 func TestSeedsThatOnceFailedPass(t *testing.T) {

@@ -165,19 +165,22 @@ func (r *reader) follow(l *ledger) {
 	r.waits++
 	next, life, reply := l.first+raftcore.Offset(len(l.values)), n.life, make(chan error, 1)
 	n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waits, Offset: next, Reply: reply}})
-	r.poll(n, life, l, next, reply)
+	h, _ := n.core.Table().Hosted(l.group)
+	r.poll(n, life, h.Replica, l, next, reply)
 }
 
-func (r *reader) poll(n *node, life int, l *ledger, next raftcore.Offset, reply chan error) {
+func (r *reader) poll(n *node, life int, replica raftcore.ReplicaID, l *ledger, next raftcore.Offset, reply chan error) {
 	if r.stopped || !n.alive(life) {
 		return
 	}
 	select {
 	case err := <-reply:
 		if err == nil && !n.paused {
-			r.readAt(n, l, next, true)
+			// A corrupt replica may have been replaced with an empty one since it replied.
+			h, ok := n.core.Table().Hosted(l.group)
+			r.readAt(n, l, next, !ok || h.Replica == replica)
 		}
 	default:
-		r.w.after(10*time.Millisecond, func() { r.poll(n, life, l, next, reply) })
+		r.w.after(10*time.Millisecond, func() { r.poll(n, life, replica, l, next, reply) })
 	}
 }
