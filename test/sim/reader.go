@@ -130,19 +130,22 @@ func (r *reader) tail(l *partitionLog) {
 	r.waitCount++
 	next, incarnation, reply := l.firstOffset+raftcore.Offset(len(l.values)), n.incarnation, make(chan error, 1)
 	n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waitCount, Offset: next, Reply: reply}})
-	r.poll(n, incarnation, l, next, reply)
+	h, _ := n.core.Table().Hosted(l.group)
+	r.poll(n, incarnation, h.Replica, l, next, reply)
 }
 
-func (r *reader) poll(n *node, incarnation int, l *partitionLog, next raftcore.Offset, reply chan error) {
+func (r *reader) poll(n *node, incarnation int, replica raftcore.ReplicaID, l *partitionLog, next raftcore.Offset, reply chan error) {
 	if r.stopped || !n.alive(incarnation) {
 		return
 	}
 	select {
 	case err := <-reply:
 		if err == nil && !n.paused {
-			r.readAt(n, l, next, true)
+			// A corrupt replica may have been replaced with an empty one since it replied.
+			h, ok := n.core.Table().Hosted(l.group)
+			r.readAt(n, l, next, !ok || h.Replica == replica)
 		}
 	default:
-		r.sim.loop.after(10*time.Millisecond, func() { r.poll(n, incarnation, l, next, reply) })
+		r.sim.loop.after(10*time.Millisecond, func() { r.poll(n, incarnation, replica, l, next, reply) })
 	}
 }
