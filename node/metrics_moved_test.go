@@ -24,14 +24,14 @@ var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_
 // testedElsewhere lists the metrics that are too hard or slow to trigger here, each with the file
 // and name of the test that covers it.
 var testedElsewhere = map[string]string{
-	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestAWriteStallIsCounted",
-	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestAFailedCommitIsCounted",
-	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestADeletedRangeThatIsCompactedIsCounted",
-	"replica_messages_without_member_total": "../actors/telemetry_test.go TestAMessageForNobodyIsCounted",
-	"transport_controls_folded_total":       "../transport/outbox_test.go TestControlsAreFoldedAndBounded",
-	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot",
-	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestNewFilesAreUsedAtTheNextHandshakeAndBadOnesAreNot",
-	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestANodeRunsAndStopsWhoeverReadsItsStderr",
+	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
+	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
+	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",
+	"replica_messages_without_member_total": "../actors/telemetry_test.go TestMetricsCountMessageToUnknownMember",
+	"transport_controls_folded_total":       "../transport/outbox_test.go TestOutboxCoalescesAndLimitsControls",
+	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
+	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
+	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestStderrUnreadDoesNotBlockNode",
 	"audit_lines_lost_total":                "http_access_test.go TestAuditLogCountsLostLines",
 	"router_replicas_damaged_total":         "corruption_test.go TestCorruptReplicaReplacedWithoutLoss",
 	"replica_entries_repaired_total":        "corruption_test.go TestRepairTwoCorruptReplicas",
@@ -45,7 +45,7 @@ var testedElsewhere = map[string]string{
 	"consumer_lag_records":                  "../router/kafka/lag_test.go TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind",
 	"consumer_lag_seconds":                  "../router/kafka/lag_test.go TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind",
 	"consumer_groups_without_lag":           "metrics_consumers_test.go TestCountGroupsWithoutLagMetrics",
-	"raft_commits_learned_from_votes_total": "../raftcore/votes_test.go TestAVoteTellsOnlyWhatTheLogConfirms",
+	"raft_commits_learned_from_votes_total": "../raftcore/votes_test.go TestVoteCommitRequiresMatchingEntry",
 }
 
 // metricsFixture runs scenarios on a cluster and records which metrics change.
